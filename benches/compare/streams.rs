@@ -96,7 +96,8 @@ async fn renew(
 /// measured from just before the write.
 pub async fn watch(
     urls: &[String],
-    (watchers, count): (usize, usize),
+    watchers: usize,
+    count: usize,
     window: &Window,
 ) -> Result<Sample> {
     let channels = connections(urls, count).await?;

@@ -94,7 +94,7 @@ impl Workload {
             }
             Self::Mixed => closed_loop(&urls, many, &window, mixed()).await,
             Self::KeepAlive => streams::keep_alive(&urls, many, &window).await,
-            Self::Watch => streams::watch(&urls, (100, CONNECTIONS), &window).await,
+            Self::Watch => streams::watch(&urls, 100, CONNECTIONS, &window).await,
             Self::OneConnection if subject.kind == Kind::Etcd => {
                 closed_loop(&urls, (1000, 1), &window, put()).await
             }

@@ -43,7 +43,8 @@ pub struct Broker {
 impl Broker {
     /// Creates a broker from the logs found on disk.
     pub fn new(
-        (me, lease): (IsrMember, LeadershipLease),
+        me: IsrMember,
+        lease: LeadershipLease,
         journal: Journal,
         logs: HashMap<ShardId, Log>,
     ) -> Broker {

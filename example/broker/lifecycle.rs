@@ -110,7 +110,7 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
         logs.len()
     );
 
-    let broker = Arc::new(Broker::new((me, registered.lease()), journal, logs));
+    let broker = Arc::new(Broker::new(me, registered.lease(), journal, logs));
     let (view, registry) = (registered.follow(), center.registry(cluster));
     let lag = Duration::from_millis(options.lag_ms);
     let mut tasks = JoinSet::new();

@@ -128,7 +128,7 @@ async fn send(broker: &Broker, registered: &Registered, report: Report) {
     } = report;
     match kind {
         Kind::InSync(shard_epoch, isr) => {
-            propose(broker, registered, (shard, leader_epoch, shard_epoch), isr).await;
+            propose(broker, registered, shard, leader_epoch, shard_epoch, isr).await;
         }
         // Both are repeated until the view shows their effect.
         Kind::Complete(member) => {
@@ -167,7 +167,9 @@ fn decision(response: &Result<u64, Error>) -> Decision {
 async fn propose(
     broker: &Broker,
     registered: &Registered,
-    (id, leader_epoch, base): (ShardId, u64, u64),
+    id: ShardId,
+    leader_epoch: u64,
+    base: u64,
     isr: Vec<IsrMember>,
 ) {
     loop {

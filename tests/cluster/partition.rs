@@ -52,7 +52,7 @@ async fn partition_leader(partition: Partition) -> Result<()> {
         }
         let new = cluster.leader_among(&cluster.others(old), DEADLINE)?;
         clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-        check_no_stale_read(&cluster, (old, new), round).await?;
+        check_no_stale_read(&cluster, old, new, round).await?;
         network.heal();
         println!("round {round}: member {new} leads instead of {old}");
         let healed = || cluster.leader(Duration::ZERO).ok();
@@ -68,7 +68,7 @@ async fn partition_leader(partition: Partition) -> Result<()> {
 }
 
 /// Writes at the new leader, then reads linearizably at the old one. The read may fail but must not be stale.
-async fn check_no_stale_read(cluster: &Cluster, (old, new): (u64, u64), round: u64) -> Result<()> {
+async fn check_no_stale_read(cluster: &Cluster, old: u64, new: u64, round: u64) -> Result<()> {
     let value = round.to_string();
     let mut writer = client::kv(&cluster.url(new)?).await?;
     writer.put(client::put("stale", value.clone())).await?;
@@ -99,7 +99,7 @@ async fn paused_leader_serves_no_stale_reads() -> Result<()> {
         let new = cluster.leader_among(&cluster.others(old), DEADLINE)?;
         clients.wait_for_responses(RESPONSES, DEADLINE).await?;
         cluster.resume(old)?;
-        check_no_stale_read(&cluster, (old, new), round).await?;
+        check_no_stale_read(&cluster, old, new, round).await?;
         println!("round {round}: member {new} led while {old} stood still");
     }
     clients.wait_for_responses(RESPONSES, DEADLINE).await?;

@@ -18,10 +18,7 @@ async fn alarms_match_etcd_and_survive_restart() -> Result<()> {
         let etcdctl = Etcdctl::new(&server.endpoint())?;
         put(&server, 0..1).await?;
         for _ in 0..2 {
-            assert_eq!(
-                alarm(&server, Activate, (0, Nospace)).await?,
-                [(0, Nospace)]
-            );
+            assert_eq!(alarm(&server, Activate, 0, Nospace).await?, [(0, Nospace)]);
         }
         server.respawn()?;
         let health = wait::until("/health to answer", DEADLINE, || probe(&server, "/health"))?;
@@ -36,16 +33,13 @@ async fn alarms_match_etcd_and_survive_restart() -> Result<()> {
         assert!(etcdctl.run(&["alarm", "disarm"], "")?.status.success());
         put(&server, 1..2).await?;
 
-        assert_eq!(
-            alarm(&server, Activate, (0, Corrupt)).await?,
-            [(0, Corrupt)]
-        );
+        assert_eq!(alarm(&server, Activate, 0, Corrupt).await?, [(0, Corrupt)]);
         assert!(is_corrupt(&put(&server, 2..3).await), "{kind:?}");
         assert_eq!(
-            alarm(&server, Deactivate, (0, Corrupt)).await?,
+            alarm(&server, Deactivate, 0, Corrupt).await?,
             [(0, Corrupt)]
         );
-        assert_eq!(alarm(&server, Deactivate, (0, Corrupt)).await?, []);
+        assert_eq!(alarm(&server, Deactivate, 0, Corrupt).await?, []);
         assert_keys(&server, 2).await?;
     }
     Ok(())
@@ -71,7 +65,7 @@ async fn corrupt_alarm_transfers_leadership_and_ends_watches() -> Result<()> {
             .is_some_and(|response| response.created)
     );
 
-    alarm(other, Activate, (corrupt, Corrupt)).await?;
+    alarm(other, Activate, corrupt, Corrupt).await?;
     wait::until("another leader", DEADLINE, || {
         cluster
             .leader(DEADLINE)
@@ -82,7 +76,7 @@ async fn corrupt_alarm_transfers_leadership_and_ends_watches() -> Result<()> {
     assert!(is_corrupt(&events.message().await.map_err(Into::into)));
     assert!(is_corrupt(&values(cluster.member(corrupt)?).await));
 
-    alarm(cluster.member(corrupt)?, Deactivate, (corrupt, Corrupt)).await?;
+    alarm(cluster.member(corrupt)?, Deactivate, corrupt, Corrupt).await?;
     await_check(cluster.member(corrupt)?, 200)?;
     assert_keys(cluster.member(corrupt)?, 1).await
 }

@@ -137,7 +137,8 @@ pub fn await_check(server: &Server, status: u16) -> Result<String> {
 pub async fn alarm(
     server: &Server,
     action: AlarmAction,
-    (member_id, kind): (u64, AlarmType),
+    member_id: u64,
+    kind: AlarmType,
 ) -> Result<Vec<(u64, AlarmType)>> {
     let request = AlarmRequest {
         action: action.into(),
@@ -156,7 +157,7 @@ pub async fn alarm(
 pub async fn await_alarms(server: &Server, expected: &[(u64, AlarmType)]) -> Result<()> {
     let end = Instant::now() + DEADLINE;
     loop {
-        let listed = alarm(server, AlarmAction::Get, (0, AlarmType::None)).await?;
+        let listed = alarm(server, AlarmAction::Get, 0, AlarmType::None).await?;
         if listed == expected {
             return Ok(());
         }

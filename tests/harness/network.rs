@@ -178,7 +178,7 @@ async fn accept(listener: TcpListener, to: u64, shared: Arc<Shared>) {
                 tokio::spawn(async move {
                     // Ignore errors: the peer sees the connection close.
                     if let Ok(at) = at {
-                        let _ = relay(stream, (peer, at), to, shared).await;
+                        let _ = relay(stream, peer, at, to, shared).await;
                     }
                 });
             }
@@ -193,7 +193,8 @@ async fn accept(listener: TcpListener, to: u64, shared: Arc<Shared>) {
 /// Relays one connection until either side closes it or it is cut.
 async fn relay(
     opened: TcpStream,
-    (local, remote): (SocketAddr, SocketAddr),
+    local: SocketAddr,
+    remote: SocketAddr,
     to: u64,
     shared: Arc<Shared>,
 ) -> Result<()> {

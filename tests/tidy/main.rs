@@ -2,6 +2,7 @@
 //! unit tests with bad samples.
 
 mod finding;
+mod imports;
 mod masked;
 mod prose;
 mod purity;
@@ -51,7 +52,7 @@ fn every_source_has_a_module_comment() {
 #[test]
 fn files_are_short() {
     // A lookup table with one row for each configuration key.
-    let exempt = ["src/cmd/src/settings/keys/table.rs"];
+    let exempt = ["src/placement-center/src/config/settings/keys/table.rs"];
     none_except(&exempt, each_source(source::file_length));
 }
 
@@ -62,10 +63,10 @@ fn tests_wait_for_conditions() {
         "tests/harness/wait.rs",
         "src/consensus/src/group/tests/fixture.rs",
         "src/placement-center/src/node/tests/cluster.rs",
-        "src/placement-center/src/service/testing.rs",
+        "src/placement-center/src/testing/mod.rs",
         "src/replica/src/peer/tests.rs",
         // Waits until the server is idle, which no event signals.
-        "src/placement-center/src/service/tests/pipeline.rs",
+        "src/placement-center/src/kv/tests/pipeline.rs",
     ];
     none_except(&exempt, each_source(source::sleeps));
 }
@@ -76,9 +77,14 @@ fn dependencies_run_one_way() {
 }
 
 #[test]
+fn server_modules_import_one_way() {
+    none(imports::cycles(&Tree::load()));
+}
+
+#[test]
 fn state_machines_are_pure() {
     // Its HashMap is only looked up by key, never iterated.
-    let exempt = ["src/placement-center/src/kv/cache.rs"];
+    let exempt = ["src/state/src/kv/cache.rs"];
     none_except(&exempt, each_source(purity::impure));
 }
 

@@ -6,8 +6,8 @@ use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
 const PURE: [&str; 5] = [
-    "src/placement-center/src/kv/",
-    "src/placement-center/src/machine",
+    "src/state/src/kv/",
+    "src/state/src/machine",
     "src/consensus/src/core",
     "src/registry/src",
     "src/scheduler/src",
@@ -62,17 +62,10 @@ mod tests {
             let text = format!("use {name};");
             assert_eq!(found("src/consensus/src/core/read.rs", &text), 1, "{name}");
             assert_eq!(found("src/consensus/src/driver/mod.rs", &text), 0, "{name}");
-            assert_eq!(
-                found("src/placement-center/src/kv/check/tests.rs", &text),
-                0,
-                "{name}"
-            );
+            assert_eq!(found("src/state/src/kv/check/tests.rs", &text), 0, "{name}");
         }
         assert_eq!(
-            found(
-                "src/placement-center/src/kv/txn.rs",
-                "// a HashMap would do\n"
-            ),
+            found("src/state/src/kv/txn.rs", "// a HashMap would do\n"),
             0
         );
         assert_eq!(

@@ -16,7 +16,7 @@ pub fn is_test_file(path: &str) -> bool {
     let file = ["/tests.rs", "/testing.rs"]
         .iter()
         .any(|name| path.ends_with(name));
-    root || file || path.contains("/tests/")
+    root || file || path.contains("/tests/") || path.contains("/testing/")
 }
 
 /// A file starts with a `//!` comment, except the unit tests in `tests.rs`.

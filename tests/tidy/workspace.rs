@@ -6,7 +6,7 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 11] = [
+const DIRECTION: [(&str, &[&str]); 13] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
@@ -24,32 +24,39 @@ const DIRECTION: [(&str, &[&str]); 11] = [
             "registry",
             "replica",
             "scheduler",
+            "state",
             "storage",
         ],
     ),
-    ("cmd", &["network", "placement-center", "protocol"]),
+    (
+        "state",
+        &["consensus", "protocol", "registry", "scheduler", "storage"],
+    ),
+    ("ctl", &["network", "placement-center", "protocol", "state"]),
+    ("cmd", &["ctl", "placement-center"]),
     (
         "simulator",
         &[
             "consensus",
-            "placement-center",
             "protocol",
             "registry",
             "scheduler",
+            "state",
             "storage",
         ],
     ),
 ];
 
 /// Third-party crates that only one crate may depend on.
-const CONFINED: [(&str, &str); 6] = [
+const CONFINED: [(&str, &str); 5] = [
     ("raft", "consensus"),
     ("raft-prost", "consensus"),
     ("rocksdb", "storage"),
     ("axum", "placement-center"),
-    ("clap", "cmd"),
-    ("log4rs", "cmd"),
+    ("log4rs", "placement-center"),
 ];
+
+const NETWORK: [&str; 5] = ["http", "hyper", "rustls", "socket2", "tonic"];
 
 /// Every crate of the workspace uses only those below it.
 pub fn dependencies(tree: &Tree) -> Vec<Finding> {
@@ -90,7 +97,15 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
                 format!("`{dependency}` is confined to another crate than `{package}`"),
             ));
         }
-        if dependency == "anyhow" && package != "cmd" && !development {
+        if package == "state" && NETWORK.contains(&dependency.as_str()) {
+            findings.push(Finding::file(
+                path,
+                format!("`state` has no network code: `{dependency}`"),
+            ));
+        }
+        // log4rs's traits return anyhow's errors.
+        let may_use_anyhow = ["cmd", "placement-center"].contains(&package) || development;
+        if dependency == "anyhow" && !may_use_anyhow {
             findings.push(Finding::file(
                 path,
                 "errors of a library have types: use thiserror, not anyhow",

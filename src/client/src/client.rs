@@ -206,7 +206,7 @@ impl Client {
         let mut logins = 0;
         loop {
             let token = self.token(end).await?;
-            match self.attempts((options, end), &token, &message, &call).await {
+            match self.attempts(options, end, &token, &message, &call).await {
                 Ok(response) => return Ok(response),
                 Err(Failed::Fatal(error)) => return Err(error),
                 Err(Failed::LogInAgain(status)) => {
@@ -222,7 +222,8 @@ impl Client {
 
     async fn attempts<Q, A, F>(
         &self,
-        (options, end): (CallOptions, Instant),
+        options: CallOptions,
+        end: Instant,
         token: &Token,
         message: &Q,
         call: &impl Fn(Channel, Request<Q>) -> F,
@@ -321,7 +322,7 @@ impl Client {
             |channel, request| async move { AuthClient::new(channel).authenticate(request).await };
         let no_token = Token::default();
         let pending = self
-            .attempts((CallOptions::IDEMPOTENT, end), &no_token, &message, &call)
+            .attempts(CallOptions::IDEMPOTENT, end, &no_token, &message, &call)
             .await;
         let token = match pending {
             Ok((_, response)) => {

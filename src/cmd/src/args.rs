@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
+use crate::version;
 use ctl::bump::BumpArguments;
 use placement_center::config::settings::keys::Kind;
 use placement_center::config::settings::{KEYS, Key, Layers, Settings};
-use crate::version;
 
 /// Run one member of a placement center.
 ///

@@ -19,9 +19,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use placement_center::logging::{LogOptions, Logging};
-use placement_center::config::settings::Effective;
 use crate::{args, version};
+use placement_center::config::settings::Effective;
+use placement_center::logging::{LogOptions, Logging};
 use signals::{Hangups, Signals};
 
 /// Exit codes of the server. After a second signal the code is 128 plus the signal number.

@@ -63,7 +63,12 @@ Examples:
   placement-ctl cert issue client alice
   placement-ctl cert revoke certs/client-alice.crt";
 
-const VERSION: &str = concat!(env!("PLACEMENT_CENTER_VERSION"), " (", env!("PLACEMENT_CENTER_GIT_REVISION"), ")");
+const VERSION: &str = concat!(
+    env!("PLACEMENT_CENTER_VERSION"),
+    " (",
+    env!("PLACEMENT_CENTER_GIT_REVISION"),
+    ")"
+);
 
 /// Command-line client for a placement center
 #[derive(Debug, Parser)]

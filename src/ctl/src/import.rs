@@ -12,9 +12,9 @@ mod follow;
 mod leases;
 mod revision;
 
-use state::bump::Bump;
 use protocol::etcdserverpb::{RangeRequest, ResponseHeader};
 use serde::Serialize;
+use state::bump::Bump;
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::Code;
 

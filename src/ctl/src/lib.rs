@@ -6,6 +6,7 @@ mod access;
 mod api;
 mod arguments;
 mod bench;
+pub mod bump;
 mod center;
 mod cert;
 mod completion;
@@ -32,7 +33,6 @@ mod suggest;
 mod trust;
 mod user;
 mod watch;
-pub mod bump;
 
 use std::ffi::OsString;
 use std::io;

@@ -1,7 +1,9 @@
 //! `placement-ctl member`: lists and changes the membership.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use placement_center::members::{MemberRef, MemberRole, MemberView, MembersView, ProgressView, ReplicationState, RestartCheck};
+use placement_center::members::{
+    MemberRef, MemberRole, MemberView, MembersView, ProgressView, ReplicationState, RestartCheck,
+};
 use serde_json::{Value, json};
 
 use super::Error;

@@ -4,27 +4,30 @@
 //! decode and encode. Services reach the replicated state through [`raft`]. [`server`] holds the listeners and knows no
 //! feature; [`node`] builds the services and registers them.
 
+pub mod audit;
+pub mod auth;
+pub mod clock;
+mod concurrency;
 pub mod config;
+mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-pub mod metrics;
-pub mod node;
-pub mod tls;
-pub mod clock;
-pub mod logging;
-pub mod audit;
-pub mod members;
-pub mod error;
-pub mod raft;
-pub mod auth;
 pub mod kv;
-pub mod watch;
-pub mod lease;
+mod lease;
+pub mod logging;
 pub mod maintenance;
-pub mod concurrency;
-pub mod placement;
-pub mod registry;
+pub mod members;
+mod metrics;
 pub mod monitoring;
-pub mod server;
+pub mod node;
+mod placement;
+mod raft;
+mod registry;
+mod server;
+pub mod tls;
+mod watch;
+/// The version of this product.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 #[cfg(test)]
 pub(crate) mod testing;

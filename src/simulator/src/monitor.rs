@@ -5,9 +5,9 @@ use crate::model::{CLUSTER, Coordination};
 use crate::rng::Rng;
 use crate::watches::Broken;
 use crate::world::Run;
-use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use registry::Event;
 use registry::entity::{Entry, EntryKey, Key};
+use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

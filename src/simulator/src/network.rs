@@ -48,7 +48,8 @@ impl Network {
     /// The arrival times of a message sent now: none, one or two.
     pub(crate) fn send(
         &mut self,
-        (from, to): (usize, usize),
+        from: usize,
+        to: usize,
         now: Micros,
         counters: &mut Counters,
     ) -> [Option<Micros>; 2] {

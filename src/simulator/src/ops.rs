@@ -4,10 +4,10 @@ use crate::queue::Micros;
 use crate::workload::Request;
 use crate::world::Run;
 use consensus::core::Position;
+use protocol::etcdserverpb::RangeResponse;
 use state::kv::Rejection;
 use state::lease::TimeToLive;
 use state::machine::Reply;
-use protocol::etcdserverpb::RangeResponse;
 
 /// Identifies a request.
 pub(crate) type OpId = usize;

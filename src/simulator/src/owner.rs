@@ -6,9 +6,9 @@ use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros};
 use crate::rng::Rng;
 use crate::workload::{Request, key};
+use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use state::lease::TimeToLive;
 use state::machine::Reply;
-use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 
 /// Lease time runs this many times faster than simulated time, because a lease's life takes minutes and a run lasts
 /// one.

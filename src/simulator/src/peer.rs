@@ -5,11 +5,11 @@ use crate::model::{CLUSTER, Change};
 use crate::ops::OpResult;
 use crate::rng::Rng;
 use crate::workload::Request;
-use state::machine::Reply;
 use registry::entity::*;
 use registry::{ClaimRequest, Command, Registration};
 use scheduler::Session;
 use scheduler::entity::{Caps, Labels, Liveness, NodeKey};
+use state::machine::Reply;
 use std::collections::BTreeMap;
 
 /// The health check configured for service instances.

@@ -4,10 +4,10 @@
 use crate::model::Change;
 use crate::rng::Rng;
 use bytes::Bytes;
-use state::machine;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request as Operation;
 use protocol::etcdserverpb::*;
+use state::machine;
 use std::collections::BTreeMap;
 
 /// The consistency level of a read.

@@ -38,7 +38,7 @@ fn write(invoked: u64, returned: u64, value: &str) -> Operation {
     write_to("x", invoked, returned, value)
 }
 
-fn swap(invoked: u64, returned: u64, (expected, value): (&str, &str), swapped: bool) -> Operation {
+fn swap(invoked: u64, returned: u64, expected: &str, value: &str, swapped: bool) -> Operation {
     let call = Call::Swap {
         key: "x".into(),
         expected: text(expected),
@@ -120,14 +120,14 @@ fn linearizable_histories_pass() {
             vec![
                 write(1, 2, "a"),
                 lost(write(3, 0, "b")),
-                swap(4, 5, ("a", "c"), false),
+                swap(4, 5, "a", "c", false),
             ],
         ),
         (
             "a swap between two values",
             vec![
                 write(1, 2, "a"),
-                swap(3, 4, ("a", "b"), true),
+                swap(3, 4, "a", "b", true),
                 read(5, 6, "b"),
             ],
         ),
@@ -170,8 +170,8 @@ fn non_linearizable_histories_fail() {
             "split brain: two swaps of one value",
             vec![
                 write(1, 2, "a"),
-                swap(3, 6, ("a", "b"), true),
-                swap(4, 7, ("a", "c"), true),
+                swap(3, 6, "a", "b", true),
+                swap(4, 7, "a", "c", true),
             ],
         ),
         (
@@ -209,7 +209,7 @@ fn non_linearizable_histories_fail() {
         ),
         (
             "a swap that failed had to succeed",
-            vec![write(1, 2, "a"), swap(3, 4, ("a", "b"), false)],
+            vec![write(1, 2, "a"), swap(3, 4, "a", "b", false)],
         ),
         (
             "a torn batch",

@@ -2,9 +2,9 @@
 //! or the checkers.
 
 use consensus::core::mutation::{self, Mutation};
-use state::mutation::{self as product, Mutation as Bug};
 use registry::Mutation as Flaw;
 use simulator::{Mutant, Plan, Violation, simulate};
+use state::mutation::{self as product, Mutation as Bug};
 use std::fmt::Debug;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

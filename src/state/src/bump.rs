@@ -1,7 +1,7 @@
 //! Moves counters forward when a state continues after newer changes were lost, so that no client sees a revision,
 //! token, epoch or id twice. Restores and forced recoveries share it.
 
-use crate::{auth, registry, kv, placement};
+use crate::{auth, kv, placement, registry};
 use protocol::etcdserverpb::CompactionRequest;
 use std::num::NonZeroU8;
 use storage::{ApplyBatch, Result};
@@ -68,11 +68,7 @@ fn control_revisions(attempt: NonZeroU8) -> u64 {
 }
 
 /// Raises the epochs and fencing tokens of a state that is at `index` of its log.
-pub fn raise_epochs(
-    batch: &mut ApplyBatch<'_>,
-    index: u64,
-    attempt: NonZeroU8,
-) -> Result<()> {
+pub fn raise_epochs(batch: &mut ApplyBatch<'_>, index: u64, attempt: NonZeroU8) -> Result<()> {
     // The first lost change had a revision of at least the next index.
     let raised = |revision: u64| {
         let revision = revision.max(index);

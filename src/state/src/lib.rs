@@ -5,7 +5,6 @@
 
 pub mod auth;
 pub mod bump;
-pub mod registry;
 pub mod integrity;
 pub mod kv;
 pub mod lease;
@@ -14,6 +13,6 @@ pub mod members;
 #[cfg(feature = "mutants")]
 pub mod mutation;
 pub mod placement;
+pub mod registry;
 pub mod versioned;
 pub mod watch;
-

@@ -8,11 +8,10 @@ mod on_disk;
 mod peer_ports;
 mod spellings;
 
+use crate::args;
 use placement_center::config::settings::keys::Kind;
 use placement_center::config::settings::*;
 use std::ffi::OsString;
-use std::path::PathBuf;
-use crate::args;
 
 /// Loads as the binary would: arguments, environment, and the text of a configuration file.
 fn load(

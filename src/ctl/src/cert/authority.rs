@@ -11,8 +11,8 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
-use crate::Error;
 use super::{display_path, files};
+use crate::Error;
 use placement_center::clock;
 
 /// Tolerated clock skew of other machines.

@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::Error;
 use super::display_path;
+use crate::Error;
 
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;

@@ -12,8 +12,8 @@ use placement_center::config::Config;
 use tokio::time::Instant;
 
 use super::{CheckResult, Finding, peer_ports};
-use placement_center::node::preflight;
 use placement_center::config::settings::{Effective, Layers};
+use placement_center::node::preflight;
 
 /// Configuration path used by the packages.
 const DEFAULT_CONF: &str = "/etc/placement-center/placement-center.toml";

@@ -8,9 +8,9 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::{CheckResult, Finding};
-use placement_center::clock;
 use crate::http::Client;
 use crate::status::all::{Cluster, MemberReport, age, lags};
+use placement_center::clock;
 
 /// Digests are comparable only at the same applied index, which under load takes several attempts.
 const DIGEST_ATTEMPTS: usize = 20;

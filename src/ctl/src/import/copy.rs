@@ -59,7 +59,7 @@ impl Import {
                 .sum();
             next.limit = page_keys(page.kvs.len(), bytes);
             let end = after.clone().unwrap_or_else(|| next.range_end.clone());
-            self.copy_page(page.kvs, (next.key.clone(), end), &mut leased)
+            self.copy_page(page.kvs, next.key.clone(), end, &mut leased)
                 .await?;
             if let Some(progress) = &mut progress {
                 progress.reached(done);
@@ -78,7 +78,8 @@ impl Import {
     async fn copy_page(
         &mut self,
         page: Vec<KeyValue>,
-        (start, end): (Bytes, Bytes),
+        start: Bytes,
+        end: Bytes,
         leased: &mut Vec<KeyValue>,
     ) -> Result<(), Error> {
         let existing = RangeRequest {

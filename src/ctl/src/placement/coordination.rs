@@ -180,11 +180,7 @@ async fn restarts(
             let id = restart_started["id"].clone();
             let accepted = format!("restart {id} started");
             cluster_api
-                .started(
-                    (restart_started, &accepted),
-                    ("rolling_restart", &id),
-                    *wait,
-                )
+                .started(restart_started, &accepted, ("rolling_restart", &id), *wait)
                 .await
         }
         RestartCommand::Stop { restart, reason } => {

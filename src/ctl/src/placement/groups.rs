@@ -59,7 +59,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             }
             let group: Value = client.get(&path(name))?;
             cluster_api
-                .started((updated, &accepted), ("replica_count", &group["id"]), *wait)
+                .started(updated, &accepted, ("replica_count", &group["id"]), *wait)
                 .await
         }
         GroupCommand::Delete { name } => {

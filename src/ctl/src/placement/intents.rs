@@ -30,7 +30,8 @@ impl ClusterApi<'_> {
     /// Prints that a change was accepted, and the status of the work that it starts.
     pub(super) async fn started(
         &self,
-        (mut response, accepted): (Value, &str),
+        mut response: Value,
+        accepted: &str,
         key: IntentKey<'_>,
         Wait { wait }: Wait,
     ) -> Result<(), Error> {

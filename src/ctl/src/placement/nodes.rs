@@ -31,7 +31,7 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             resolve_id(&cluster_api, node)?.into(),
         );
         cluster_api
-            .started((response, &accepted), (kind, &id), wait)
+            .started(response, &accepted, (kind, &id), wait)
             .await
     };
     match command {

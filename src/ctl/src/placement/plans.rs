@@ -101,7 +101,7 @@ async fn approve(cluster_api: &ClusterApi<'_>, plan: &Value, wait: Wait) -> Resu
         .post(&format!("{}/plans/{plan}/approve", cluster_api.path), None)?;
     let accepted = format!("plan {plan} approved");
     cluster_api
-        .started((response, &accepted), ("rebalance", plan), wait)
+        .started(response, &accepted, ("rebalance", plan), wait)
         .await
 }
 
@@ -127,7 +127,7 @@ pub async fn rebalance(client: &Client, output: &Output, flags: &Rebalance) -> R
         let accepted = format!("plan {} is under way", plan["id"]);
         let options = ("rebalance", &plan["id"]);
         return cluster_api
-            .started((plan.clone(), &accepted), options, flags.wait)
+            .started(plan.clone(), &accepted, options, flags.wait)
             .await;
     }
     let body = json!({ "spread": word(flags.spread) });

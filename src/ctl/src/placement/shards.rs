@@ -51,7 +51,7 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
             );
             let id = response["operator"].clone();
             cluster_api
-                .started((response, &message), ("move", &id), *wait)
+                .started(response, &message, ("move", &id), *wait)
                 .await
         }
         ShardCommand::Recover(options) => recover::run(&cluster_api, options),

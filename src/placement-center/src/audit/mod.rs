@@ -6,11 +6,10 @@ pub(crate) mod wording;
 #[cfg(test)]
 pub(crate) mod testing;
 
-use crate::error::admin::AdminError;
-use crate::members::{AuditEntry, MemberView};
-use crate::raft::caller::Caller;
-use serde_json::json;
+use crate::raft::Caller;
+use serde::{Deserialize, Serialize};
 use std::fmt::Display;
+use utoipa::ToSchema;
 
 /// Log target of the audit log.
 const AUDIT: &str = "audit";
@@ -29,46 +28,6 @@ const UNKNOWN: &str = "the outcome is unknown: the request was cancelled";
 pub trait AuditLog: Send + Sync {
     /// Reads the newest `count` lines from the log file, oldest first. An error is a message for the operator.
     fn newest(&self, count: usize) -> Result<Vec<String>, String>;
-}
-
-/// The result of a membership change.
-pub(crate) trait Detail {
-    /// Text that the result adds to the audit line.
-    fn detail(&self) -> Option<String>;
-}
-
-impl Detail for () {
-    fn detail(&self) -> Option<String> {
-        None
-    }
-}
-
-/// The leader after a transfer.
-impl Detail for u64 {
-    fn detail(&self) -> Option<String> {
-        Some(format!("member {self} is the leader"))
-    }
-}
-
-impl Detail for MemberView {
-    fn detail(&self) -> Option<String> {
-        let fields = json!({ "id": self.id, "alias": self.alias, "role": self.role });
-        Some(wording::value(&fields))
-    }
-}
-
-/// Runs a membership change and audits its outcome.
-pub(crate) async fn audited<T: Detail>(
-    what: &impl Display,
-    change: impl Future<Output = Result<T, AdminError>>,
-) -> Result<T, AdminError> {
-    let mut line = Line::begin(what);
-    let result = change.await;
-    if let Some(detail) = result.as_ref().ok().and_then(Detail::detail) {
-        line.what = sanitize(&format!("{what}: {detail}"));
-    }
-    line.end(result.as_ref());
-    result
 }
 
 /// Runs `change` and audits its outcome. `what` must not contain secrets.
@@ -96,6 +55,11 @@ pub(crate) struct Line {
 }
 
 impl Line {
+    /// Replaces the description of the change.
+    pub(crate) fn describe(&mut self, what: &impl Display) {
+        self.what = sanitize(what);
+    }
+
     /// Call before the change starts.
     pub(crate) fn begin(what: &impl Display) -> Line {
         Line {
@@ -179,6 +143,21 @@ fn closing_quote(name: &str) -> Option<usize> {
         is_escaped = byte == b'\\' && !is_escaped;
         ends
     })
+}
+
+/// A line of the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditEntry {
+    /// Timestamp, as written in the log.
+    pub time: String,
+    /// The user; `anonymous` while authentication is disabled.
+    pub who: String,
+    /// The client's address.
+    pub address: String,
+    /// The requested change, and the error if it failed.
+    pub what: String,
+    /// Whether the change succeeded.
+    pub done: bool,
 }
 
 #[cfg(test)]

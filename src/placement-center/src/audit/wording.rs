@@ -1,10 +1,10 @@
 //! Formats values as readable text for the audit log and the events.
 
-use crate::kv::native::prefix_end;
 use protocol::authpb::Permission;
 use protocol::authpb::permission::Type;
 use serde::Serialize;
 use serde_json::Value;
+use state::kv::prefix_end;
 
 /// A value under the names that the HTTP API uses: `weight 300, labels (rack "a")`. Unset fields are left out.
 pub(crate) fn value(value: &impl Serialize) -> String {

@@ -1,25 +1,21 @@
 //! Authenticates requests and enforces each RPC's access rule.
 
-use crate::kv::service::not_applied;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
-use crate::audit::audit_result;
-use state::auth::{Author, Rejection, Rule};
-use crate::raft::caller::{Caller, Client};
 use super::jwt::Jwt;
 use super::password::Password;
+use super::service::AuthService;
+use crate::audit::audit_result;
+use crate::error::ServiceError;
+use crate::raft::Deadline;
+use crate::raft::not_applied;
+use crate::raft::{Caller, Client};
+use crate::server::Authenticator;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Response, header};
-use hyper::body::{Frame, SizeHint};
-use std::pin::Pin;
+use futures::future::BoxFuture;
+use http::{HeaderMap, HeaderValue, header};
+use state::auth::{Author, Rejection, Rule};
 use std::sync::Arc;
-use std::task::{Context as TaskContext, Poll};
 use tokio::time::Instant;
-use tonic::Status;
-use tonic::body::Body;
 
 /// The metadata key in which etcd clients send their token. HTTP clients use `Authorization`.
 pub(crate) const TOKEN: &str = "token";
@@ -31,16 +27,23 @@ enum Credentials {
     Password(String, Password),
 }
 
-impl Context {
-    /// Authenticates a request and checks its access rule. With basic authentication this includes a password check. If
-    /// the user is denied, `what` is written to the audit log. Pass `None` for reads, so that a polling client cannot
-    /// fill the log.
-    ///
-    /// # Errors
-    /// [`ServiceError::Auth`], or a failure of the password check.
-    pub(crate) async fn authenticate(
+impl Authenticator for AuthService {
+    fn authenticate<'a>(
+        &'a self,
+        rule: Rule,
+        what: Option<&'a str>,
+        headers: &'a HeaderMap,
+        client: &'a Client,
+    ) -> BoxFuture<'a, Result<Arc<Caller>, ServiceError>> {
+        Box::pin(self.admit(rule, what, headers, client))
+    }
+}
+
+impl AuthService {
+    async fn admit(
         &self,
-        (rule, what): (Rule, Option<&str>),
+        rule: Rule,
+        what: Option<&str>,
         headers: &HeaderMap,
         client: &Client,
     ) -> Result<Arc<Caller>, ServiceError> {
@@ -49,11 +52,11 @@ impl Context {
             rule,
             client: client.clone(),
         };
-        if rule == Rule::Public || !self.auth().is_enforced() {
+        if rule == Rule::Public || !self.raft.auth().is_enforced() {
             return Ok(Arc::new(caller));
         }
-        let deadline = Deadline::of_headers(headers, self.limits.request_timeout);
-        let known = deadline.within(&self.abort, self.auth().known());
+        let deadline = Deadline::of_headers(headers, self.raft.limits.request_timeout);
+        let known = deadline.within(&self.raft.abort, self.raft.auth().known());
         if !known.await.map_err(not_applied)?.is_enabled() {
             self.confirm_auth_disabled(rule, deadline).await?;
             if !self.users()?.is_enabled() {
@@ -63,7 +66,7 @@ impl Context {
         caller.author = self.identify(headers, client, deadline).await?;
         // Use the latest auth state: the user may be newer than the state read above.
         let caller = Arc::new(caller);
-        if self.satisfies_rule(Some(&caller))? {
+        if self.raft.satisfies_rule(Some(&caller))? {
             return Ok(caller);
         }
         let refusal = Rejection::PermissionDenied;
@@ -71,37 +74,6 @@ impl Context {
             caller.serve_now(|| audit_result(&what, Err::<(), _>(refusal)));
         }
         Err(refusal.into())
-    }
-
-    /// Checks the current caller's access rule again. The message may arrive long after the headers, and a stream may
-    /// stay open for days.
-    ///
-    /// # Errors
-    /// [`Rejection`].
-    pub(crate) fn reauthorize(&self) -> Result<(), Rejection> {
-        let is_allowed =
-            !self.auth().is_enforced() || self.satisfies_rule(Caller::current().as_deref())?;
-        is_allowed.then_some(()).ok_or(Rejection::PermissionDenied)
-    }
-
-    /// Whether the caller of an open stream would still be admitted.
-    pub(crate) fn is_still_authorized(&self, caller: Option<&Caller>) -> bool {
-        !self.auth().is_enforced() || self.satisfies_rule(caller) == Ok(true)
-    }
-
-    /// Whether the caller's user satisfies the RPC's access rule.
-    fn satisfies_rule(&self, caller: Option<&Caller>) -> Result<bool, Rejection> {
-        // Requests that skipped authentication while it was disabled have no caller, and count as `Rule::User`.
-        let rule = caller.map_or(Rule::User, |caller| caller.rule);
-        if rule == Rule::Public {
-            return Ok(true);
-        }
-        let state = self.auth().state().ok_or(Rejection::Loading)?;
-        if !state.is_enabled() {
-            return Ok(true);
-        }
-        let user = state.identify(caller.and_then(|caller| caller.author.as_ref()))?;
-        Ok(rule.admits(user))
     }
 
     /// Confirms that authentication is really disabled: this member may be new, or may have been down when it was
@@ -112,13 +84,13 @@ impl Context {
     /// by the state that they read or change, and a member that cannot catch up must still respond.
     ///
     /// # Errors
-    /// As for [`Context::read_barrier`].
+    /// As for [`AuthService::read_barrier`].
     async fn confirm_auth_disabled(
         &self,
         rule: Rule,
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
-        let Some(since) = self.auth().stale_since() else {
+        let Some(since) = self.raft.auth().stale_since() else {
             return Ok(());
         };
         let can_use_local_state =
@@ -126,8 +98,8 @@ impl Context {
         if can_use_local_state() {
             return Ok(());
         }
-        match self.read_barrier(deadline).await {
-            Ok(()) => self.auth().clear_stale(),
+        match self.raft.read_barrier(deadline).await {
+            Ok(()) => self.raft.auth().clear_stale(),
             Err(_) if can_use_local_state() => {}
             Err(failure) => return Err(failure),
         }
@@ -136,14 +108,14 @@ impl Context {
 
     /// Whether this member has no leader although it has been up long enough to discover one.
     fn is_isolated(&self, started: Instant) -> bool {
-        self.handle.status().leader.is_none() && started.elapsed() >= self.leader_wait
+        self.raft.handle.status().leader.is_none() && started.elapsed() >= self.raft.leader_wait
     }
 
     /// Whether the local state lists this server as a member.
     fn is_member(&self) -> bool {
-        let status = self.handle.status();
+        let status = self.raft.handle.status();
         let mut members = status.voters.iter().chain(&status.learners);
-        members.any(|member| *member == self.identity.node_id)
+        members.any(|member| *member == self.raft.identity.node_id)
     }
 
     /// Identifies the user by the request's credentials or, if there are none, by the client certificate.
@@ -159,12 +131,12 @@ impl Context {
                 if let Some(jwt) = self.jwt.as_ref().filter(|_| Jwt::is_signed(&token)) {
                     return Ok(Some(jwt.author(&token).ok_or(Rejection::InvalidToken)?));
                 }
-                let tokens = self.auth().tokens();
+                let tokens = self.raft.auth().tokens();
                 if let Some(author) = tokens.find(&token) {
                     return Ok(Some(author));
                 }
                 // Another member may have just issued the token. After a read barrier its log entry is applied here.
-                self.read_barrier(deadline).await?;
+                self.raft.read_barrier(deadline).await?;
                 let author = tokens.find(&token);
                 Ok(Some(author.ok_or(Rejection::InvalidToken)?))
             }
@@ -172,7 +144,7 @@ impl Context {
                 Ok(Some(self.verify_password(name, password).await?))
             }
             None => {
-                let state = self.auth().state().ok_or(Rejection::Loading)?;
+                let state = self.raft.auth().state().ok_or(Rejection::Loading)?;
                 let name = client.certificate_name.as_ref();
                 Ok(name.map(|name| Author {
                     user: name.as_str().to_owned(),
@@ -214,43 +186,6 @@ fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Rejection> {
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_credentials(headers: &HeaderMap) {
     drop(credentials(headers));
-}
-
-/// A response body that is polled with its caller in scope, because a stream outlives its handler.
-pub(crate) struct CallerBody {
-    caller: Arc<Caller>,
-    body: Body,
-}
-
-impl CallerBody {
-    /// Wraps the body of `response` so that it runs as `caller`.
-    pub(crate) fn wrap(
-        caller: Arc<Caller>,
-        response: Response<Body>,
-    ) -> Response<Body> {
-        response.map(|body| Body::new(CallerBody { caller, body }))
-    }
-}
-
-impl hyper::body::Body for CallerBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        task: &mut TaskContext<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let CallerBody { caller, body } = self.get_mut();
-        caller.serve_now(|| Pin::new(body).poll_frame(task))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }
 
 #[cfg(test)]

@@ -1,36 +1,25 @@
 //! `etcdserverpb.Auth`: maps its messages to the user and role operations that all APIs share.
 
-use crate::audit::wording;
-use state::auth::{AccessRequest, Rejection};
-use crate::raft::caller::Caller;
 use super::password::Password;
+use super::service::AuthService;
+use crate::audit::wording;
+use crate::error::ServiceError;
+use crate::raft::Caller;
+use crate::raft::Deadline;
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
 use protocol::authpb::Permission;
 use protocol::etcdserverpb::auth_server::Auth;
 use protocol::etcdserverpb::*;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{PermissionOfRole, RoleOfUser};
-use std::sync::Arc;
+use state::auth::{AccessRequest, Rejection};
 use tonic::{Request, Response, Status};
 
-/// The service.
-#[derive(Clone)]
-pub struct AuthService {
-    context: Arc<Context>,
-}
-
-impl AuthService {
-    /// Serves the users and roles of `context`.
-    pub fn new(context: Arc<Context>) -> AuthService {
-        AuthService { context }
-    }
-
+impl Grpc<AuthService> {
     fn header(&self) -> Option<ResponseHeader> {
-        Some(self.context.header(self.context.published().revision()))
+        Some(self.raft.header(self.raft.published.kv.revision()))
     }
 
     /// Runs an RPC that changes users or roles. `respond` builds the response from the header.
@@ -41,10 +30,10 @@ impl AuthService {
         describe: impl FnOnce(Q) -> (String, Change),
         respond: impl FnOnce(Option<ResponseHeader>) -> A,
     ) -> Result<Response<A>, Status> {
-        let (call, request) = Call::etcd(&self.context, rpc, request)?;
+        let (call, request) = Call::etcd(&self.frontend, rpc, request)?;
         let (what, change) = describe(request);
         let changed = self
-            .context
+            .service
             .change_users(&what, change, call.deadline())
             .await;
         call.finish_etcd(changed.map(|()| respond(self.header())))
@@ -52,10 +41,10 @@ impl AuthService {
 
     /// Returns a user's roles. Requires `root` unless the caller is that user.
     async fn roles_of(&self, name: &str, deadline: Deadline) -> Result<Vec<String>, ServiceError> {
-        let users = self.context.read_users(deadline).await?;
+        let users = self.service.read_users(deadline).await?;
         let author = Caller::current().and_then(|caller| caller.author.clone());
         if author.is_none_or(|author| author.user != name) {
-            self.context.authorize(AccessRequest::AllData)?;
+            self.raft.authorize(AccessRequest::AllData)?;
         }
         let user = users.user(name).ok_or(Rejection::UserNotFound)?;
         Ok(user.roles().to_vec())
@@ -67,18 +56,18 @@ impl AuthService {
         role: &str,
         deadline: Deadline,
     ) -> Result<Vec<Permission>, ServiceError> {
-        let users = self.context.read_users(deadline).await?;
+        let users = self.service.read_users(deadline).await?;
         let author = Caller::current().and_then(|caller| caller.author.clone());
         let user = author.and_then(|author| users.user(&author.user).cloned());
         if user.is_none_or(|user| !user.has_role(role)) {
-            self.context.authorize(AccessRequest::AllData)?;
+            self.raft.authorize(AccessRequest::AllData)?;
         }
         Ok(users.permissions(role).ok_or(Rejection::RoleNotFound)?)
     }
 }
 
 #[tonic::async_trait]
-impl Auth for AuthService {
+impl Auth for Grpc<AuthService> {
     async fn auth_enable(
         &self,
         request: Request<AuthEnableRequest>,
@@ -103,8 +92,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
-        let (call, AuthStatusRequest {}) = Call::etcd(&self.context, Rpc::AuthStatus, request)?;
-        let users = self.context.users();
+        let (call, AuthStatusRequest {}) = Call::etcd(&self.frontend, Rpc::AuthStatus, request)?;
+        let users = self.service.users();
         call.finish_etcd(users.map(|users| AuthStatusResponse {
             header: self.header(),
             enabled: users.is_enabled(),
@@ -116,9 +105,9 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthenticateRequest>,
     ) -> Result<Response<AuthenticateResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Authenticate, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Authenticate, request)?;
         let password = Password::new(request.password);
-        let login = self.context.login(request.name, password, call.deadline());
+        let login = self.service.login(request.name, password, call.deadline());
         let token = login.await;
         call.finish_etcd(token.map(|token| AuthenticateResponse {
             header: self.header(),
@@ -130,7 +119,7 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserAddRequest>,
     ) -> Result<Response<AuthUserAddResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::UserAdd, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::UserAdd, request)?;
         let has_none = request.options.is_some_and(|options| options.no_password);
         let password = match has_none {
             true => String::new(),
@@ -138,7 +127,7 @@ impl Auth for AuthService {
         };
         let password = Password::new(password);
         let adding = self
-            .context
+            .service
             .add_user(request.name, password, call.deadline());
         let added = adding.await;
         call.finish_etcd(added.map(|()| AuthUserAddResponse {
@@ -150,7 +139,7 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserGetRequest>,
     ) -> Result<Response<AuthUserGetResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::UserGet, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::UserGet, request)?;
         let roles = self.roles_of(&request.name, call.deadline()).await;
         call.finish_etcd(roles.map(|roles| AuthUserGetResponse {
             header: self.header(),
@@ -162,8 +151,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
-        let (call, AuthUserListRequest {}) = Call::etcd(&self.context, Rpc::UserList, request)?;
-        let users = self.context.read_users(call.deadline()).await;
+        let (call, AuthUserListRequest {}) = Call::etcd(&self.frontend, Rpc::UserList, request)?;
+        let users = self.service.read_users(call.deadline()).await;
         call.finish_etcd(users.map(|users| AuthUserListResponse {
             header: self.header(),
             users: users.users().cloned().collect(),
@@ -186,10 +175,10 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::UserChangePassword, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::UserChangePassword, request)?;
         let password = Password::new(request.password);
         let setting = self
-            .context
+            .service
             .set_password(request.name, password, call.deadline());
         let set = setting.await;
         call.finish_etcd(set.map(|()| AuthUserChangePasswordResponse {
@@ -238,7 +227,7 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthRoleGetRequest>,
     ) -> Result<Response<AuthRoleGetResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::RoleGet, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::RoleGet, request)?;
         let permissions = self.permissions_of(&request.role, call.deadline()).await;
         call.finish_etcd(permissions.map(|perm| AuthRoleGetResponse {
             header: self.header(),
@@ -250,8 +239,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
-        let (call, AuthRoleListRequest {}) = Call::etcd(&self.context, Rpc::RoleList, request)?;
-        let users = self.context.read_users(call.deadline()).await;
+        let (call, AuthRoleListRequest {}) = Call::etcd(&self.frontend, Rpc::RoleList, request)?;
+        let users = self.service.read_users(call.deadline()).await;
         call.finish_etcd(users.map(|users| AuthRoleListResponse {
             header: self.header(),
             roles: users.roles().cloned().collect(),

@@ -5,13 +5,13 @@
 
 mod ring;
 
-use state::auth::{Author, Token};
-use state::auth::SKEW_SECONDS;
 use crate::config::AuthConfig;
 use jsonwebtoken::{
     Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode, get_current_timestamp,
 };
 use serde::{Deserialize, Serialize};
+use state::auth::SKEW_SECONDS;
+use state::auth::{Author, Token};
 use std::fmt;
 use std::fs::File;
 use std::io::Read;

@@ -1,13 +1,12 @@
 //! Users, roles and authentication: logins, passwords and signed tokens. Permissions are checked in `state::auth`.
 
+pub(crate) mod authenticate;
+pub mod grpc;
+pub(crate) mod http;
 pub(crate) mod jwt;
 pub(crate) mod password;
-pub(crate) mod authenticate;
-mod presented;
-pub mod grpc;
-mod service;
-pub(crate) mod http;
-
+pub(crate) mod presented;
+pub(crate) mod service;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -2,11 +2,11 @@
 //! exhaust CPU or memory. Recently verified passwords are cached, because a restarting fleet logs in all at once,
 //! mostly as the same user.
 
-use replica::peer::random;
 use argon2::password_hash::SaltString;
 use argon2::{Argon2, PasswordHash, PasswordHasher, PasswordVerifier};
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
+use replica::peer::random;
 use sha2::Sha256;
 use std::collections::HashMap;
 use std::fmt;

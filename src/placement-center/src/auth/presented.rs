@@ -1,21 +1,18 @@
 //! The user that a request would have if authentication were enabled. It is only reported and grants nothing.
 
-use crate::raft::caller::Caller;
+use crate::raft::Caller;
 use state::auth::NAME_BYTES_MAX;
-use crate::raft::Context;
 use tonic::metadata::MetadataMap;
 
 /// While authentication is disabled, a client with a login has no token. It sends this prefix instead, followed by its
 /// hex-encoded user name.
 const PLACEHOLDER: &str = "user-";
 
-impl Context {
-    /// Returns the authenticated user of the current request. With authentication disabled, returns the unverified name
-    /// in the placeholder token or, without a token, in the client certificate. `None` if there is no login.
-    pub fn presented_user(&self, metadata: &MetadataMap) -> Option<String> {
-        let caller = Caller::current();
-        presented(caller.as_deref()?, metadata)
-    }
+/// Returns the authenticated user of the current request. With authentication disabled, returns the unverified name
+/// in the placeholder token or, without a token, in the client certificate. `None` if there is no login.
+pub fn presented_user(metadata: &MetadataMap) -> Option<String> {
+    let caller = Caller::current();
+    presented(caller.as_deref()?, metadata)
 }
 
 fn presented(caller: &Caller, metadata: &MetadataMap) -> Option<String> {
@@ -37,8 +34,8 @@ fn presented(caller: &Caller, metadata: &MetadataMap) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::Client;
     use state::auth::{Author, Rule};
-    use crate::raft::caller::Client;
 
     fn user(author: Option<&str>, token: Option<&str>) -> Option<String> {
         let caller = Caller {

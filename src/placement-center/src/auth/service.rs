@@ -1,25 +1,35 @@
 //! User and role operations shared by all APIs: login, reads and changes. The rules for changes are in `auth`.
 
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
-use crate::audit::{audit_change, audit_result};
-use state::auth::{Author, NAME_BYTES_MAX, Rejection, State, Token};
+use super::jwt::Jwt;
+use super::password::Passwords;
 use super::password::{Password, PasswordsError};
-use state::machine::{self, Reply};
+use crate::audit::{audit_change, audit_result};
+use crate::error::ServiceError;
+use crate::raft::Deadline;
+use crate::raft::Raft;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, UserRecord};
+use state::auth::{Author, NAME_BYTES_MAX, Rejection, State, Token};
+use state::machine::{self, Reply};
 use std::sync::Arc;
 
 /// Placeholder log index of a login that is not applied locally yet; newer than any real one.
 const NEWEST_INDEX: u64 = u64::MAX;
 
-impl Context {
+/// Logs users in, and changes users and roles.
+pub(crate) struct AuthService {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) passwords: Passwords,
+    /// The token signing keys, if configured.
+    pub(crate) jwt: Option<Jwt>,
+}
+
+impl AuthService {
     /// Exchanges a name and password for a token that every member accepts.
     ///
     /// # Errors
-    /// [`Rejection::NotEnabled`], [`Rejection::AuthenticationFailed`], and as for [`Context::put`].
-    pub async fn login(
+    /// [`Rejection::NotEnabled`], [`Rejection::AuthenticationFailed`], and as for [`AuthService::put`].
+    pub(crate) async fn login(
         &self,
         name: String,
         password: Password,
@@ -37,9 +47,9 @@ impl Context {
         }
         let what = format!("log in as {name:?}");
         let author = deadline
-            .within(&self.abort, self.verify_password(name, password))
+            .within(&self.raft.abort, self.verify_password(name, password))
             .await
-            .map_err(crate::kv::service::not_applied)?;
+            .map_err(crate::raft::not_applied)?;
         audit_result(&what, author.as_ref());
         let author = author?;
         if let Some(jwt) = &self.jwt {
@@ -48,7 +58,7 @@ impl Context {
         let token = Token::random().map_err(|error| {
             ServiceError::internal(format_args!("cannot generate a token: {error}"))
         })?;
-        let time_ms = self.handle.wall_ms();
+        let time_ms = self.raft.handle.wall_ms();
         let login = Login {
             author: Some(author.clone()),
             token_hash: token.hash().into(),
@@ -57,7 +67,10 @@ impl Context {
         self.write_change(Change::Login(login), deadline).await?;
         // On a follower, the log entry may arrive after the client's next request.
         let login_at = (NEWEST_INDEX, time_ms);
-        self.auth().tokens().add(author, &token.hash(), login_at);
+        self.raft
+            .auth()
+            .tokens()
+            .add(author, &token.hash(), login_at);
         Ok(token)
     }
 
@@ -83,24 +96,24 @@ impl Context {
     ///
     /// # Errors
     /// [`Rejection::Loading`].
-    pub fn users(&self) -> Result<Arc<State>, ServiceError> {
-        Ok(self.auth().state().ok_or(Rejection::Loading)?)
+    pub(crate) fn users(&self) -> Result<Arc<State>, ServiceError> {
+        Ok(self.raft.auth().state().ok_or(Rejection::Loading)?)
     }
 
     /// Users and roles as of all changes that were acknowledged.
     ///
     /// # Errors
-    /// As for [`Context::read_barrier`], and [`Rejection::Loading`].
-    pub async fn read_users(&self, deadline: Deadline) -> Result<Arc<State>, ServiceError> {
-        self.read_barrier(deadline).await?;
+    /// As for [`AuthService::read_barrier`], and [`Rejection::Loading`].
+    pub(crate) async fn read_users(&self, deadline: Deadline) -> Result<Arc<State>, ServiceError> {
+        self.raft.read_barrier(deadline).await?;
         self.users()
     }
 
     /// Adds a user. Without a password it cannot log in, and authenticates only by certificate.
     ///
     /// # Errors
-    /// As for [`Context::change_users`].
-    pub async fn add_user(
+    /// As for [`AuthService::change_users`].
+    pub(crate) async fn add_user(
         &self,
         name: String,
         password: Password,
@@ -115,8 +128,8 @@ impl Context {
     /// Changes or removes a user's password, which invalidates its tokens.
     ///
     /// # Errors
-    /// As for [`Context::change_users`].
-    pub async fn set_password(
+    /// As for [`AuthService::change_users`].
+    pub(crate) async fn set_password(
         &self,
         name: String,
         password: Password,
@@ -138,9 +151,9 @@ impl Context {
         let password_hash = match password.is_empty() {
             true => String::new(),
             false => deadline
-                .within(&self.abort, self.passwords.hash(password))
+                .within(&self.raft.abort, self.passwords.hash(password))
                 .await
-                .map_err(crate::kv::service::not_applied)??,
+                .map_err(crate::raft::not_applied)??,
         };
         Ok(UserRecord {
             name,
@@ -152,8 +165,8 @@ impl Context {
     /// Changes users or roles, and records `what` in the audit log.
     ///
     /// # Errors
-    /// [`ServiceError::Auth`], and as for [`Context::put`].
-    pub async fn change_users(
+    /// [`ServiceError::Auth`], and as for [`AuthService::put`].
+    pub(crate) async fn change_users(
         &self,
         what: &str,
         change: Change,
@@ -163,7 +176,11 @@ impl Context {
     }
 
     async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
-        match self.write(machine::encode_auth(change), deadline).await? {
+        match self
+            .raft
+            .write(machine::encode_auth(change), deadline)
+            .await?
+        {
             Reply::Auth(Ok(())) => Ok(()),
             _ => Err(ServiceError::unexpected_reply()),
         }

@@ -1,8 +1,7 @@
 //! etcd's Lock and Election services, which are built on keys, leases and watches.
 
-mod service;
 pub(crate) mod grpc;
-
+pub(crate) mod service;
 
 #[cfg(test)]
 mod tests;

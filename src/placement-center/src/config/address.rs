@@ -121,3 +121,14 @@ pub(super) fn is_loopback(address: &str) -> bool {
 pub(super) fn is_unspecified(address: &str) -> bool {
     ip_of(address).is_some_and(|ip| ip.is_unspecified())
 }
+
+/// Where a node listens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Addresses {
+    /// The gRPC services.
+    pub grpc: SocketAddr,
+    /// The HTTP API.
+    pub http: SocketAddr,
+    /// The peer port.
+    pub peer: SocketAddr,
+}

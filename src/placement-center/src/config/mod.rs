@@ -6,9 +6,9 @@ mod auth;
 mod data_path;
 mod placement;
 mod ports;
+pub mod settings;
 mod tls;
 mod validate;
-pub mod settings;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,10 +17,11 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-pub use address::Advertised;
+pub use address::{Addresses, Advertised};
 pub use auth::AuthConfig;
 pub use placement::PlacementConfig;
 pub use replica::ClusterToken;
+pub(crate) use tls::MemberNames;
 pub use tls::{TlsConfig, TlsFiles};
 pub use validate::{check_alias, check_reachable};
 

@@ -1,7 +1,7 @@
 //! TLS file settings and their validation. The `tls` module validates the contents of the files.
 
 use super::{Config, Invalid};
-use crate::tls::MemberNames;
+use rustls::pki_types::ServerName;
 use std::path::PathBuf;
 
 /// TLS of all ports. A port without files is plaintext.
@@ -74,5 +74,35 @@ impl Config {
             value: format!("{:?}", self.tls.peer_name),
             allowed,
         })
+    }
+}
+
+/// The placeholder for the member id in the name pattern.
+const ID: &str = "{id}";
+
+/// The DNS name that the certificate of each member carries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MemberNames(String);
+
+impl MemberNames {
+    /// Parses a pattern such as `node-{id}.pc.example.com`.
+    ///
+    /// # Errors
+    /// A description of the expected format.
+    pub(crate) fn new(pattern: &str) -> Result<MemberNames, String> {
+        let names = MemberNames(pattern.to_owned());
+        let is_name = matches!(names.of(u64::MAX), Ok(ServerName::DnsName(_)));
+        match is_name && pattern.matches(ID).count() == 1 {
+            true => Ok(names),
+            false => Err(format!(
+                "expected a DNS name in which {ID} stands for the member id, such as node-{ID}"
+            )),
+        }
+    }
+
+    /// The name of one member.
+    pub(crate) fn of(&self, member: u64) -> Result<ServerName<'static>, String> {
+        let name = self.0.replace(ID, &member.to_string());
+        ServerName::try_from(name.clone()).map_err(|_| format!("{name:?} is not a DNS name"))
     }
 }

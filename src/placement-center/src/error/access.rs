@@ -1,8 +1,8 @@
 //! Error mapping for authentication, users and roles, with etcd's codes and texts.
 
 use super::{ErrorInfo, HINT_FIX, HINT_RETRY, row};
-use state::auth::Rejection;
 use http::StatusCode;
+use state::auth::Rejection;
 use tonic::Code;
 
 const HINT_LOG_IN: &str = "log in again: POST /v1/login, or Authenticate over gRPC";

@@ -1,9 +1,9 @@
 //! Error mapping for administrative requests, with etcd's codes and texts where etcd has them.
 
+use super::admin::AdminError;
 use super::{
     ErrorInfo, HINT_FIX, HINT_LEADER, HINT_RETRY, Outcome, ServiceError, row, unavailable,
 };
-use super::admin::AdminError;
 use http::StatusCode;
 use tonic::Code;
 

@@ -10,17 +10,17 @@
 //!   clients retry any request on UNAVAILABLE.
 
 mod access;
+pub(crate) mod admin;
 mod administration;
 mod limits;
 mod placement;
 mod registry;
 mod store;
-pub(crate) mod admin;
 
 use admin::AdminError;
-use state::{auth, kv};
 use consensus::{ProposeError, ReadError};
 use http::StatusCode;
+use state::{auth, kv};
 use std::borrow::Cow;
 use std::fmt;
 use tonic::Code;
@@ -148,7 +148,7 @@ impl ServiceError {
     #[track_caller]
     pub fn internal(cause: impl fmt::Display) -> ServiceError {
         let cause = format!("{cause} ({})", std::panic::Location::caller());
-        log::error!(target: crate::server::grpc::LOG_TARGET, "internal error: {cause}");
+        log::error!(target: "grpc", "internal error: {cause}");
         ServiceError::Internal(cause)
     }
 
@@ -308,7 +308,7 @@ impl From<kv::ReadFailure> for ServiceError {
             chain = format!("{chain}: {error}");
             source = error.source();
         }
-        log::error!(target: crate::server::grpc::LOG_TARGET, "a read failed: {chain}");
+        log::error!(target: "grpc", "a read failed: {chain}");
         ServiceError::Store
     }
 }

@@ -1,8 +1,8 @@
 //! Error mapping for requests that the key-value store rejects.
 
 use super::{ErrorInfo, HINT_FIX, row};
-use state::kv;
 use http::StatusCode;
+use state::kv;
 use tonic::Code;
 
 pub(super) fn refused(refusal: kv::Rejection) -> ErrorInfo {

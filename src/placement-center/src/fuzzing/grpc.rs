@@ -1,15 +1,15 @@
 //! Fuzz targets for client headers and for messages between members.
 
-use crate::placement::controller::{BrokerRequest, BrokerResponse};
-use crate::raft::deadline::Deadline;
-use crate::raft::{access, session};
+use crate::config::ClusterToken;
 use crate::kv::fence;
 use crate::lease::controller;
-use state::auth::Tokens;
-use crate::config::ClusterToken;
-use state::placement::decode_peer_message;
+use crate::placement::controller::{BrokerRequest, BrokerResponse};
+use crate::raft::Deadline;
+use crate::raft::session;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+use state::auth::Tokens;
+use state::placement::decode_peer_message;
 use std::time::Duration;
 
 /// The headers that this module tree parses.

@@ -2,21 +2,21 @@
 //! product.
 
 #[cfg(any(test, feature = "fuzzing"))]
-mod http;
-#[cfg(any(test, feature = "fuzzing"))]
 mod grpc;
+#[cfg(any(test, feature = "fuzzing"))]
+mod http;
 
-use crate::maintenance::backup::fuzz_file;
-use http::fuzz_request;
-use state::machine::{self, Machine, decode_reply, encode_reply};
-use grpc::{fuzz_answers, fuzz_headers};
-use crate::server::gateway::fuzz_gateway;
-use state::{kv, watch};
-use bytes::Bytes;
 use crate::config::settings::fuzz_settings;
 use crate::logging::fuzz_document;
+use crate::maintenance::backup::fuzz_file;
+use crate::server::gateway::fuzz_gateway;
+use bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
+use grpc::{fuzz_answers, fuzz_headers};
+use http::fuzz_request;
 use protocol::etcdserverpb::RangeRequest;
+use state::machine::{self, Machine, decode_reply, encode_reply};
+use state::{kv, watch};
 use storage::{Applied, Family, Stores, memory_stores};
 
 /// A decoder, and the name of its corpus.

@@ -2,9 +2,9 @@
 //! revision over time, so a leader change does not restart the period.
 
 use crate::config::StorageConfig;
+use consensus::{Handle, Role};
 use state::kv::{KvReader, Rejection};
 use state::machine::{self, Reply};
-use consensus::{Handle, Role};
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;

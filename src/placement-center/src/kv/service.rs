@@ -1,20 +1,19 @@
 //! Key-value operations shared by all APIs: validate, then propose or read within a deadline. They use etcd's messages,
 //! which cover everything the store can do. Response headers hold only the revision.
 
-use crate::raft::access::Claim;
-use crate::raft::deadline::Interrupted;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::{Outcome, ServiceError};
-use state::auth::AccessRequest;
-use state::kv;
-use state::machine::{self, Reply};
-use bytes::Bytes;
+use crate::error::ServiceError;
+use crate::lease::service::LeaseService;
+use crate::members::service::MembersService;
+use crate::raft::Deadline;
+use crate::raft::Raft;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
+use state::auth::AccessRequest;
+use state::kv;
+use state::machine::{self, Reply};
 use std::sync::Arc;
 use storage::View;
 
@@ -22,20 +21,31 @@ use storage::View;
 /// thread.
 const SHORT_RANGE_KEYS_MAX: i64 = 512;
 
-impl Context {
+/// Reads and writes keys.
+pub(crate) struct KvService {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) members: Arc<MembersService>,
+    pub(crate) leases: Arc<LeaseService>,
+}
+
+impl KvService {
     /// Writes one key.
     ///
     /// # Errors
     /// [`ServiceError::info`] gives the outcome of each error.
     /// Dropping the future abandons the reply but not the write; this holds for every write here.
-    pub async fn put(
+    pub(crate) async fn put(
         &self,
         request: PutRequest,
         deadline: Deadline,
     ) -> Result<PutResponse, ServiceError> {
-        self.check_quota()?;
+        self.raft.check_quota()?;
         kv::check_put(&request)?;
-        match self.write(machine::encode_put(request), deadline).await? {
+        match self
+            .raft
+            .write(machine::encode_put(request), deadline)
+            .await?
+        {
             Reply::Put(reply) => Ok(reply?),
             _ => Err(ServiceError::unexpected_reply()),
         }
@@ -44,14 +54,15 @@ impl Context {
     /// Deletes one key or a range of keys.
     ///
     /// # Errors
-    /// As for [`Context::put`].
-    pub async fn delete_range(
+    /// As for [`KvService::put`].
+    pub(crate) async fn delete_range(
         &self,
         request: DeleteRangeRequest,
         deadline: Deadline,
     ) -> Result<DeleteRangeResponse, ServiceError> {
         kv::check_delete_range(&request)?;
         match self
+            .raft
             .write(machine::encode_delete_range(request), deadline)
             .await?
         {
@@ -63,29 +74,33 @@ impl Context {
     /// Runs a transaction. One without writes is served as a read.
     ///
     /// # Errors
-    /// As for [`Context::put`].
-    pub async fn txn(
-        self: &Arc<Self>,
+    /// As for [`KvService::put`].
+    pub(crate) async fn txn(
+        &self,
         mut request: TxnRequest,
         deadline: Deadline,
     ) -> Result<TxnResponse, ServiceError> {
         if kv::grows(&request) {
-            self.check_quota()?;
+            self.raft.check_quota()?;
         }
-        kv::check_txn(&request, self.limits.txn_ops_max)?;
+        kv::check_txn(&request, self.raft.limits.txn_ops_max)?;
         if kv::is_read_only(&request) {
             if !kv::is_serializable(&request) {
-                self.read_barrier(deadline).await?;
+                self.raft.read_barrier(deadline).await?;
             }
-            self.published.kv.skipped().mark_reads(&mut request);
-            let claim = self.claim(AccessRequest::Txn(&request));
+            self.raft.published.kv.skipped().mark_reads(&mut request);
+            let claim = self.raft.claim(AccessRequest::Txn(&request));
             let is_long = may_be_long_txn(&request);
-            let bytes_max = self.limits.range_bytes_max;
+            let bytes_max = self.raft.limits.range_bytes_max;
             let read = move |view: &View| kv::txn_read(view, &request, bytes_max);
-            return self.read(claim, is_long, deadline, read).await;
+            return self.raft.read(claim, is_long, deadline, read).await;
         }
-        self.published.kv.skipped().mark_reads(&mut request);
-        match self.write(machine::encode_txn(request), deadline).await? {
+        self.raft.published.kv.skipped().mark_reads(&mut request);
+        match self
+            .raft
+            .write(machine::encode_txn(request), deadline)
+            .await?
+        {
             Reply::Txn(reply) => Ok(reply?),
             _ => Err(ServiceError::unexpected_reply()),
         }
@@ -94,13 +109,14 @@ impl Context {
     /// Compacts history. With `physical`, waits until the old versions are removed from the store.
     ///
     /// # Errors
-    /// As for [`Context::put`], and [`ServiceError::SweepPending`].
-    pub async fn compact(
+    /// As for [`KvService::put`], and [`ServiceError::SweepPending`].
+    pub(crate) async fn compact(
         &self,
         request: CompactionRequest,
         deadline: Deadline,
     ) -> Result<CompactionResponse, ServiceError> {
         let reply = match self
+            .raft
             .write(machine::encode_compact(request), deadline)
             .await?
         {
@@ -110,7 +126,10 @@ impl Context {
         if request.physical {
             // The compaction is applied, so no error from here on may say otherwise.
             let swept = deadline
-                .within(&self.abort, self.published.kv.swept(request.revision))
+                .within(
+                    &self.raft.abort,
+                    self.raft.published.kv.swept(request.revision),
+                )
                 .await;
             swept.map_err(|_| ServiceError::SweepPending)?;
         }
@@ -121,98 +140,23 @@ impl Context {
     ///
     /// # Errors
     /// See [`ServiceError::info`].
-    pub async fn range(
-        self: &Arc<Self>,
+    pub(crate) async fn range(
+        &self,
         request: RangeRequest,
         deadline: Deadline,
     ) -> Result<RangeResponse, ServiceError> {
-        self.check_integrity()?;
+        self.raft.check_integrity()?;
         kv::check_range(&request)?;
         if !request.serializable {
-            self.read_barrier(deadline).await?;
+            self.raft.read_barrier(deadline).await?;
         }
-        let claim = self.claim(AccessRequest::Range(&request.key, &request.range_end));
+        let claim = self
+            .raft
+            .claim(AccessRequest::Range(&request.key, &request.range_end));
         let is_long = may_be_long(&request);
-        let bytes_max = self.limits.range_bytes_max;
+        let bytes_max = self.raft.limits.range_bytes_max;
         let read = move |view: &View| kv::range(view, &request, bytes_max);
-        self.read(claim, is_long, deadline, read).await
-    }
-
-    /// Returns once a local read sees everything acknowledged before the call.
-    ///
-    /// # Errors
-    /// There is no leader, or the barrier does not complete in time.
-    pub async fn read_barrier(&self, deadline: Deadline) -> Result<(), ServiceError> {
-        match deadline
-            .within(&self.abort, self.handle.read_barrier())
-            .await
-        {
-            Ok(passed) => Ok(passed?),
-            Err(interrupted) => Err(not_applied(interrupted)),
-        }
-    }
-
-    /// Refuses to grow a store that is over its quota.
-    pub(crate) fn check_quota(&self) -> Result<(), ServiceError> {
-        if self.is_out_of_space() {
-            Err(ServiceError::NoSpace)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Rejects a command that exceeds the request size limit.
-    pub(crate) fn check_size(&self, command: &Bytes) -> Result<(), ServiceError> {
-        if command.len() > self.limits.request_bytes_max {
-            Err(ServiceError::TooLarge)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Authorizes `claim` and runs `read` on a view of the state; on a blocking thread if `is_long`.
-    pub(crate) async fn read<T, F>(
-        self: &Arc<Self>,
-        claim: Claim,
-        is_long: bool,
-        deadline: Deadline,
-        read: F,
-    ) -> Result<T, ServiceError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&View) -> Result<T, kv::ReadFailure> + Send + 'static,
-    {
-        if !is_long {
-            let view = self.state.view();
-            self.authorize_read(&claim, &view)?;
-            return Ok(read(&view)?);
-        }
-        let permit = deadline.within(&self.abort, Arc::clone(&self.long_reads).acquire_owned());
-        let permit = permit
-            .await
-            .map_err(not_applied)?
-            .map_err(|error| ServiceError::internal(error))?;
-        let context = Arc::clone(self);
-        let reading = tokio::task::spawn_blocking(move || {
-            // The read runs to completion even if its client is gone, so it keeps the permit.
-            let _permit = permit;
-            let view = context.state.view();
-            context.authorize_read(&claim, &view)?;
-            Ok::<T, ServiceError>(read(&view)?)
-        });
-        let result = deadline
-            .within(&self.abort, reading)
-            .await
-            .map_err(not_applied)?;
-        result.map_err(|error| ServiceError::internal(error))?
-    }
-}
-
-/// The error for a wait that was interrupted before anything was proposed.
-pub(crate) fn not_applied(interrupted: Interrupted) -> ServiceError {
-    match interrupted {
-        Interrupted::TimedOut => ServiceError::TimedOut(Outcome::NotApplied),
-        Interrupted::Stopping => ServiceError::Stopping(Outcome::NotApplied),
+        self.raft.read(claim, is_long, deadline, read).await
     }
 }
 
@@ -248,6 +192,7 @@ fn may_be_long_txn(request: &TxnRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
 
     fn range(limit: i64) -> RangeRequest {
         RangeRequest {

@@ -1,18 +1,18 @@
 //! Moves the key revision forward on a running cluster, for `placement-ctl import etcd`. The request is etcd's
 //! `Compact` with the target revision in its metadata.
 
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use super::service::KvService;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
+use protocol::etcdserverpb::CompactionResponse;
 use state::auth::AccessRequest;
 use state::machine::{self, Reply};
-use protocol::etcdserverpb::CompactionResponse;
 use tonic::metadata::AsciiMetadataValue;
 
 /// Metadata key of a `Compact` call that skips to the given revision and compacts nothing.
 pub const SKIP_METADATA: &str = "placement-skip-to";
 
-impl Context {
+impl KvService {
     /// Skips to the revision that `target` names, if every member can apply that.
     pub(super) async fn skip_to(
         &self,
@@ -25,10 +25,15 @@ impl Context {
             .ok_or(ServiceError::Invalid(
                 "placement-skip-to must be a revision from 1 to 2^62",
             ))?;
-        self.authorize(AccessRequest::AllData)?;
-        self.require_feature(machine::SKIP_FEATURE, deadline)
+        self.raft.authorize(AccessRequest::AllData)?;
+        self.members
+            .require_feature(machine::SKIP_FEATURE, deadline)
             .await?;
-        match self.write(machine::encode_skip(target), deadline).await? {
+        match self
+            .raft
+            .write(machine::encode_skip(target), deadline)
+            .await?
+        {
             Reply::Compact(reply) => Ok(reply?),
             _ => Err(ServiceError::unexpected_reply()),
         }

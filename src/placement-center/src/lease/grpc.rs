@@ -1,11 +1,11 @@
 //! `etcdserverpb.Lease`. A missing lease is not an error: a keep-alive returns TTL 0, and `LeaseTimeToLive` TTL -1.
 
-use state::lease::TimeToLive;
+use super::service::LeaseService;
+use crate::error::{Outcome, ServiceError};
+use crate::raft::Deadline;
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::{Outcome, ServiceError};
 use futures::stream::{self, FuturesUnordered, ReadyChunks, Stream, StreamExt};
 use protocol::etcdserverpb::lease_server::Lease;
 use protocol::etcdserverpb::{
@@ -13,6 +13,7 @@ use protocol::etcdserverpb::{
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
 };
+use state::lease::TimeToLive;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,28 +24,14 @@ const RENEWALS_MAX: usize = 256;
 /// Maximum expiring leases that one stream waits for. At the limit it stops reading requests.
 const EXPIRING_MAX: usize = 1024;
 
-/// The service.
-#[derive(Clone)]
-pub struct LeaseService {
-    context: Arc<Context>,
-}
-
-impl LeaseService {
-    /// Serves the leases of `context`.
-    pub fn new(context: Arc<Context>) -> LeaseService {
-        LeaseService { context }
-    }
-
+impl Grpc<LeaseService> {
     /// Completes a header in which the state machine has set only the revision.
     fn complete_header(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
-        Some(
-            self.context
-                .header(header.map_or(0, |header| header.revision)),
-        )
+        Some(self.raft.header(header.map_or(0, |header| header.revision)))
     }
 
     fn header(&self) -> Option<ResponseHeader> {
-        Some(self.context.header(self.context.published().revision()))
+        Some(self.raft.header(self.raft.published.kv.revision()))
     }
 }
 
@@ -53,15 +40,15 @@ pub type KeepAliveStream =
     Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Lease for LeaseService {
+impl Lease for Grpc<LeaseService> {
     type LeaseKeepAliveStream = KeepAliveStream;
 
     async fn lease_grant(
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::LeaseGrant, request)?;
-        let reply = self.context.lease_grant(request, call.deadline()).await;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::LeaseGrant, request)?;
+        let reply = self.service.lease_grant(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| LeaseGrantResponse {
             header: self.complete_header(reply.header),
             ..reply
@@ -72,8 +59,8 @@ impl Lease for LeaseService {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::LeaseRevoke, request)?;
-        let reply = self.context.lease_revoke(request.id, call.deadline()).await;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::LeaseRevoke, request)?;
+        let reply = self.service.lease_revoke(request.id, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| LeaseRevokeResponse {
             header: self.complete_header(reply.header),
         }))
@@ -83,9 +70,9 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAliveStream>, Status> {
-        let (call, requests) = Call::etcd(&self.context, Rpc::LeaseKeepAlive, request)?;
+        let (call, requests) = Call::etcd(&self.frontend, Rpc::LeaseKeepAlive, request)?;
         let keep_alive = KeepAlive {
-            context: Arc::clone(&self.context),
+            service: Arc::clone(&self.service),
             call,
             requests: Some(requests.ready_chunks(RENEWALS_MAX)),
             responses: VecDeque::new(),
@@ -99,9 +86,9 @@ impl Lease for LeaseService {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::LeaseTimeToLive, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::LeaseTimeToLive, request)?;
         let LeaseTimeToLiveRequest { id, keys } = request;
-        let view = self.context.lease_view(id, keys, call.deadline()).await;
+        let view = self.service.lease_view(id, keys, call.deadline()).await;
         call.finish_etcd(view.map(|view| {
             let reply = LeaseTimeToLiveResponse {
                 header: self.header(),
@@ -125,8 +112,8 @@ impl Lease for LeaseService {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let (call, LeaseLeasesRequest {}) = Call::etcd(&self.context, Rpc::LeaseLeases, request)?;
-        let ids = self.context.visible_lease_ids(call.deadline()).await;
+        let (call, LeaseLeasesRequest {}) = Call::etcd(&self.frontend, Rpc::LeaseLeases, request)?;
+        let ids = self.service.visible_lease_ids(call.deadline()).await;
         call.finish_etcd(ids.map(|ids| LeaseLeasesResponse {
             header: self.header(),
             leases: ids.into_iter().map(|id| LeaseStatus { id }).collect(),
@@ -147,7 +134,7 @@ type Ending = Pin<Box<dyn Future<Output = Result<LeaseKeepAliveResponse, Service
 
 /// A keep-alive stream. It has no task of its own: the connection polls it when it can send.
 struct KeepAlive {
-    context: Arc<Context>,
+    service: Arc<LeaseService>,
     call: Call,
     /// `None` once the client has closed its side.
     requests: Option<ReadyChunks<Streaming<LeaseKeepAliveRequest>>>,
@@ -206,7 +193,7 @@ impl KeepAlive {
             }
         };
         tokio::select! {
-            () = self.context.draining.cancelled() => Event::Draining,
+            () = self.service.raft.draining.cancelled() => Event::Draining,
             Some(ended) = self.expiring.next() => Event::Ended(ended),
             batch = requests => Event::Requests(batch),
         }
@@ -221,7 +208,10 @@ impl KeepAlive {
             return Ok(());
         };
         // As in etcd, the response carries a revision from before the renewal.
-        let header = self.context.header(self.context.published().revision());
+        let header = self
+            .service
+            .raft
+            .header(self.service.raft.published.kv.revision());
         let response = move |id| {
             move |ttl| LeaseKeepAliveResponse {
                 header: Some(header),
@@ -232,7 +222,7 @@ impl KeepAlive {
         let mut ids = Vec::with_capacity(batch.len());
         for request in batch {
             let id = request?.id;
-            let may_renew = self.context.may_renew(id);
+            let may_renew = self.service.may_renew(id);
             match may_renew.map_err(ServiceError::into_etcd_status)? {
                 true => ids.push(id),
                 false => self.responses.push_back(response(id)(0)),
@@ -241,8 +231,8 @@ impl KeepAlive {
         if ids.is_empty() {
             return Ok(());
         }
-        let deadline = Deadline::after(self.context.limits().request_timeout);
-        let lives = self.context.query_leader(&ids, true, deadline).await;
+        let deadline = Deadline::after(self.service.raft.limits.request_timeout);
+        let lives = self.service.query_leader(&ids, true, deadline).await;
         let lives = lives.map_err(ServiceError::into_etcd_status)?;
         for (id, life) in ids.into_iter().zip(lives) {
             let response = response(id);
@@ -250,9 +240,9 @@ impl KeepAlive {
                 TimeToLive::Live { ttl, .. } => self.responses.push_back(response(ttl)),
                 TimeToLive::Missing => self.responses.push_back(response(0)),
                 TimeToLive::Expiring => {
-                    let context = Arc::clone(&self.context);
+                    let service = Arc::clone(&self.service);
                     let ending =
-                        async move { context.wait_for_lease_expiry(id).await.map(response) };
+                        async move { service.wait_for_lease_expiry(id).await.map(response) };
                     self.expiring.push(Box::pin(ending));
                 }
             }

@@ -1,22 +1,24 @@
 //! `/v1/leases`: the REST API of leases. Ids are hexadecimal, as in etcdctl.
 
+use super::service::LeaseService;
+use crate::audit::audit_change;
+use crate::error::ServiceError;
+use crate::raft::Deadline;
+use crate::server::http::Http;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::error::ApiError;
-use crate::kv::http::json::Key;
+use crate::server::http::json_body;
+use crate::server::http::key::Key;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
-use crate::server::http::{Shared, json_body};
-use crate::audit::audit_change;
-use state::kv::Rejection;
-use state::lease::TimeToLive;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use http::{StatusCode, Uri};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse};
 use serde::{Deserialize, Serialize};
+use state::kv::Rejection;
+use state::lease::TimeToLive;
 use utoipa::ToSchema;
 
 const HINT_ID: &str =
@@ -29,6 +31,9 @@ const KEYS: Parameter = Parameter::new(
     Values::Flag,
     "Includes the keys attached to the lease.",
 );
+
+/// The state of the handlers.
+type Shared = Http<LeaseService>;
 
 /// The routes.
 pub(crate) fn routes() -> Api<Shared> {
@@ -137,7 +142,7 @@ async fn grant(
     if ttl == 0 {
         return Err(ApiError::bad_request("ttl is 0", HINT_GRANT));
     }
-    let lease = new_lease(&shared, ttl, shared.deadline()).await?;
+    let lease = new_lease(&shared.service, ttl, shared.deadline()).await?;
     let granted = GrantedLease {
         id: shown(lease.id),
         ttl: lease.ttl,
@@ -147,13 +152,13 @@ async fn grant(
 
 /// Grants a lease with a random id.
 pub(crate) async fn new_lease(
-    shared: &Shared,
+    leases: &LeaseService,
     ttl: u64,
     deadline: Deadline,
 ) -> Result<LeaseGrantResponse, ServiceError> {
     let ttl = i64::try_from(ttl).map_err(|_| Rejection::LeaseTtlTooLarge)?;
     let request = LeaseGrantRequest { ttl, id: 0 };
-    shared.parts.context.lease_grant(request, deadline).await
+    leases.lease_grant(request, deadline).await
 }
 
 async fn renew(
@@ -163,10 +168,10 @@ async fn renew(
 ) -> Result<Json<GrantedLease>, ApiError> {
     Query::parse(&uri, &[])?;
     let id = named(name)?;
-    let context = &shared.parts.context;
-    let ttl = match context.keep_alive(&[id], shared.deadline()).await?.pop() {
+    let service = &shared.service;
+    let ttl = match service.keep_alive(&[id], shared.deadline()).await?.pop() {
         Some(TimeToLive::Live { ttl, .. }) => ttl,
-        Some(TimeToLive::Expiring) => context.wait_for_lease_expiry(id).await?,
+        Some(TimeToLive::Expiring) => service.wait_for_lease_expiry(id).await?,
         Some(TimeToLive::Missing) | None => 0,
     };
     match ttl {
@@ -183,7 +188,7 @@ async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<LeasePage>,
         Some(after) => parsed(&after)?.checked_add(1),
     };
     let (mut page, count) = {
-        let deadlines = shared.parts.context.leases().published().deadlines();
+        let deadlines = shared.service.leases.published().deadlines();
         let page = from.map(|from| deadlines.page(from, limit + 1));
         (page.unwrap_or_default(), deadlines.len())
     };
@@ -214,8 +219,8 @@ async fn one(
     let query = Query::parse(&uri, &[KEYS])?;
     let id = named(name)?;
     let with_keys = query.flag(KEYS)?;
-    let context = &shared.parts.context;
-    let view = context.lease_view(id, with_keys, shared.deadline()).await?;
+    let service = &shared.service;
+    let view = service.lease_view(id, with_keys, shared.deadline()).await?;
     let view = view.ok_or(ServiceError::Refused(Rejection::LeaseNotFound))?;
     Ok(Json(LeaseView {
         id: shown(id),
@@ -232,8 +237,8 @@ async fn revoke(
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
     let id = named(name)?;
-    let context = &shared.parts.context;
-    let revoking = context.lease_revoke(id, shared.deadline());
+    let service = &shared.service;
+    let revoking = service.lease_revoke(id, shared.deadline());
     let revoked = audit_change(&format!("revoke lease {id:x}"), revoking).await?;
     let revision = revoked.header.map_or(0, |header| header.revision);
     Ok(Changed::at(revision.cast_unsigned()))

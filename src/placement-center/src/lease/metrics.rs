@@ -6,7 +6,7 @@ use state::lease::LeaseReader;
 
 /// Writes the number of leases, their lifecycle counters and the expiry delay.
 pub fn leases(page: &mut Page, published: &LeaseReader) {
-    use crate::metrics::text::Kind::{Counter, Gauge};
+    use Kind::{Counter, Gauge};
     let held = published.deadlines().len();
     page.value(Gauge, "placement_leases", "Active leases.", held);
     let counters = &published.counters;

@@ -2,19 +2,20 @@
 //! forward to it.
 
 use super::controller::{self, Leases};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::{Outcome, ServiceError};
-use state::auth::{self, AccessRequest};
-use crate::raft::caller::Caller;
-use state::kv::Rejection;
-use state::lease::{self, TimeToLive};
-use state::machine::{self, Reply};
+use crate::raft::Caller;
+use crate::raft::Deadline;
+use crate::raft::Raft;
+use crate::raft::peers::LEASES;
 use bytes::Bytes;
 use consensus::ReadError;
 use protocol::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse,
 };
+use state::auth::{self, AccessRequest};
+use state::kv::Rejection;
+use state::lease::{self, TimeToLive};
+use state::machine::{self, Reply};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::View;
@@ -41,26 +42,29 @@ pub struct LeaseView {
     pub keys: Vec<Bytes>,
 }
 
-impl Context {
-    /// The leader's side of leases.
-    pub fn leases(&self) -> &Arc<Leases> {
-        &self.leases
-    }
+/// Grants, renews and revokes leases.
+pub(crate) struct LeaseService {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) leases: Arc<Leases>,
+    /// In seconds; long enough to survive a leader change.
+    pub(crate) lease_ttl_min: i64,
+}
 
+impl LeaseService {
     /// Grants a lease.
     ///
     /// # Errors
-    /// As for [`Context::put`], and [`ServiceError::TooManyLeases`].
-    pub async fn lease_grant(
+    /// As for [`LeaseService::put`], and [`ServiceError::TooManyLeases`].
+    pub(crate) async fn lease_grant(
         &self,
         request: LeaseGrantRequest,
         deadline: Deadline,
     ) -> Result<LeaseGrantResponse, ServiceError> {
-        self.check_quota()?;
+        self.raft.check_quota()?;
         if request.ttl > lease::TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge.into());
         }
-        if self.leases.published().deadlines().len() >= self.limits.leases_max {
+        if self.leases.published().deadlines().len() >= self.raft.limits.leases_max {
             return Err(ServiceError::TooManyLeases);
         }
         let ttl = request.ttl.max(self.lease_ttl_min);
@@ -70,7 +74,7 @@ impl Context {
                 id => id,
             };
             let command = machine::encode_lease_grant(LeaseGrantRequest { ttl, id });
-            match self.write(command, deadline).await? {
+            match self.raft.write(command, deadline).await? {
                 Reply::LeaseGrant(Err(Rejection::LeaseExists)) if request.id == 0 => {}
                 Reply::LeaseGrant(reply) => return Ok(reply?),
                 _ => return Err(ServiceError::unexpected_reply()),
@@ -82,31 +86,31 @@ impl Context {
     /// Revokes a lease and deletes its keys.
     ///
     /// # Errors
-    /// As for [`Context::put`].
-    pub async fn lease_revoke(
+    /// As for [`LeaseService::put`].
+    pub(crate) async fn lease_revoke(
         &self,
         id: i64,
         deadline: Deadline,
     ) -> Result<LeaseRevokeResponse, ServiceError> {
         let command = machine::encode_lease_revoke(LeaseRevokeRequest { id });
-        match self.write(command, deadline).await? {
+        match self.raft.write(command, deadline).await? {
             Reply::LeaseRevoke(reply) => Ok(reply?),
             _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
     /// Renews leases. One that has expired but is not revoked yet is [`TimeToLive::Expiring`];
-    /// see [`Context::wait_for_lease_expiry`].
+    /// see [`LeaseService::wait_for_lease_expiry`].
     ///
     /// # Errors
     /// Always safe to retry. The leases may have been renewed despite an error.
-    pub async fn keep_alive(
+    pub(crate) async fn keep_alive(
         &self,
         ids: &[i64],
         deadline: Deadline,
     ) -> Result<Vec<TimeToLive>, ServiceError> {
         for id in ids {
-            self.authorize(AccessRequest::Renewal(*id))?;
+            self.raft.authorize(AccessRequest::Renewal(*id))?;
         }
         self.query_leader(ids, true, deadline).await
     }
@@ -114,7 +118,7 @@ impl Context {
     /// Whether the caller may renew a lease. A denial is not an error, so that it does not fail the other renewals of a
     /// stream.
     pub(super) fn may_renew(&self, id: i64) -> Result<bool, ServiceError> {
-        match self.authorize(AccessRequest::Renewal(id)) {
+        match self.raft.authorize(AccessRequest::Renewal(id)) {
             Err(ServiceError::Auth(auth::Rejection::PermissionDenied)) => Ok(false),
             result => result.map(|()| true),
         }
@@ -124,8 +128,8 @@ impl Context {
     /// extended the lease.
     ///
     /// # Errors
-    /// As for [`Context::keep_alive`], or a timeout if the lease is not revoked.
-    pub async fn wait_for_lease_expiry(&self, id: i64) -> Result<i64, ServiceError> {
+    /// As for [`LeaseService::keep_alive`], or a timeout if the lease is not revoked.
+    pub(crate) async fn wait_for_lease_expiry(&self, id: i64) -> Result<i64, ServiceError> {
         let published = self.leases.published();
         for _ in 0..EXPIRY_POLLS_MAX {
             let mut changes = published.subscribe();
@@ -137,17 +141,17 @@ impl Context {
                 }
             };
             let poll_deadline = Deadline::after(EXPIRY_POLL_INTERVAL);
-            match poll_deadline.within(&self.abort, gone).await {
+            match poll_deadline.within(&self.raft.abort, gone).await {
                 Ok(()) => return Ok(0),
-                Err(crate::raft::deadline::Interrupted::Stopping) => {
+                Err(crate::raft::Interrupted::Stopping) => {
                     return Err(ServiceError::Stopping(Outcome::Unknown));
                 }
-                Err(crate::raft::deadline::Interrupted::TimedOut) => {}
+                Err(crate::raft::Interrupted::TimedOut) => {}
             }
             if !self.may_renew(id)? {
                 return Ok(0);
             }
-            let deadline = Deadline::after(self.limits.request_timeout);
+            let deadline = Deadline::after(self.raft.limits.request_timeout);
             match self.query_leader(&[id], true, deadline).await?.first() {
                 Some(TimeToLive::Live { ttl, .. }) => return Ok(*ttl),
                 Some(TimeToLive::Missing) | None => return Ok(0),
@@ -161,7 +165,7 @@ impl Context {
     ///
     /// # Errors
     /// See [`ServiceError::info`].
-    pub async fn lease_view(
+    pub(crate) async fn lease_view(
         self: &Arc<Self>,
         id: i64,
         with_keys: bool,
@@ -173,14 +177,14 @@ impl Context {
             Some(TimeToLive::Expiring) => (None, 0),
         };
         // This member may not have reached the state that the leader's response reflects.
-        self.read_barrier(deadline).await?;
+        self.raft.read_barrier(deadline).await?;
         let Some(facts) = self.leases.published().deadlines().info(id) else {
             return Ok(None);
         };
         let keys = if with_keys {
-            let claim = self.claim(AccessRequest::LeaseKeys(id));
+            let claim = self.raft.claim(AccessRequest::LeaseKeys(id));
             let reading = move |view: &View| Ok(lease::keys(view, id)?);
-            self.read(claim, true, deadline, reading).await?
+            self.raft.read(claim, true, deadline, reading).await?
         } else {
             Vec::new()
         };
@@ -192,42 +196,42 @@ impl Context {
     }
 
     /// The locally known lease ids, ordered by their locally known expiry.
-    pub fn lease_ids(&self) -> Vec<i64> {
+    pub(crate) fn lease_ids(&self) -> Vec<i64> {
         let mut ends = self.leases.published().deadlines().ends();
         ends.sort_unstable();
         ends.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// The [`Context::lease_ids`] whose keys the caller may read. A lease without keys is visible only to `root`,
+    /// The [`LeaseService::lease_ids`] whose keys the caller may read. A lease without keys is visible only to `root`,
     /// because knowing its id is enough to revoke it.
     ///
     /// # Errors
     /// See [`ServiceError::info`].
-    pub async fn visible_lease_ids(
+    pub(crate) async fn visible_lease_ids(
         self: &Arc<Self>,
         deadline: Deadline,
     ) -> Result<Vec<i64>, ServiceError> {
         // A lease granted through the leader may not be applied here yet. Without a leader, use the local state.
-        if self.handle.status().leader.is_some() {
-            self.read_barrier(deadline).await?;
+        if self.raft.handle.status().leader.is_some() {
+            self.raft.read_barrier(deadline).await?;
         }
         let mut ids = self.lease_ids();
-        if !self.auth().is_enforced() || self.authorize(AccessRequest::AllData).is_ok() {
+        if !self.raft.auth().is_enforced() || self.raft.authorize(AccessRequest::AllData).is_ok() {
             return Ok(ids);
         }
         let caller = Caller::current().ok_or(auth::Rejection::UserEmpty)?;
-        let context = Arc::clone(self);
+        let service = Arc::clone(self);
         let is_visible = move |id: &i64, view: &View| {
-            let claim = context.claim(AccessRequest::LeaseKeys(*id));
+            let claim = service.raft.claim(AccessRequest::LeaseKeys(*id));
             lease::keys(view, *id).is_ok_and(|keys| !keys.is_empty())
-                && context.authorize_read(&claim, view).is_ok()
+                && service.raft.authorize_read(&claim, view).is_ok()
         };
         let filter = move |view: &View| {
             caller.serve_now(|| ids.retain(|id| is_visible(id, view)));
             Ok(ids)
         };
-        let claim = self.claim(AccessRequest::AnyUser);
-        self.read(claim, true, deadline, filter).await
+        let claim = self.raft.claim(AccessRequest::AnyUser);
+        self.raft.read(claim, true, deadline, filter).await
     }
 
     /// Gets the state of leases from the leader, renewing them if `renew`, and retries across leader changes. The
@@ -238,21 +242,21 @@ impl Context {
         renew: bool,
         deadline: Deadline,
     ) -> Result<Vec<TimeToLive>, ServiceError> {
-        let leader_deadline = deadline.no_later_than(self.leader_wait);
+        let leader_deadline = deadline.no_later_than(self.raft.leader_wait);
         loop {
             let attempt = self.try_query_leader(ids, renew);
-            match deadline.within(&self.abort, attempt).await {
+            match deadline.within(&self.raft.abort, attempt).await {
                 Ok(Some(lives)) => return Ok(lives),
                 Ok(None) => {}
-                Err(crate::raft::deadline::Interrupted::TimedOut) => {
+                Err(crate::raft::Interrupted::TimedOut) => {
                     return Err(ServiceError::TimedOut(Outcome::Unknown));
                 }
-                Err(crate::raft::deadline::Interrupted::Stopping) => {
+                Err(crate::raft::Interrupted::Stopping) => {
                     return Err(ServiceError::Stopping(Outcome::Unknown));
                 }
             }
-            let next_leader = timeout(RETRY_PAUSE, self.handle.leader_changed());
-            let waited = leader_deadline.within(&self.abort, next_leader).await;
+            let next_leader = timeout(RETRY_PAUSE, self.raft.handle.leader_changed());
+            let waited = leader_deadline.within(&self.raft.abort, next_leader).await;
             if waited.is_err() {
                 return Err(ServiceError::NoLeader);
             }
@@ -261,9 +265,9 @@ impl Context {
 
     /// Makes one attempt; `None` if there is no leader or it failed.
     async fn try_query_leader(&self, ids: &[i64], renew: bool) -> Option<Vec<TimeToLive>> {
-        match self.handle.status().leader {
+        match self.raft.handle.status().leader {
             None => None,
-            Some(leader) if leader == self.identity.node_id => {
+            Some(leader) if leader == self.raft.identity.node_id => {
                 let lives = match renew {
                     true => self.leases.renew(ids).await,
                     false => self.leases.lives(ids).await,
@@ -276,7 +280,7 @@ impl Context {
             }
             Some(leader) => {
                 let request = controller::encode_request(ids, renew);
-                let response = self.forward.forward_lease_request(leader, request).await;
+                let response = self.raft.peers.request(leader, LEASES, &request).await;
                 controller::decode_response(response.ok()?.ok()?, ids.len())
             }
         }

@@ -14,11 +14,11 @@ mod trigger;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
+use crate::audit::AuditLog;
+use crate::monitoring::log_level::LogLevel;
 use log::LevelFilter;
 use log4rs::Handle;
 use log4rs::config::{Config, Logger, Root};
-use crate::audit::AuditLog;
-use crate::monitoring::log_level::LogLevel;
 
 use crate::config::settings::{Effective, Origin};
 use appender::Mode;

@@ -1,15 +1,15 @@
 //! Lists, activates and clears alarms, and rejects requests on a corrupt member.
 
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use super::MaintenanceService;
+use crate::audit::audit_change;
 use crate::error::ServiceError;
 use crate::error::admin::AdminError;
-use crate::audit::audit_change;
-use state::auth::AccessRequest;
-use state::integrity::{self, Alarm, AlarmKind};
-use state::machine;
+use crate::raft::Deadline;
 use bytes::Bytes;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
+use state::auth::AccessRequest;
+use state::integrity::{Alarm, AlarmKind};
+use state::machine;
 use std::time::Duration;
 
 /// Limit on active alarms: two per member of the largest cluster, plus room for unknown member ids.
@@ -17,40 +17,13 @@ const ALARMS_MAX: usize = 256;
 /// How long a listing waits for a read barrier. A member without a quorum must still respond.
 const BARRIER_TIME: Duration = Duration::from_millis(500);
 
-impl Context {
-    /// Alarms and the results of the corruption checks.
-    pub fn integrity(&self) -> &integrity::IntegrityReader {
-        &self.published.integrity
-    }
-
-    /// Returns why this member's state is corrupt, including corruption that a read has just found; `None` if healthy.
-    pub fn corruption(&self) -> Option<String> {
-        if let Some(fault) = self.state.corruption() {
-            self.integrity().set_fault(fault);
-        }
-        self.integrity().corruption(self.identity.node_id)
-    }
-
-    /// Refuses a request for data on a corrupt member. One atomic load while there is no alarm.
-    ///
-    /// # Errors
-    /// [`ServiceError::Corrupt`].
-    pub(crate) fn check_integrity(&self) -> Result<(), ServiceError> {
-        let corruption = self.integrity().corruption(self.identity.node_id);
-        corruption.map_or(Ok(()), |_| Err(ServiceError::Corrupt))
-    }
-
-    /// Whether writes that grow the store are refused: it is over its quota, or NOSPACE was activated.
-    pub fn is_out_of_space(&self) -> bool {
-        self.is_over_quota() || self.integrity().has_nospace_alarm()
-    }
-
+impl MaintenanceService {
     /// The active alarms as this member knows them, with its own NOSPACE while the store is over its quota.
-    pub fn alarms(&self) -> Vec<Alarm> {
-        let member_id = self.identity.node_id;
-        let mut alarms = self.integrity().report(member_id).alarms;
+    pub(crate) fn alarms(&self) -> Vec<Alarm> {
+        let member_id = self.raft.identity.node_id;
+        let mut alarms = self.raft.integrity().report(member_id).alarms;
         let kind = AlarmKind::Nospace;
-        if self.is_over_quota() && !alarms.contains(&Alarm { member_id, kind }) {
+        if self.raft.is_over_quota() && !alarms.contains(&Alarm { member_id, kind }) {
             alarms.push(Alarm { member_id, kind });
         }
         alarms
@@ -83,9 +56,9 @@ impl Context {
             }
         };
         for alarm in &alarms {
-            if self.integrity().is_active(*alarm) != (action == AlarmAction::Activate) {
+            if self.raft.integrity().is_active(*alarm) != (action == AlarmAction::Activate) {
                 let changing = async {
-                    self.authorize(AccessRequest::AllData)?;
+                    self.raft.authorize(AccessRequest::AllData)?;
                     self.write_integrity(machine::encode_alarm(action, *alarm), deadline)
                         .await
                 };
@@ -97,9 +70,10 @@ impl Context {
     }
 
     async fn catch_up(&self, deadline: Deadline) {
-        if self.handle.status().leader.is_some() {
+        if self.raft.handle.status().leader.is_some() {
             // On failure, fall back to the local state.
             let _ = self
+                .raft
                 .read_barrier(deadline.no_later_than(BARRIER_TIME))
                 .await;
         }
@@ -121,6 +95,6 @@ impl Context {
                 return Err(AdminError::Refused(reason).into());
             }
         }
-        self.write(command, deadline).await.map(drop)
+        self.raft.write(command, deadline).await.map(drop)
     }
 }

@@ -1,17 +1,17 @@
 //! `etcdserverpb.Maintenance`. All RPCs are local to this member, except alarms and leadership transfer.
 
-use super::snapshot::{self, BackupStream};
-use crate::server::etcd::ETCD_API_VERSION;
+use super::MaintenanceService;
 use super::downgrade;
+use super::snapshot::{self, BackupStream};
+use crate::error::ServiceError;
 use crate::error::admin::AdminError;
 use crate::members::MemberRef;
-use crate::audit::audited;
-use state::integrity::AlarmKind;
+use crate::members::audit::audited;
+use crate::raft::Deadline;
+use crate::server::etcd::ETCD_API_VERSION;
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use protocol::etcdserverpb::maintenance_server::Maintenance;
 use protocol::etcdserverpb::{
@@ -19,6 +19,7 @@ use protocol::etcdserverpb::{
     DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, StatusRequest, StatusResponse,
 };
+use state::integrity::AlarmKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
@@ -26,18 +27,7 @@ use tonic::{Request, Response, Status};
 /// Time limit for `HashKV`, which reads the whole store.
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The service.
-#[derive(Clone)]
-pub struct MaintenanceService {
-    context: Arc<Context>,
-}
-
-impl MaintenanceService {
-    /// Serves the state of this member.
-    pub fn new(context: Arc<Context>) -> MaintenanceService {
-        MaintenanceService { context }
-    }
-
+impl Grpc<MaintenanceService> {
     async fn alarms(
         &self,
         request: AlarmRequest,
@@ -48,24 +38,24 @@ impl MaintenanceService {
         AlarmType::try_from(request.alarm)
             .map_err(|_| ServiceError::Invalid("unknown alarm type"))?;
         let which = (request.member_id, AlarmKind::from_wire(request.alarm));
-        let alarms = self.context.alarm(action, which, deadline).await?;
+        let alarms = self.service.alarm(action, which, deadline).await?;
         Ok(AlarmResponse {
-            header: Some(self.context.header(self.context.published().revision())),
+            header: Some(self.raft.header(self.raft.published.kv.revision())),
             alarms: alarms.into_iter().map(AlarmMember::from).collect(),
         })
     }
 
     fn status(&self) -> StatusResponse {
-        let context = &self.context;
-        let status = context.handle().status();
-        let logical_bytes = saturated(context.published().logical_bytes());
+        let service = &self.service;
+        let status = service.raft.handle.status();
+        let logical_bytes = saturated(service.raft.published.kv.logical_bytes());
         let mut errors = Vec::new();
         if status.leader.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
-        errors.extend(context.alarms().iter().map(|alarm| format!("{alarm} ")));
+        errors.extend(service.alarms().iter().map(|alarm| format!("{alarm} ")));
         StatusResponse {
-            header: Some(context.header(context.published().revision())),
+            header: Some(service.raft.header(service.raft.published.kv.revision())),
             version: ETCD_API_VERSION.to_owned(),
             // Report the size that the quota counts, since clients compare the two. Never 0: etcdctl divides by it.
             db_size: logical_bytes.max(1),
@@ -76,31 +66,31 @@ impl MaintenanceService {
             errors,
             db_size_in_use: logical_bytes,
             is_learner: status.learners.contains(&status.node_id),
-            db_size_quota: saturated(context.quota_bytes()),
+            db_size_quota: saturated(service.raft.quota_bytes),
             // The version of etcd's own file format, which does not exist here.
             storage_version: String::new(),
         }
     }
 }
 
-impl MaintenanceService {
+impl Grpc<MaintenanceService> {
     /// Transfers Raft leadership. As in etcd, the request must be sent to the leader.
     async fn transfer_leadership(
         &self,
         target: u64,
         deadline: Deadline,
     ) -> Result<MoveLeaderResponse, ServiceError> {
-        let context = &self.context;
-        let status = context.handle().status();
-        if status.leader != Some(context.identity().node_id) {
+        let service = &self.service;
+        let status = service.raft.handle.status();
+        if status.leader != Some(service.raft.identity.node_id) {
             return Err(ServiceError::NotLeading);
         }
         if !status.voters.contains(&target) {
             return Err(AdminError::CannotLead(target).into());
         }
-        let transfer = context.admin.transfer(Some(MemberRef::Id(target)));
+        let transfer = service.admin.transfer(Some(MemberRef::Id(target)));
         let moving = async {
-            let moved = deadline.within(&context.abort, transfer).await;
+            let moved = deadline.within(&service.raft.abort, transfer).await;
             moved.unwrap_or_else(|_| Err(AdminError::Unknown("timed out".to_owned())))
         };
         audited(&format!("transfer leadership to member {target}"), moving).await?;
@@ -114,14 +104,14 @@ fn saturated(bytes: u64) -> i64 {
 }
 
 #[tonic::async_trait]
-impl Maintenance for MaintenanceService {
+impl Maintenance for Grpc<MaintenanceService> {
     type SnapshotStream = BackupStream;
 
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Alarm, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Alarm, request)?;
         let alarms = self.alarms(request, call.deadline()).await;
         call.finish_etcd(alarms)
     }
@@ -131,7 +121,7 @@ impl Maintenance for MaintenanceService {
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
         // Must work without a leader, so `hasleader` is ignored.
-        let (call, StatusRequest {}) = Call::native(&self.context, Rpc::Status, request)?;
+        let (call, StatusRequest {}) = Call::native(&self.frontend, Rpc::Status, request)?;
         call.finish_etcd(Ok(self.status()))
     }
 
@@ -140,23 +130,23 @@ impl Maintenance for MaintenanceService {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<BackupStream>, Status> {
         // A member without a quorum must still be able to export its state.
-        let (call, SnapshotRequest {}) = Call::native(&self.context, Rpc::Snapshot, request)?;
-        snapshot::open(Arc::clone(&self.context), call).await
+        let (call, SnapshotRequest {}) = Call::native(&self.frontend, Rpc::Snapshot, request)?;
+        snapshot::open(Arc::clone(&self.service), call).await
     }
 
     async fn defragment(
         &self,
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let (call, DefragmentRequest {}) = Call::etcd(&self.context, Rpc::Defragment, request)?;
-        let reclaimed = self.context.reclaim(call.deadline()).await;
+        let (call, DefragmentRequest {}) = Call::etcd(&self.frontend, Rpc::Defragment, request)?;
+        let reclaimed = self.service.reclaim(call.deadline()).await;
         // etcd sends no header here.
         call.finish_etcd(reclaimed.map(|()| DefragmentResponse { header: None }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let (call, HashRequest {}) = Call::etcd(&self.context, Rpc::Hash, request)?;
-        call.finish_etcd(Ok(self.context.applied_hash()))
+        let (call, HashRequest {}) = Call::etcd(&self.frontend, Rpc::Hash, request)?;
+        call.finish_etcd(Ok(self.service.applied_hash()))
     }
 
     async fn hash_kv(
@@ -164,15 +154,15 @@ impl Maintenance for MaintenanceService {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let deadline = Deadline::of_request(request.metadata(), HASH_TIMEOUT);
-        let (call, request) = Call::etcd(&self.context, Rpc::HashKV, request)?;
-        call.finish_etcd(self.context.history_hash(request, deadline).await)
+        let (call, request) = Call::etcd(&self.frontend, Rpc::HashKV, request)?;
+        call.finish_etcd(self.service.history_hash(request, deadline).await)
     }
 
     async fn move_leader(
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::MoveLeader, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::MoveLeader, request)?;
         let moved = self
             .transfer_leadership(request.target_id, call.deadline())
             .await;
@@ -183,7 +173,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Downgrade, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Downgrade, request)?;
         call.finish_etcd(downgrade::handle(&request))
     }
 }

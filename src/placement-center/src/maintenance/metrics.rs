@@ -1,10 +1,10 @@
 //! The metrics of alarms and corruption checks.
 
 use crate::metrics::text::{Kind, Page};
-use crate::raft::Context;
+use crate::raft::Raft;
 
 /// Whether this member is corrupt or out of space, and how far its state was verified.
-pub fn alarms(page: &mut Page, context: &Context) {
+pub fn alarms(page: &mut Page, raft: &Raft) {
     let name = "placement_alarm";
     page.family(
         Kind::Gauge,
@@ -14,14 +14,14 @@ pub fn alarms(page: &mut Page, context: &Context) {
     page.sample(
         name,
         &[("alarm", "CORRUPT")],
-        u8::from(context.corruption().is_some()),
+        u8::from(raft.corruption().is_some()),
     );
     page.sample(
         name,
         &[("alarm", "NOSPACE")],
-        u8::from(context.is_out_of_space()),
+        u8::from(raft.is_out_of_space()),
     );
-    let report = context.integrity().report(context.identity().node_id);
+    let report = raft.integrity().report(raft.identity.node_id);
     page.value(
         Kind::Gauge,
         "placement_verified_index",

@@ -1,13 +1,13 @@
 //! The task that scans this member's data, compares the members' hashes on the leader, and acts on corruption.
 
-use state::integrity::{Alarm, IntegrityReader, StateHash, hash};
-use crate::members::{Admin, NodeStatus};
-use state::machine;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use super::MaintenanceService;
 use crate::error::ServiceError;
+use crate::members::NodeStatus;
+use crate::raft::Deadline;
 use consensus::Role;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
+use state::integrity::{Alarm, IntegrityReader, StateHash, hash};
+use state::machine;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,15 +22,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const HASH_WAIT_MIN: Duration = Duration::from_secs(60);
 
 /// The dependencies of the integrity task.
-pub struct Monitor {
+pub(crate) struct Monitor {
     /// The services of this member.
-    pub context: Arc<Context>,
-    /// Provides the other members' status.
-    pub admin: Arc<dyn Admin>,
+    pub(crate) service: Arc<MaintenanceService>,
     /// This member's log.
-    pub log: LogStore,
+    pub(crate) log: LogStore,
     /// Time between two checks; zero disables them.
-    pub interval: Duration,
+    pub(crate) interval: Duration,
 }
 
 impl Monitor {
@@ -38,7 +36,7 @@ impl Monitor {
     ///
     /// # Errors
     /// When a scan panicked.
-    pub async fn run(self, stop: CancellationToken) -> Result<(), JoinError> {
+    pub(crate) async fn run(self, stop: CancellationToken) -> Result<(), JoinError> {
         tokio::select! {
             scanned = self.scan_on_request(&stop) => scanned,
             never = self.compare_periodically() => match never {},
@@ -47,11 +45,11 @@ impl Monitor {
     }
 
     fn integrity(&self) -> &IntegrityReader {
-        self.context.integrity()
+        self.service.raft.integrity()
     }
 
     fn deadline(&self) -> Deadline {
-        Deadline::after(self.context.limits().request_timeout)
+        Deadline::after(self.service.raft.limits.request_timeout)
     }
 
     /// Scans at the start, when the leader requests a hash, and without a request after two intervals.
@@ -60,7 +58,7 @@ impl Monitor {
         let mut is_due = is_enabled;
         loop {
             if is_due {
-                self.integrity().request_scan(self.context.state());
+                self.integrity().request_scan(&self.service.raft.state);
             }
             let requested = tokio::select! {
                 () = stop.cancelled() => return Ok(()),
@@ -103,12 +101,12 @@ impl Monitor {
         }
         loop {
             sleep(self.interval).await;
-            let status = self.context.handle().status();
+            let status = self.service.raft.handle.status();
             if status.role != Role::Leader {
                 continue;
             }
             if status.voters.len() + status.learners.len() == 1 {
-                self.integrity().request_scan(self.context.state());
+                self.integrity().request_scan(&self.service.raft.state);
             } else if let Err(failure) = self.compare(status.last_index, &status.voters).await {
                 log::info!("skipped the comparison of state hashes: {failure}");
             }
@@ -118,14 +116,14 @@ impl Monitor {
     /// Makes all members hash their state at one index above `after`, and raises CORRUPT for those that differ.
     async fn compare(&self, after: u64, voters: &[u64]) -> Result<(), ServiceError> {
         let command = machine::encode_hash_state();
-        self.context
+        self.service
             .write_integrity(command, self.deadline())
             .await?;
         let wait_until = Instant::now() + self.interval.max(HASH_WAIT_MIN);
-        let own_id = self.context.identity().node_id;
+        let own_id = self.service.raft.identity.node_id;
         let (index, hashes) = loop {
             sleep(POLL_INTERVAL).await;
-            let members = self.admin.status_all().await?;
+            let members = self.service.admin.status_all().await?;
             let members = members.into_iter().filter_map(|(_, status)| status.ok());
             let members: Vec<_> = members.filter_map(newest_hash).collect();
             // A corrupt leader is about to transfer leadership.
@@ -155,16 +153,16 @@ impl Monitor {
 
     async fn activate(&self, alarm: Alarm) -> Result<(), ServiceError> {
         let command = machine::encode_alarm(AlarmAction::Activate, alarm);
-        self.context.write_integrity(command, self.deadline()).await
+        self.service.write_integrity(command, self.deadline()).await
     }
 
     /// Replicates the alarm for corruption in this member's files, and transfers leadership to a member without an
     /// alarm.
     async fn contain_corruption(&self) -> Infallible {
-        let own_alarm = Alarm::corrupt(self.context.identity().node_id);
+        let own_alarm = Alarm::corrupt(self.service.raft.identity.node_id);
         loop {
             sleep(POLL_INTERVAL).await;
-            if self.context.corruption().is_none() {
+            if self.service.raft.corruption().is_none() {
                 continue;
             }
             let integrity = self.integrity();
@@ -174,7 +172,7 @@ impl Monitor {
             {
                 log::debug!("raise {own_alarm}: {failure}");
             }
-            let status = self.context.handle().status();
+            let status = self.service.raft.handle.status();
             let is_sound = |id| {
                 [id, 0]
                     .into_iter()
@@ -187,8 +185,8 @@ impl Monitor {
                 .min_by_key(|(silent_ticks, _)| *silent_ticks)
                 .filter(|(silent_ticks, _)| *silent_ticks <= 1);
             if let Some((_, id)) = successor {
-                let transfer = self.context.handle().transfer_leader(Some(id));
-                let result = timeout(self.context.limits().request_timeout, transfer).await;
+                let transfer = self.service.raft.handle.transfer_leader(Some(id));
+                let result = timeout(self.service.raft.limits.request_timeout, transfer).await;
                 log::warn!(
                     "transfer of leadership from this corrupt member to member {id}: {result:?}"
                 );

@@ -1,10 +1,10 @@
 //! `Maintenance.Snapshot`: streams a backup in the chunks that etcd clients expect. Requests continue meanwhile, but
 //! the storage snapshot pins the space of data deleted during the transfer.
 
+use super::MaintenanceService;
 use super::backup::file::{self, Header};
-use crate::server::grpc::call::Call;
-use crate::raft::Context;
 use crate::error::{Outcome, ServiceError};
+use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use consensus::ProposeError;
 use futures::stream::{self, Stream};
@@ -33,7 +33,7 @@ enum ReaderMessage {
 }
 
 struct BackupSender {
-    context: Arc<Context>,
+    service: Arc<MaintenanceService>,
     call: Call,
     chunks_rx: mpsc::Receiver<Result<ReaderMessage, storage::Error>>,
     header: ResponseHeader,
@@ -47,15 +47,15 @@ struct BackupSender {
 /// Takes a snapshot that includes every acknowledged write. Without a leader that cannot be established, and the backup
 /// holds this member's local state.
 pub(super) async fn open(
-    context: Arc<Context>,
+    service: Arc<MaintenanceService>,
     call: Call,
 ) -> Result<Response<BackupStream>, Status> {
-    let frozen = match take_snapshot(&context, &call).await {
+    let frozen = match take_snapshot(&service, &call).await {
         Ok(frozen) => frozen,
         Err(failure) => return call.finish_etcd(Err(failure)),
     };
     let (chunks_tx, chunks_rx) = mpsc::channel(CHUNKS_AHEAD);
-    let cluster_id = context.identity().cluster_id;
+    let cluster_id = service.raft.identity.cluster_id;
     // The reader stops at the latest when the stream drops the receiver.
     drop(tokio::task::spawn_blocking(move || {
         let (snapshot, _permit) = frozen;
@@ -64,8 +64,8 @@ pub(super) async fn open(
         }
     }));
     let sender = BackupSender {
-        header: context.header(0),
-        context,
+        header: service.raft.header(0),
+        service,
         call,
         chunks_rx,
         chunk: Bytes::new(),
@@ -76,15 +76,15 @@ pub(super) async fn open(
 }
 
 async fn take_snapshot(
-    context: &Context,
+    service: &MaintenanceService,
     call: &Call,
 ) -> Result<(Snapshot, OwnedSemaphorePermit), ServiceError> {
-    let permit = Arc::clone(&context.backups).try_acquire_owned();
+    let permit = Arc::clone(&service.backups).try_acquire_owned();
     let permit = permit.map_err(|_| ServiceError::Propose(ProposeError::Overloaded))?;
-    if context.handle().status().leader.is_some() {
-        context.read_barrier(call.deadline()).await?;
+    if service.raft.handle.status().leader.is_some() {
+        service.raft.read_barrier(call.deadline()).await?;
     }
-    let snapshot = context.state().snapshot();
+    let snapshot = service.raft.state.snapshot();
     Ok((snapshot.map_err(state::kv::ReadFailure::from)?, permit))
 }
 
@@ -147,11 +147,11 @@ impl BackupSender {
         while self.chunk.is_empty() {
             let message = tokio::select! {
                 message = self.chunks_rx.recv() => message,
-                () = self.context.abort.cancelled() => return Err(ServiceError::Stopping(Outcome::NotApplied)),
+                () = self.service.raft.abort.cancelled() => return Err(ServiceError::Stopping(Outcome::NotApplied)),
             };
             match message.transpose().map_err(state::kv::ReadFailure::from)? {
                 Some(ReaderMessage::Start { revision, length }) => {
-                    self.header = self.context.header(revision);
+                    self.header = self.service.raft.header(revision);
                     self.remaining = length;
                 }
                 Some(ReaderMessage::Chunk(chunk)) => self.chunk = chunk,

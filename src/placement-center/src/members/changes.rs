@@ -5,12 +5,12 @@ use super::cluster::RETRY_DELAY;
 use super::wire::Response;
 use super::{AddMember, Cluster, MemberRef, RestartCheck};
 use crate::error::admin::AdminError;
-use state::integrity::Alarm;
-use state::members::MemberRecord;
 use bytes::Bytes;
 use consensus::{ChangeError, ChangeRefused, MemberChange, TransferError};
 use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
+use state::integrity::Alarm;
+use state::members::MemberRecord;
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum lag, in entries, of a voter that counts towards the quorum during another member's restart.

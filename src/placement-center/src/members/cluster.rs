@@ -1,18 +1,22 @@
 //! The production implementation of [`Admin`]. Any member accepts a request and forwards it to the leader if needed.
 
 use super::wire::{Request, Response};
-use super::{AddMember, Admin, AdminFuture, AuditEntry, AuditLogs, MemberRef, MemberRole, MemberStats, MemberView, MembersView, NodeStatus, ProgressView, RestartCheck};
+use super::{
+    AddMember, Admin, AdminFuture, AuditLogs, MemberRef, MemberRole, MemberStats, MemberView,
+    MembersView, NodeStatus, ProgressView, RestartCheck,
+};
+use crate::audit::AuditEntry;
+use crate::audit::{self, AuditLog};
 use crate::error::admin::AdminError;
-use crate::audit::{AuditLog, self};
-use state::machine::{Reply, StateReaders};
-use state::members::{MemberRecord, Members};
-use crate::node::peers::{ADMINISTRATION, Requester};
-use replica::peer::{LinkState, LinkStatus, Transport};
-use state::watch::{self, ListRequest};
+use crate::raft::peers::{ADMINISTRATION, Requester};
 use bytes::Bytes;
 use consensus::{Handle, Role, Status};
 use prost::Message;
 use protocol::placement::internal::v1::{JoinReply, JoinRequest};
+use replica::peer::{LinkState, LinkStatus, Transport};
+use state::machine::{Reply, StateReaders};
+use state::members::{MemberRecord, Members};
+use state::watch::{self, ListRequest};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -406,8 +410,7 @@ impl Admin for Cluster {
     }
 
     fn links(&self) -> Vec<LinkStatus> {
-        let transport = self.requester.transport();
-        transport.map(Transport::status).unwrap_or_default()
+        self.requester.links()
     }
 
     fn status(&self) -> AdminFuture<'_, NodeStatus> {

@@ -1,11 +1,11 @@
 //! Keeps commands out of the log until every member can apply them.
 
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use super::service::MembersService;
 use crate::error::ServiceError;
 use crate::error::admin::AdminError;
+use crate::raft::Deadline;
 
-impl Context {
+impl MembersService {
     /// Checks that every member reports `feature`.
     ///
     /// # Errors
@@ -16,7 +16,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
         // The member list must be current.
-        self.read_barrier(deadline).await?;
+        self.raft.read_barrier(deadline).await?;
         for (member, status) in self.admin.status_all().await.map_err(ServiceError::Admin)? {
             let problem = match status {
                 Ok(status) if status.features.iter().any(|it| it == feature) => continue,

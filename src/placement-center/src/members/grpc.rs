@@ -1,54 +1,43 @@
 //! `etcdserverpb.Cluster`: lists and changes members. As in etcd, its response headers carry no revision.
 
+use super::service::MembersService;
+use crate::error::ServiceError;
+use crate::raft::Deadline;
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
 use protocol::etcdserverpb::cluster_server::Cluster;
 use protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
-use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// The service.
-#[derive(Clone)]
-pub struct ClusterService {
-    context: Arc<Context>,
-}
-
-impl ClusterService {
-    /// Serves the members of `context`'s group.
-    pub fn new(context: Arc<Context>) -> ClusterService {
-        ClusterService { context }
-    }
-
+impl Grpc<MembersService> {
     async fn list(
         &self,
         request: MemberListRequest,
         deadline: Deadline,
     ) -> Result<MemberListResponse, ServiceError> {
         if request.linearizable {
-            self.context.read_barrier(deadline).await?;
+            self.raft.read_barrier(deadline).await?;
         }
-        let status = self.context.handle().status();
+        let status = self.raft.handle.status();
         let voters = status.voters.iter().map(|id| self.member(*id, false));
         let learners = status.learners.iter().map(|id| self.member(*id, true));
         let mut members: Vec<Member> = voters.chain(learners).collect();
         members.sort_unstable_by_key(|member| member.id);
         Ok(MemberListResponse {
-            header: Some(self.context.header(0)),
+            header: Some(self.raft.header(0)),
             members,
         })
     }
 
     /// A member that has not announced itself has no name and no client URL, like an unstarted member in etcd.
     fn member(&self, id: u64, is_learner: bool) -> Member {
-        let identity = self.context.identity();
-        let known = self.context.members();
+        let identity = &self.raft.identity;
+        let known = self.raft.members();
         match known.get(id) {
             Some(record) if !record.instance.is_empty() => Member {
                 id,
@@ -80,13 +69,13 @@ impl ClusterService {
 }
 
 #[tonic::async_trait]
-impl Cluster for ClusterService {
+impl Cluster for Grpc<MembersService> {
     async fn member_add(
         &self,
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::MemberAdd, request)?;
-        let response = self.context.member_add(request, call.deadline()).await;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::MemberAdd, request)?;
+        let response = self.service.member_add(request, call.deadline()).await;
         call.finish_etcd(response)
     }
 
@@ -94,8 +83,8 @@ impl Cluster for ClusterService {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::MemberRemove, request)?;
-        let response = self.context.member_remove(request, call.deadline()).await;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::MemberRemove, request)?;
+        let response = self.service.member_remove(request, call.deadline()).await;
         call.finish_etcd(response)
     }
 
@@ -103,8 +92,8 @@ impl Cluster for ClusterService {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::MemberUpdate, request)?;
-        let response = self.context.member_update(request, call.deadline()).await;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::MemberUpdate, request)?;
+        let response = self.service.member_update(request, call.deadline()).await;
         call.finish_etcd(response)
     }
 
@@ -112,8 +101,8 @@ impl Cluster for ClusterService {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::MemberPromote, request)?;
-        let response = self.context.member_promote(request, call.deadline()).await;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::MemberPromote, request)?;
+        let response = self.service.member_promote(request, call.deadline()).await;
         call.finish_etcd(response)
     }
 
@@ -121,7 +110,7 @@ impl Cluster for ClusterService {
         &self,
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::MemberList, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::MemberList, request)?;
         let members = self.list(request, call.deadline()).await;
         call.finish_etcd(members)
     }

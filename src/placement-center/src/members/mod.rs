@@ -1,21 +1,24 @@
 //! Cluster administration: membership, leadership and member status. Any member accepts a request and forwards it to
 //! the leader if needed.
 
+pub(crate) mod audit;
 mod changes;
 mod cluster;
-mod progress;
-mod view;
-mod wire;
+mod features;
+pub mod grpc;
 pub(crate) mod http;
 pub(crate) mod metrics;
+mod progress;
 pub(crate) mod promotion;
-pub mod grpc;
-mod service;
-mod features;
+pub(crate) mod service;
+mod view;
+mod wire;
 
-pub use cluster::Cluster;
+use crate::audit::AuditEntry;
 use crate::error::admin::AdminError;
+pub use cluster::Cluster;
 pub use progress::progress;
+pub use state::members::MemberRef;
 pub use view::*;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use wire::fuzz_admin_messages;

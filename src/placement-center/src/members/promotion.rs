@@ -1,9 +1,9 @@
 //! Automatic promotion: the leader promotes a learner that has kept up with the log for three seconds.
 
-use state::members::{self, Members};
 use consensus::{Handle, MemberChange, Role, Status};
 use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
+use state::members::{self, Members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,8 +96,8 @@ pub(crate) async fn promote<R: Send + 'static>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use state::members::{INSTANCE_BYTES, MemberRecord};
     use consensus::{PeerProgress, Replication};
+    use state::members::{INSTANCE_BYTES, MemberRecord};
 
     fn status(lag: u64, silent_ticks: Option<u64>) -> Status {
         Status {

@@ -1,26 +1,36 @@
 //! etcd's membership RPCs. The rules are in `admin`; this module converts peer URLs to a member's single address and
 //! maps errors to etcd's.
 
+use super::Admin;
 use super::{AddMember, MemberRef, MemberRole, MemberView};
+use crate::audit::audit_change;
 use crate::error::admin::AdminError;
-use crate::audit::{audit_change, audited};
-use state::machine::{self, Reply};
-use state::members::Updated;
-use crate::kv::service::not_applied;
-use crate::raft::{Context, Identity};
-use crate::raft::deadline::Deadline;
 use crate::error::{Outcome, ServiceError};
+use crate::members::audit::audited;
+use crate::raft::Deadline;
+use crate::raft::Identity;
+use crate::raft::Raft;
+use crate::raft::not_applied;
 use protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberPromoteRequest, MemberPromoteResponse,
     MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
 };
 use protocol::placement::internal::v1::MemberUpdate;
+use state::machine::{self, Reply};
+use state::members::Updated;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Retry interval while another membership change is in progress.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-impl Context {
+/// Lists and changes the members.
+pub(crate) struct MembersService {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) admin: Arc<dyn Admin>,
+}
+
+impl MembersService {
     /// Adds a learner with an id chosen by the leader. It is promoted automatically unless the client asked for a
     /// learner.
     pub(super) async fn member_add(
@@ -39,8 +49,8 @@ impl Context {
         let add = || self.admin.add(member.clone());
         let added = audited(&what, self.retry_while_busy(deadline, add)).await?;
         Ok(MemberAddResponse {
-            header: Some(self.header(0)),
-            member: Some(to_etcd_member(&self.identity, added)),
+            header: Some(self.raft.header(0)),
+            member: Some(to_etcd_member(&self.raft.identity, added)),
             members: self.members_after(deadline).await?,
         })
     }
@@ -53,7 +63,7 @@ impl Context {
     ) -> Result<MemberRemoveResponse, ServiceError> {
         let what = format!("remove member {}", request.id);
         // A removed member gets no further updates, so when removing itself it reads the list first.
-        let known = match request.id == self.identity.node_id {
+        let known = match request.id == self.raft.identity.node_id {
             true => Some(self.leader_members(deadline).await?),
             false => None,
         };
@@ -65,7 +75,7 @@ impl Context {
         };
         members.retain(|member| member.id != request.id);
         Ok(MemberRemoveResponse {
-            header: Some(self.header(0)),
+            header: Some(self.raft.header(0)),
             members,
         })
     }
@@ -80,7 +90,7 @@ impl Context {
         let promote = || self.admin.promote(MemberRef::Id(request.id));
         audited(&what, self.retry_while_busy(deadline, promote)).await?;
         Ok(MemberPromoteResponse {
-            header: Some(self.header(0)),
+            header: Some(self.raft.header(0)),
             members: self.members_after(deadline).await?,
         })
     }
@@ -98,7 +108,7 @@ impl Context {
             peer_address: address.clone(),
         });
         let updating = async {
-            let Reply::UpdateMember(updated) = self.write(update, deadline).await? else {
+            let Reply::UpdateMember(updated) = self.raft.write(update, deadline).await? else {
                 return Err(ServiceError::unexpected_reply());
             };
             let refused = match updated {
@@ -111,7 +121,7 @@ impl Context {
         };
         audit_change(&what, updating).await?;
         Ok(MemberUpdateResponse {
-            header: Some(self.header(0)),
+            header: Some(self.raft.header(0)),
             members: self.members_after(deadline).await?,
         })
     }
@@ -133,7 +143,7 @@ impl Context {
                 }
             }
         };
-        let changed = deadline.within(&self.abort, changing).await;
+        let changed = deadline.within(&self.raft.abort, changing).await;
         changed.unwrap_or_else(|_| Err(AdminError::Unknown("timed out".to_owned())))
     }
 
@@ -146,12 +156,14 @@ impl Context {
 
     /// Lists the members as the leader sees them; this member may not have the latest change yet.
     async fn leader_members(&self, deadline: Deadline) -> Result<Vec<Member>, ServiceError> {
-        let view = deadline.within(&self.abort, self.admin.members()).await;
+        let view = deadline
+            .within(&self.raft.abort, self.admin.members())
+            .await;
         let view = view.map_err(not_applied)??;
         Ok(view
             .members
             .into_iter()
-            .map(|view| to_etcd_member(&self.identity, view))
+            .map(|view| to_etcd_member(&self.raft.identity, view))
             .collect())
     }
 }

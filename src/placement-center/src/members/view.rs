@@ -1,40 +1,8 @@
 //! Request and response types of administration. They serve both as JSON between members and as REST responses.
 
-use state::integrity::Integrity;
 use serde::{Deserialize, Serialize};
-use std::fmt;
-use std::str::FromStr;
+use state::integrity::Integrity;
 use utoipa::ToSchema;
-
-/// A reference to a member by id or alias.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberRef {
-    /// By id.
-    Id(u64),
-    /// By alias.
-    Alias(String),
-}
-
-impl FromStr for MemberRef {
-    type Err = std::convert::Infallible;
-
-    /// A number is parsed as an id, so a numeric alias cannot be referenced.
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(match text.parse() {
-            Ok(id) => MemberRef::Id(id),
-            Err(_) => MemberRef::Alias(text.to_owned()),
-        })
-    }
-}
-
-impl fmt::Display for MemberRef {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            MemberRef::Id(id) => write!(f, "{id}"),
-            MemberRef::Alias(alias) => f.write_str(alias),
-        }
-    }
-}
 
 /// A member's role in the Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -190,19 +158,4 @@ pub struct MemberStats {
     pub watchers: u64,
     /// Lag of the slowest watcher, in revisions; absent if the measurement timed out.
     pub watch_lag: Option<u64>,
-}
-
-/// A line of the audit log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AuditEntry {
-    /// Timestamp, as written in the log.
-    pub time: String,
-    /// The user; `anonymous` while authentication is disabled.
-    pub who: String,
-    /// The client's address.
-    pub address: String,
-    /// The requested change, and the error if it failed.
-    pub what: String,
-    /// Whether the change succeeded.
-    pub done: bool,
 }

@@ -1,7 +1,8 @@
 //! Administrative requests and responses between members. They are JSON, because they are rare and are read in traces.
 //! A member replies to an unknown request with an empty body, which the sender reports as an error.
 
-use super::{AddMember, AuditEntry, MemberRef, MemberView, MembersView, NodeStatus, RestartCheck};
+use super::{AddMember, MemberRef, MemberView, MembersView, NodeStatus, RestartCheck};
+use crate::audit::AuditEntry;
 use crate::error::admin::AdminError;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

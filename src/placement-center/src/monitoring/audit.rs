@@ -1,10 +1,10 @@
 //! `GET /v1/audit`: the merged audit logs of all members.
 
-use crate::server::http::Shared;
+use super::Shared;
+use crate::audit::AuditEntry;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use crate::members::AuditEntry;
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
@@ -56,7 +56,7 @@ async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Audit>, Api
     let limit = Query::parse(&uri, &[LIMIT])?.number(LIMIT)?;
     let limit = usize::try_from(limit.unwrap_or(LIMIT_DEFAULT)).expect("bounded above");
     let (mut entries, mut missing) = (Vec::new(), Vec::new());
-    for (member, log) in shared.parts.admin.audit_all(limit).await? {
+    for (member, log) in shared.service.admin.audit_all(limit).await? {
         match log {
             Ok(log) => entries.extend(log.into_iter().map(|entry| Line { entry, member })),
             Err(reason) => missing.push(Missing { member, reason }),

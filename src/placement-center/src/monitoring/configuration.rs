@@ -3,14 +3,14 @@
 //! The structs are destructured exhaustively, so that a new field cannot be forgotten and a secret is omitted
 //! deliberately.
 
-use crate::server::http::Shared;
-use crate::server::http::error::ApiError;
-use crate::server::http::path::NoQuery;
-use crate::server::http::reference::{Api, about};
+use super::Shared;
 use crate::config::{
     AdvertiseConfig, AuthConfig, Config, LimitsConfig, PlacementConfig, RaftConfig, StorageConfig,
     TlsConfig,
 };
+use crate::server::http::error::ApiError;
+use crate::server::http::path::NoQuery;
+use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::State;
 use serde::Serialize;
@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Api<Shared> {
 }
 
 async fn config(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Configuration>, ApiError> {
-    Ok(Json(Configuration::of(&shared.parts.config)))
+    Ok(Json(Configuration::of(&shared.service.config)))
 }
 
 fn path(file: Option<&PathBuf>) -> Option<String> {

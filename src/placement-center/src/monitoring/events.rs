@@ -3,20 +3,21 @@
 //!
 //! The only state per reader is its last revision. A reader that is too slow is notified and disconnected.
 
-use crate::server::http::Shared;
+use super::Shared;
+use crate::audit::wording;
+use crate::raft::Caller;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use crate::audit::wording;
-use crate::raft::caller::Caller;
-use state::placement::Entry;
+use crate::server::http::sse::{LAST, event, event_stream};
 use axum::extract::State;
 use axum::response::IntoResponse;
-use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::sse::Event;
 use consensus::Status;
 use futures::{Stream, stream};
 use http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
+use state::placement::Entry;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -32,12 +33,6 @@ const EVENTS_MAX: usize = 100;
 
 /// How often the membership and the reader's credentials are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Keep-alive interval of an idle stream; proxies close connections that are idle for a minute.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
-
-/// The header that a browser sends when it reconnects.
-pub(crate) const LAST: &str = "last-event-id";
 
 const HINT: &str = "send the id of the last event received, or 0 for all retained events";
 
@@ -61,8 +56,8 @@ async fn events(
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
-    let context = &shared.parts.context;
-    let newest = context.placement().revision();
+    let raft = &shared.raft;
+    let newest = raft.published.placement.revision();
     let after = match headers.get(LAST) {
         None => newest,
         Some(last) => {
@@ -71,19 +66,19 @@ async fn events(
             let after = number.ok_or_else(wrong)?;
             if after > newest {
                 // The id came from a member that is ahead of this one. Without a leader, use the local state.
-                let _ = context.read_barrier(shared.deadline()).await;
+                let _ = raft.read_barrier(shared.deadline()).await;
             }
             after
         }
     };
-    let slot = Arc::clone(&shared.readers).try_acquire_owned();
+    let slot = Arc::clone(&shared.service.readers).try_acquire_owned();
     let slot = slot.map_err(|_| {
         let message = format!("{READERS_MAX} readers follow the events already");
         let hint = "close a console, or use another member";
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "overloaded", message, hint)
     })?;
     let reader = Reader {
-        revisions: shared.parts.context.placement().subscribe(),
+        revisions: shared.raft.published.placement.subscribe(),
         shared,
         caller: Caller::current(),
         after,
@@ -96,16 +91,6 @@ async fn events(
     Ok(event_stream(reader.follow()))
 }
 
-/// A response of server-sent events that proxies neither buffer nor close.
-pub(crate) fn event_stream(
-    events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static,
-) -> impl IntoResponse {
-    let alive = KeepAlive::new().interval(KEEP_ALIVE_INTERVAL);
-    // Otherwise nginx holds events back until its buffer is full.
-    let unbuffered = [("x-accel-buffering", "no")];
-    (unbuffered, Sse::new(events).keep_alive(alive))
-}
-
 /// A leader of the center, or the lack of one, and when this member learned of it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Leadership {
@@ -116,9 +101,9 @@ pub(crate) struct Leadership {
 
 /// The current members and leader, and when that leadership began. Records it if it is new.
 fn observe(shared: &Shared) -> (Center, u64) {
-    let handle = shared.parts.context.handle();
+    let handle = &shared.raft.handle;
     // Locked first, so that an older status never replaces a newer one.
-    let mut known = shared.leadership.lock();
+    let mut known = shared.service.leadership.lock();
     let center = Center::of(&handle.status());
     let Center { leader, term, .. } = center;
     let same = known.filter(|known| (known.leader, known.term) == (leader, term));
@@ -139,7 +124,7 @@ pub(crate) async fn record_leader_changes(
     shared: Shared,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
-    let handle = shared.parts.context.handle();
+    let handle = &shared.raft.handle;
     while !stop.is_cancelled() {
         observe(&shared);
         // A new term with the same leader wakes nothing, hence the timeout.
@@ -234,7 +219,7 @@ impl Reader {
             if !self.ready.is_empty() {
                 continue;
             }
-            let draining = self.shared.parts.context.draining();
+            let draining = &self.shared.raft.draining;
             tokio::select! {
                 () = draining.cancelled() => return None,
                 changed = self.revisions.changed() => changed.ok()?,
@@ -245,13 +230,12 @@ impl Reader {
 
     /// Whether the server is still running and the reader still authorized.
     fn may_continue(&self) -> bool {
-        let context = &self.shared.parts.context;
-        !context.draining().is_cancelled() && context.is_still_authorized(self.caller.as_deref())
+        let raft = &self.shared.raft;
+        !raft.draining.is_cancelled() && raft.is_still_authorized(self.caller.as_deref())
     }
 
     fn gather(&mut self) {
-        let parts = &self.shared.parts;
-        let time_ms = parts.context.handle().time_ms();
+        let time_ms = self.shared.raft.handle.time_ms();
         let (center, led_since_ms) = observe(&self.shared);
         for (kind, text) in center.changes(self.center.as_ref()) {
             let time_ms = if kind == "leader" {
@@ -263,7 +247,12 @@ impl Reader {
             self.ready.push_back(event(None, &data));
         }
         self.center = Some(center);
-        let page = parts.context.placement().journal(self.after, EVENTS_MAX);
+        let page = self
+            .shared
+            .raft
+            .published
+            .placement
+            .journal(self.after, EVENTS_MAX);
         if page.has_gap {
             // On reconnecting, the reader gets the retained events and a `missed` notice.
             self.is_over = self.has_begun;
@@ -296,14 +285,4 @@ fn to_json(entry: &Entry) -> Value {
         "cluster": entry.cluster,
         "revision": entry.revision,
     })
-}
-
-/// An event. `number` becomes its id, after which a reconnecting reader resumes.
-pub(crate) fn event(number: Option<u64>, data: &Value) -> Event {
-    let event = Event::default();
-    let event = match number {
-        Some(number) => event.id(number.to_string()),
-        None => event,
-    };
-    event.data(data.to_string())
 }

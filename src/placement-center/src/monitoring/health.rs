@@ -3,17 +3,17 @@
 //! Live means that this member can read its own state. Ready also requires a linearizable read, a vote and no
 //! corruption.
 
-use crate::server::http::Shared;
+use super::Shared;
 use crate::server::http::decode::lenient_values;
 use crate::server::http::error::ApiError;
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use state::kv::{self, ReadFailure};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, Uri, header};
 use protocol::etcdserverpb::RangeRequest;
 use serde::Serialize;
+use state::kv::{self, ReadFailure};
 use std::fmt::Write;
 use utoipa::ToSchema;
 
@@ -139,11 +139,11 @@ impl Check {
 
     async fn run(self, shared: &Shared) -> Result<(), String> {
         match self {
-            Check::DataCorruption => shared.parts.context.corruption().map_or(Ok(()), Err),
+            Check::DataCorruption => shared.raft.corruption().map_or(Ok(()), Err),
             Check::SerializableRead => local_read(shared).await,
             Check::LinearizableRead => linearizable_read(shared).await,
             Check::NonLearner => {
-                let status = shared.parts.context.handle().status();
+                let status = shared.raft.handle.status();
                 let voter = status.voters.contains(&status.node_id);
                 if voter {
                     Ok(())
@@ -157,7 +157,7 @@ impl Check {
 
 async fn linearizable_read(shared: &Shared) -> Result<(), String> {
     let timeout = shared.limits.timeout;
-    match tokio::time::timeout(timeout, shared.parts.context.handle().read_barrier()).await {
+    match tokio::time::timeout(timeout, shared.raft.handle.read_barrier()).await {
         Ok(passed) => passed.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no response within {timeout:?}")),
     }
@@ -165,14 +165,14 @@ async fn linearizable_read(shared: &Shared) -> Result<(), String> {
 
 /// Reads one key, the cheapest request that reaches the state store.
 async fn local_read(shared: &Shared) -> Result<(), String> {
-    let read = shared.disk_read(|context| {
+    let read = shared.disk_read(|raft| {
         let request = RangeRequest {
             key: b"health".as_slice().into(),
             limit: 1,
             serializable: true,
             ..Default::default()
         };
-        kv::range(&context.state().view(), &request, usize::MAX).map(drop)
+        kv::range(&raft.state.view(), &request, usize::MAX).map(drop)
     });
     match read.await {
         Ok(Ok(()) | Err(ReadFailure::Refused(_) | ReadFailure::TooLong)) => Ok(()),
@@ -197,11 +197,10 @@ async fn health(State(shared): State<Shared>, uri: Uri) -> Response {
 async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
     let serializable = lenient_values(uri, "serializable").any(|value| value == "true");
     let excludes = |alarm| lenient_values(uri, "exclude").any(|value| value == alarm);
-    let parts = &shared.parts;
-    if !excludes("CORRUPT") && parts.context.corruption().is_some() {
+    if !excludes("CORRUPT") && shared.raft.corruption().is_some() {
         return "ALARM CORRUPT".to_owned();
     }
-    if !excludes("NOSPACE") && parts.context.is_out_of_space() {
+    if !excludes("NOSPACE") && shared.raft.is_out_of_space() {
         return "ALARM NOSPACE".to_owned();
     }
     if let Err(reason) = local_read(shared).await {
@@ -210,7 +209,7 @@ async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
     if serializable {
         return String::new();
     }
-    if parts.context.handle().status().leader.is_none() {
+    if shared.raft.handle.status().leader.is_none() {
         return "RAFT NO LEADER".to_owned();
     }
     linearizable_read(shared)

@@ -2,12 +2,13 @@
 //!
 //! The embedding binary owns the logging system and provides a [`LogLevel`].
 
-use crate::server::http::error::ApiError;
-use crate::server::http::path::NoQuery;
-use crate::server::http::reference::{Api, about};
-use crate::server::http::{Shared, json_body};
+use super::Shared;
 use crate::audit::AuditLog;
 use crate::error::Outcome;
+use crate::server::http::error::ApiError;
+use crate::server::http::json_body;
+use crate::server::http::path::NoQuery;
+use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::StatusCode;
@@ -23,27 +24,6 @@ pub trait LogLevel: AuditLog {
     fn level(&self) -> LevelFilter;
     /// Changes the level of this process until it restarts. An error is a message for the operator.
     fn set_level(&self, level: LevelFilter) -> Result<(), String>;
-}
-
-/// Controls the level of the `log` facade, for a binary without its own logging system.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct FacadeLevel;
-
-impl AuditLog for FacadeLevel {
-    fn newest(&self, _count: usize) -> Result<Vec<String>, String> {
-        Err("this server has no readable audit log".to_owned())
-    }
-}
-
-impl LogLevel for FacadeLevel {
-    fn level(&self) -> LevelFilter {
-        log::max_level()
-    }
-
-    fn set_level(&self, level: LevelFilter) -> Result<(), String> {
-        log::set_max_level(level);
-        Ok(())
-    }
 }
 
 /// The routes.
@@ -84,7 +64,7 @@ impl Level {
 }
 
 async fn get(State(shared): State<Shared>, _: NoQuery) -> Json<Level> {
-    Json(Level::of(shared.parts.log_level.level()))
+    Json(Level::of(shared.service.log_level.level()))
 }
 
 async fn put(
@@ -94,15 +74,19 @@ async fn put(
 ) -> Result<Json<Level>, ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
     let level = parse(&body)?;
-    shared.parts.log_level.set_level(level).map_err(|reason| {
-        ApiError::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "internal",
-            format!("the log level could not be changed: {reason}"),
-            "the level is unchanged; see the server log",
-        )
-        .with_outcome(Outcome::NotApplied)
-    })?;
+    shared
+        .service
+        .log_level
+        .set_level(level)
+        .map_err(|reason| {
+            ApiError::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal",
+                format!("the log level could not be changed: {reason}"),
+                "the level is unchanged; see the server log",
+            )
+            .with_outcome(Outcome::NotApplied)
+        })?;
     log::warn!("log level changed to {level} over HTTP");
     Ok(Json(Level::of(level)))
 }

@@ -1,21 +1,19 @@
 //! `/version` and `/v1/status`: this member's version and status.
 
-use crate::server::http::Shared;
+use super::Shared;
+use crate::VERSION;
+use crate::members::{MemberView, NodeStatus, ProgressView, progress};
+use crate::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use crate::members::{MemberView, NodeStatus, ProgressView, progress};
-use replica::peer::{LinkState, LinkStatus};
-use crate::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use axum::Json;
 use axum::extract::State;
 use consensus::Role;
 use http::Uri;
+use replica::peer::{LinkState, LinkStatus};
 use serde::Serialize;
 use utoipa::ToSchema;
-
-/// The version of this product.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const ALL: Parameter = Parameter::new(
     "all",
@@ -180,22 +178,20 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
     if query.flag(ALL)? {
         return status_of_all(&shared).await;
     }
-    let disk_bytes = shared
-        .disk_read(|context| context.state().disk_bytes())
-        .await?;
+    let disk_bytes = shared.disk_read(|raft| raft.state.disk_bytes()).await?;
     let disk_bytes = disk_bytes
         .inspect_err(|error| log::warn!("measure the disk usage: {error}"))
         .ok();
-    let parts = &shared.parts;
-    let (config, published) = (&parts.config, parts.context.published());
-    let status = parts.context.handle().status();
-    let oldest = parts.context.handle().oldest_entry_age();
+    let parts = &shared.service;
+    let (config, published) = (&parts.config, &shared.raft.published.kv);
+    let status = shared.raft.handle.status();
+    let oldest = shared.raft.handle.oldest_entry_age();
     let logical_bytes = published.logical_bytes();
     let quota_bytes = config.storage.quota_bytes;
     let peers = progress(&status, config.raft.heartbeat).into_iter();
     Ok(Json(StatusResponse::One(Box::new(Status {
         cluster_name: config.cluster_name.clone(),
-        cluster_id: format!("{:016x}", parts.context.identity().cluster_id),
+        cluster_id: format!("{:016x}", shared.raft.identity.cluster_id),
         node_id: config.node_id,
         node_alias: config.node_alias.clone(),
         role: role_name(status.role),
@@ -233,7 +229,7 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
             placement_center: VERSION,
             etcd_api: ETCD_API_VERSION,
         },
-        uptime_seconds: shared.started.elapsed().as_secs(),
+        uptime_seconds: shared.service.started.elapsed().as_secs(),
     }))))
 }
 
@@ -257,7 +253,7 @@ fn link(link: LinkStatus) -> Link {
 }
 
 async fn status_of_all(shared: &Shared) -> Result<Json<StatusResponse>, ApiError> {
-    let all = shared.parts.admin.status_all().await?.into_iter();
+    let all = shared.service.admin.status_all().await?.into_iter();
     let members = all.map(|(member, result)| {
         let (status, error) = match result {
             Ok(status) => (Some(status), None),

@@ -1,11 +1,11 @@
 //! Announces this member's addresses and data directory id to the cluster at each start.
 
 use super::error::NotAMember;
-use state::machine::{self, Reply};
-use state::members::{self, Announced, MemberRecord};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
+use crate::raft::Raft;
+use state::machine::{self, Reply};
+use state::members::{Announced, MemberRecord};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +17,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Announces this member until the cluster accepts it, then waits for `stop`. `listener` is the bound peer address, or
 /// `None` if `advertise_peer` is set.
 pub(super) async fn announce(
-    (context, members): (Arc<Context>, Arc<members::MembersReader>),
-    (record, listener): (MemberRecord, Option<SocketAddr>),
+    raft: Arc<Raft>,
+    record: MemberRecord,
+    listener: Option<SocketAddr>,
     stop: CancellationToken,
 ) -> Result<(), NotAMember> {
     let id = record.id;
     loop {
         let announced = tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            announced = announce_once(&context, &members, record.clone(), listener) => announced,
+            announced = announce_once(&raft, record.clone(), listener) => announced,
         };
         match announced {
             Ok(Reply::Announce(Announced::Accepted)) => break,
@@ -52,25 +53,24 @@ pub(super) async fn announce(
             () = tokio::time::sleep(RETRY_DELAY) => {}
         }
     }
-    stop.run_until_cancelled(trust_auth_state(&context)).await;
+    stop.run_until_cancelled(trust_auth_state(&raft)).await;
     stop.cancelled().await;
     Ok(())
 }
 
 async fn announce_once(
-    context: &Context,
-    members: &members::MembersReader,
+    raft: &Raft,
     mut record: MemberRecord,
     listener: Option<SocketAddr>,
 ) -> Result<Reply, ServiceError> {
-    let time = context.limits().request_timeout;
+    let time = raft.limits.request_timeout;
     let mut caught_up = Ok(());
     // This node's entry in `nodes` may be older than a `member update`, which it must not undo.
     if let Some(listener) = listener
         && !reaches(&record.peer_address, listener).await
     {
-        caught_up = context.read_barrier(Deadline::after(time)).await;
-        if let Some(recorded) = members.members().get(record.id)
+        caught_up = raft.read_barrier(Deadline::after(time)).await;
+        if let Some(recorded) = raft.members().get(record.id)
             && recorded.peer_address != record.peer_address
             && reaches(&recorded.peer_address, listener).await
         {
@@ -83,12 +83,12 @@ async fn announce_once(
     }
     let command = &machine::encode_announce(record);
     let result = match caught_up {
-        Ok(()) => context.write(command.clone(), Deadline::after(time)).await,
+        Ok(()) => raft.write(command.clone(), Deadline::after(time)).await,
         Err(failure) => Err(failure),
     };
     // The leader may still be dialling this member's old address, until it learns the new one.
-    if result.is_err() && context.handle().status().leader.is_none() {
-        return context.write_via_any_member(command, time).await;
+    if result.is_err() && raft.handle.status().leader.is_none() {
+        return raft.write_via_any_member(command, time).await;
     }
     result
 }
@@ -104,11 +104,11 @@ async fn reaches(address: &str, listener: SocketAddr) -> bool {
 }
 
 /// Marks the local authentication state as trusted once this member has caught up.
-async fn trust_auth_state(context: &Context) {
+async fn trust_auth_state(raft: &Raft) {
     loop {
-        let deadline = Deadline::after(context.limits().request_timeout);
-        match context.read_barrier(deadline).await {
-            Ok(()) => return context.auth().clear_stale(),
+        let deadline = Deadline::after(raft.limits.request_timeout);
+        match raft.read_barrier(deadline).await {
+            Ok(()) => return raft.auth().clear_stale(),
             Err(failure) => log::debug!("check whether authentication is enabled: {failure}"),
         }
         tokio::time::sleep(RETRY_DELAY).await;

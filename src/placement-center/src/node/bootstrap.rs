@@ -4,8 +4,8 @@
 use super::error::{NotAMember, StartError};
 
 use crate::config::Config;
-use replica::peer::{self, Settings};
 use protocol::placement::internal::v1::{JoinRequest, MemberRecord};
+use replica::peer::{self, Settings};
 use replica::{Encryption, cluster_id};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -29,7 +29,8 @@ pub(super) struct ClusterOrigin {
 /// received nothing since it joined, so it lacks the other members' addresses.
 pub(super) async fn find(
     config: &Config,
-    (identity, is_blank): (Option<&Identity>, bool),
+    identity: Option<&Identity>,
+    is_blank: bool,
     peer_address: &str,
     tls: Option<Arc<dyn Encryption>>,
 ) -> Result<ClusterOrigin, StartError> {

@@ -1,21 +1,17 @@
 //! Starts the tasks that act only while this member leads: lease expiry, placement and the registry.
 
+use super::services::Services;
 use super::tasks::Tasks;
-use crate::placement::controller::{run_balancer, run_controller, run_proof_renewal};
 use crate::lease::controller::{run_lease_expiry, write_checkpoints};
+use crate::placement::controller::{run_balancer, run_controller, run_proof_renewal};
+use crate::registry::controller::RegistryController;
 use crate::registry::controller::run_registry_controller;
-use crate::placement::controller::Brokers;
-use crate::raft::Context;
-use crate::lease::controller::Leases;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-pub(super) fn spawn_controllers(
-    context: &Arc<Context>,
-    (leases, brokers): (Arc<Leases>, Arc<Brokers>),
-    tasks: &mut Tasks,
-    stop: &CancellationToken,
-) {
+pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &CancellationToken) {
+    let leases = Arc::clone(&services.lease.leases);
+    let brokers = Arc::clone(&services.placement.brokers);
     tasks.spawn(
         "lease expiry",
         run_lease_expiry(Arc::clone(&leases), stop.clone()),
@@ -29,6 +25,9 @@ pub(super) fn spawn_controllers(
     tasks.spawn("brokers", run_controller(brokers, stop.clone()));
     tasks.spawn(
         "registry",
-        run_registry_controller(context.registry_controller(), stop.clone()),
+        run_registry_controller(
+            RegistryController::new(&services.registry.raft),
+            stop.clone(),
+        ),
     );
 }

@@ -1,8 +1,8 @@
 //! Errors of starting, awaiting and running a server.
 
 use crate::config::Invalid;
-use replica::peer::Dismissal;
 use consensus::core::OpenError;
+use replica::peer::Dismissal;
 use std::error::Error;
 use std::path::PathBuf;
 use std::time::Duration;

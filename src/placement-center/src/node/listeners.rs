@@ -1,6 +1,7 @@
 //! A server's sockets. They are bound first, so that a port in use is detected before the data directory is touched.
 
 use super::error::StartError;
+use crate::config::Addresses;
 use crate::config::Config;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -16,17 +17,6 @@ pub struct Listeners {
     pub peer: TcpListener,
     /// Health and metrics without TLS, if `metrics_port` is set.
     pub metrics: Option<TcpListener>,
-}
-
-/// Where a node listens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Addresses {
-    /// The gRPC services.
-    pub grpc: SocketAddr,
-    /// The HTTP API.
-    pub http: SocketAddr,
-    /// The peer port.
-    pub peer: SocketAddr,
 }
 
 /// A socket that could not be bound.

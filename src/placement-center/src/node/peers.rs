@@ -2,71 +2,18 @@
 //! peer addresses current.
 
 use super::error::NotAMember;
+use crate::lease::controller::Leases;
 use crate::members::Cluster;
+use crate::placement::controller::Brokers;
+use crate::raft::peers::{ADMINISTRATION, BROKERS, COMMAND, LEASES, Requester};
+use bytes::Bytes;
+use consensus::{Handle, Status};
+use replica::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host};
 use state::machine::{self, Reply};
 use state::members::{self, Admission, MemberRecord, Members};
-use replica::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host, RequestError, Transport};
-use crate::placement::controller::Brokers;
-use crate::raft::write::{Forward, Forwarded};
-use crate::lease::controller::Leases;
-use bytes::{BufMut, Bytes, BytesMut};
-use consensus::{Handle, Priority, Status};
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-
-/// The kinds of request between members; the first byte of each request.
-pub(crate) const COMMAND: u8 = 1;
-pub(crate) const ADMINISTRATION: u8 = 2;
-pub(crate) const LEASES: u8 = 3;
-pub(crate) const BROKERS: u8 = 4;
-
-/// Sends requests to other members. Requests fail until the transport runs.
-#[derive(Clone, Default)]
-pub(crate) struct Requester(Arc<OnceLock<Transport>>);
-
-impl Requester {
-    pub(super) fn set(&self, transport: Transport) {
-        let _ = self.0.set(transport);
-    }
-
-    /// The transport, once it runs.
-    pub(crate) fn transport(&self) -> Option<&Transport> {
-        self.0.get()
-    }
-
-    /// Sends a request of the given kind.
-    pub(crate) fn request(&self, to: u64, kind: u8, body: &[u8]) -> Forwarded {
-        if let Some(transport) = self.0.get() {
-            let mut request = BytesMut::with_capacity(1 + body.len());
-            request.put_u8(kind);
-            request.put_slice(body);
-            let priority = match kind {
-                COMMAND => machine::priority(body),
-                _ => Priority::Urgent,
-            };
-            return transport.request(to, priority, request.freeze());
-        }
-        let (response_tx, response_rx) = tokio::sync::oneshot::channel();
-        // Cannot fail: the receiver is still in scope.
-        let _ = response_tx.send(Err(RequestError::NotSent));
-        response_rx
-    }
-}
-
-impl Forward for Requester {
-    fn forward(&self, to: u64, command: Bytes) -> Forwarded {
-        self.request(to, COMMAND, &command)
-    }
-
-    fn forward_lease_request(&self, to: u64, request: Bytes) -> Forwarded {
-        self.request(to, LEASES, &request)
-    }
-
-    fn forward_broker_request(&self, to: u64, request: Bytes) -> Forwarded {
-        self.request(to, BROKERS, &request)
-    }
-}
 
 /// Handles requests from other members.
 pub(super) struct NodeHost {
@@ -152,7 +99,8 @@ impl Host for NodeHost {
 /// If the local state or another member shows that this server is not a member, or no longer one.
 pub(super) async fn follow_members(
     own: MemberRecord,
-    (bootstrap, join): (BTreeMap<u64, String>, Vec<String>),
+    bootstrap: BTreeMap<u64, String>,
+    join: Vec<String>,
     cluster: Arc<Cluster>,
     stop: CancellationToken,
 ) -> Result<(), NotAMember> {
@@ -165,7 +113,7 @@ pub(super) async fn follow_members(
         if let Some(transport) = cluster.requester.transport() {
             let recorded = addresses(&bootstrap, &members);
             let fallback_addresses =
-                fallback_addresses(&recorded, (&bootstrap, &join), &own.peer_address);
+                fallback_addresses(&recorded, &bootstrap, &join, &own.peer_address);
             transport.set_fallbacks(&own.peer_address, fallback_addresses);
             transport.set_members(&recorded);
         }
@@ -258,7 +206,8 @@ fn addresses(bootstrap: &BTreeMap<u64, String>, members: &Members) -> BTreeMap<u
 /// `join` addresses that no member is known to have.
 fn fallback_addresses(
     recorded: &BTreeMap<u64, String>,
-    (nodes, join): (&BTreeMap<u64, String>, &[String]),
+    nodes: &BTreeMap<u64, String>,
+    join: &[String],
     own: &str,
 ) -> BTreeMap<u64, Vec<String>> {
     let known = || recorded.values().chain(nodes.values());

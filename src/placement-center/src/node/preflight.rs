@@ -2,14 +2,14 @@
 
 use std::io::ErrorKind;
 
-use anyhow::{Context, anyhow};
-use crate::auth::jwt::Jwt;
 use super::Listeners;
+use crate::auth::jwt::Jwt;
 use crate::tls::Tls;
+use anyhow::{Context, anyhow};
 
 use super::BindError;
-use crate::logging::{self, LogOptions};
 use crate::config::settings::Effective;
+use crate::logging::{self, LogOptions};
 
 /// Checks the directories and files that the settings name. Binds and creates nothing.
 pub fn check_files(effective: &Effective) -> anyhow::Result<()> {

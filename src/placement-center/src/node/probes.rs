@@ -1,7 +1,8 @@
 //! The optional listener without TLS that serves health and metrics, for probes and scrapers that have no certificate.
 
 use super::tasks::Tasks;
-use crate::server::http::{self, Bounds, Shared};
+use crate::monitoring::{self, Monitoring};
+use crate::server::http::{self, Bounds, Http};
 use crate::tls::ClientAcceptor;
 use std::convert::Infallible;
 use tokio::net::TcpListener;
@@ -15,7 +16,7 @@ const CONNECTIONS_PER_ADDRESS_MAX: usize = 32;
 /// Serves on `listener`, if there is one, until `stop`.
 pub(super) fn serve(
     listener: Option<TcpListener>,
-    shared: &Shared,
+    shared: &Http<Monitoring>,
     tasks: &mut Tasks,
     stop: &CancellationToken,
 ) {
@@ -26,7 +27,8 @@ pub(super) fn serve(
         connections_per_address_max: CONNECTIONS_PER_ADDRESS_MAX,
         ..Bounds::with_connections(CONNECTIONS_MAX)
     };
-    let router = http::probe_router(shared.clone());
+    let routes = monitoring::probe_routes().with_state(shared.clone());
+    let router = http::guarded(routes.into_bare_router(), shared.limits.clone());
     let serving = http::serve(
         listener,
         ClientAcceptor::default(),

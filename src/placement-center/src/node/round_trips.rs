@@ -1,9 +1,9 @@
 //! Measures the round trip to every connected member, for the metrics page.
 
-use super::peers::Requester;
-use replica::peer::LinkState;
-use crate::raft::Context;
+use crate::raft::peers::Requester;
+use crate::server::Frontend;
 use futures::future::join_all;
+use replica::peer::LinkState;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,22 +17,21 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Probes until stopped.
 pub(super) async fn measure_round_trips(
-    requester: Requester,
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
+    let requester = &frontend.raft.peers;
     let probing = async {
         loop {
             sleep(INTERVAL).await;
-            let links = requester.transport().map(|transport| transport.status());
-            let links = links.unwrap_or_default();
+            let links = requester.links();
             let connected = links
                 .iter()
                 .filter(|link| link.state == LinkState::Connected);
             let probes = connected.map(|link| async {
-                let probe = timeout(PROBE_TIMEOUT, round_trip(&requester, link.node_id));
+                let probe = timeout(PROBE_TIMEOUT, round_trip(requester, link.node_id));
                 if let Ok(Some(took)) = probe.await {
-                    context.metrics().observe_round_trip(link.node_id, took);
+                    frontend.metrics.observe_round_trip(link.node_id, took);
                 }
             });
             join_all(probes).await;

@@ -1,39 +1,45 @@
 //! The startup sequence. Every step that can fail runs before the first listener accepts.
 
-use crate::registry::service::translate::service;
 use super::announce::announce;
 use super::bootstrap::{self, ClusterOrigin};
-use crate::kv::compaction::compact;
 use super::controllers::spawn_controllers;
 use super::error::StartError;
 use super::listeners::into_tokio;
-use super::peers::{NodeHost, Requester, follow_members, watch_transport};
-use crate::members::promotion::promote;
+use super::peers::{NodeHost, follow_members, watch_transport};
 use super::round_trips::measure_round_trips;
+use super::services::{Parts, Services};
 use super::tasks::Tasks;
-use super::{Addresses, Listeners, Node, probes};
+use super::{Listeners, Node, probes};
 use crate::audit::AuditLog;
-use crate::members::Cluster;
 use crate::auth::jwt::Jwt;
+use crate::config::Addresses;
 use crate::config::{Config, PlacementConfig, TlsFiles};
-use crate::server::http;
-use crate::monitoring::log_level::LogLevel;
+use crate::kv::compaction::compact;
+use crate::lease::controller::Leases;
 use crate::maintenance::monitor::Monitor;
+use crate::members::Cluster;
+use crate::members::promotion::promote;
+use crate::monitoring::log_level::LogLevel;
+use crate::monitoring::{self, DISK_READS_MAX, Monitoring};
+use crate::placement::controller::Brokers;
+use crate::raft::peers::Requester;
+use crate::raft::{Identity, LONG_READS_MAX, Raft};
+use crate::server::http;
+use crate::server::http::Http;
+use crate::tls::Tls;
+use axum::Router;
+use axum::routing::any;
+use consensus::{Group, Handle, Priority};
+use replica::peer;
+use replica::{Wire, wire};
 use state::machine::{self, Machine, Reply, StateReaders};
 use state::members::{self, MemberRecord};
-use crate::server::origin::Origins;
-use replica::peer;
-use crate::raft::{self, Context, Identity};
-use crate::placement::controller::Brokers;
-use crate::lease::controller::Leases;
-use crate::tls::Tls;
 use state::watch;
-use consensus::{Group, Handle, Priority};
-use replica::{Wire, wire};
 use std::convert::Infallible;
 use std::net::TcpListener;
 use std::sync::{Arc, OnceLock};
 use storage::{DataDir, LogStore, OpenOptions, StateStore, Stores};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 /// Election timeouts that a request waits for a leader: one to detect the failure, one to elect, and one for a split
@@ -96,9 +102,9 @@ pub(super) async fn start(
     auth.mark_stale();
     let requester = Requester::default();
     let audit_log: Arc<dyn AuditLog> = sockets.log_level.clone();
-    let cluster = Arc::new(cluster(&config, &origin, &opened, (&requester, audit_log)));
-    let record = connect(&config, record, (listeners.peer, &tls), &opened, &cluster)?;
-    Ok(serve(config, sockets, origin, opened, (cluster, record)))
+    let cluster = Arc::new(cluster(&config, &origin, &opened, &requester, audit_log));
+    let record = connect(&config, record, listeners.peer, &tls, &opened, &cluster)?;
+    Ok(serve(config, sockets, origin, opened, cluster, record))
 }
 
 /// The client listeners and their settings.
@@ -137,7 +143,8 @@ async fn open(
     let is_blank = stores.log.last_index() == 0 && stores.state.applied().index == 0;
     let origin = bootstrap::find(
         config,
-        (directory.identity(), is_blank),
+        directory.identity(),
+        is_blank,
         &record.peer_address,
         tls.peers(),
     )
@@ -162,7 +169,8 @@ fn serve(
     mut sockets: Sockets,
     origin: ClusterOrigin,
     opened: Opened,
-    (cluster, record): (Arc<Cluster>, MemberRecord),
+    cluster: Arc<Cluster>,
+    record: MemberRecord,
 ) -> Node {
     let (stop, cut) = (CancellationToken::new(), CancellationToken::new());
     let requester = cluster.requester.clone();
@@ -170,47 +178,46 @@ fn serve(
     start_compaction(&config, &opened, &mut tasks, &stop);
     let watches = start_watches(&config, &opened, &mut tasks, &stop);
     cluster.watches.get_or_init(|| watches.clone());
-    let running = (watches, sockets.jwt.take(), cut.clone());
-    let context = Context::new(parts(&config, &opened, (&cluster, &record), running));
+    let raft = Arc::new(raft(&config, &opened, &cluster, &record, &cut));
+    let parts = Parts {
+        raft: Arc::clone(&raft),
+        admin: cluster.clone(),
+        watches,
+        leases: opened.leases,
+        brokers: opened.brokers,
+        jwt: sockets.jwt.take(),
+        lease_ttl_min: config.lease_ttl_min(),
+    };
+    let services = Services::new(&config, parts);
     let (shutdown_timeout, transfer_timeout) =
         (config.limits.shutdown_timeout, config.raft.election);
     let members = opened.published.members;
     let following = follow_members(
         record.clone(),
-        (origin.addresses, config.join.clone()),
+        origin.addresses,
+        config.join.clone(),
         Arc::clone(&cluster),
         stop.clone(),
     );
     tasks.spawn("members", following);
     let watching = watch_transport(requester.clone(), stop.clone());
     tasks.spawn("peer connections", watching);
-    let probing = measure_round_trips(requester.clone(), Arc::clone(&context), stop.clone());
+    let probing = measure_round_trips(Arc::clone(&services.frontend), stop.clone());
     tasks.spawn("round trips", probing);
     let listener = (config.advertise.peer.is_none()).then_some(sockets.addresses.peer);
-    let node = (Arc::clone(&context), Arc::clone(&members));
-    let announcing = announce(node, (record, listener), stop.clone());
+    let announcing = announce(raft, record, listener, stop.clone());
     tasks.spawn("announcement", announcing);
     let promoting = promote(opened.handle.clone(), members, stop.clone());
     tasks.spawn("promotion", promoting);
-    spawn_controllers(&context, (opened.leases, opened.brokers), &mut tasks, &stop);
+    spawn_controllers(&services, &mut tasks, &stop);
     let monitor = Monitor {
-        context: Arc::clone(&context),
-        admin: cluster.clone(),
+        service: Arc::clone(&services.maintenance),
         log: opened.log,
         interval: config.storage.corruption_check_interval,
     };
     tasks.spawn("corruption checks", monitor.run(stop.clone()));
     let (addresses, renewal) = (sockets.addresses, sockets.tls.renewal());
-    let shared = http::Shared::new(http::Parts {
-        config: Arc::new(config),
-        context: Arc::clone(&context),
-        addresses,
-        admin: cluster.clone(),
-        log_level: Arc::clone(&sockets.log_level),
-        tls: sockets.tls.clone(),
-        cut: cut.clone(),
-    });
-    listen(sockets, context, shared, &mut tasks, &stop);
+    listen(config, sockets, &services, &mut tasks, &stop);
     Node {
         addresses,
         renewal,
@@ -228,20 +235,50 @@ fn serve(
 
 /// Serves clients on all their ports.
 fn listen(
+    config: Config,
     sockets: Sockets,
-    context: Arc<Context>,
-    shared: http::Shared,
+    services: &Services,
     tasks: &mut Tasks,
     stop: &CancellationToken,
 ) {
+    let frontend = &services.frontend;
+    let limits = http::Limits::of(&frontend.raft);
+    let monitoring = Arc::new(Monitoring {
+        config,
+        addresses: sockets.addresses,
+        frontend: Arc::clone(frontend),
+        admin: Arc::clone(&services.members.admin),
+        leases: Arc::clone(&services.lease.leases),
+        brokers: Arc::clone(&services.placement.brokers),
+        log_level: sockets.log_level,
+        tls: sockets.tls.clone(),
+        started: tokio::time::Instant::now(),
+        disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+        readers: Arc::new(Semaphore::new(monitoring::events::READERS_MAX)),
+        leadership: Default::default(),
+    });
+    let shared = Http::new(&limits, &frontend.raft, &monitoring);
     probes::serve(sockets.metrics, &shared, tasks, stop);
-    let recording = crate::monitoring::events::record_leader_changes(shared.clone(), stop.clone());
+    let recording = monitoring::events::record_leader_changes(shared.clone(), stop.clone());
     tasks.spawn("leader changes", recording);
-    let (tls, pages) = (sockets.tls, http::router(shared));
+    let api = monitoring::routes().with_state(shared);
+    let api = api.merge(services.http(&limits));
+    let missing_key = Router::new().route("/v1/kv/", any(crate::kv::http::no_key));
+    let (tls, pages) = (
+        sockets.tls,
+        http::router(frontend, limits, api, missing_key),
+    );
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
     let stopping = stop.clone().cancelled_owned();
     let door = tls.grpc_acceptor();
-    let serving = crate::server::grpc::serve(sockets.grpc, door, context, pages.clone(), stopping);
+    let serving = crate::server::grpc::serve(
+        sockets.grpc,
+        door,
+        Arc::clone(frontend),
+        services.grpc(),
+        pages.clone(),
+        stopping,
+    );
     tasks.spawn("gRPC", serving);
     let door = tls.http_acceptor();
     let serving = http::serve(sockets.http, door, pages, sockets.bounds, stop.clone());
@@ -251,32 +288,25 @@ fn listen(
     });
 }
 
-/// The dependencies of the services.
-fn parts(
+fn raft(
     config: &Config,
     opened: &Opened,
-    (cluster, record): (&Arc<Cluster>, &MemberRecord),
-    (watches, jwt, cut): (watch::Hub, Option<Jwt>, CancellationToken),
-) -> crate::raft::Parts {
-    crate::raft::Parts {
+    cluster: &Cluster,
+    record: &MemberRecord,
+    abort: &CancellationToken,
+) -> Raft {
+    Raft {
         handle: opened.handle.clone(),
         state: opened.state.clone(),
         published: opened.published.clone(),
-        leases: Arc::clone(&opened.leases),
-        brokers: Arc::clone(&opened.brokers),
-        broker_times: (config.placement.lease, config.placement.heartbeat),
-        lease_ttl_min: config.lease_ttl_min(),
+        peers: cluster.requester.clone(),
         identity: identity(config, cluster.cluster_id, record),
         limits: config.limits.clone(),
         quota_bytes: config.storage.quota_bytes,
-        watches,
-        forward: Arc::new(cluster.requester.clone()),
-        admin: cluster.clone(),
         leader_wait: LEADER_WAIT_ELECTIONS * config.raft.election,
-        jwt,
-        anonymous_status: config.auth.anonymous_status,
-        origins: Origins::of(config),
-        cut,
+        long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
+        draining: CancellationToken::new(),
+        abort: abort.clone(),
     }
 }
 
@@ -350,7 +380,8 @@ fn cluster(
     config: &Config,
     origin: &ClusterOrigin,
     opened: &Opened,
-    (requester, audit_log): (&Requester, Arc<dyn AuditLog>),
+    requester: &Requester,
+    audit_log: Arc<dyn AuditLog>,
 ) -> Cluster {
     Cluster {
         node_id: config.node_id,
@@ -372,7 +403,8 @@ fn cluster(
 fn connect(
     config: &Config,
     record: MemberRecord,
-    (listener, tls): (TcpListener, &Tls),
+    listener: TcpListener,
+    tls: &Tls,
     opened: &Opened,
     cluster: &Arc<Cluster>,
 ) -> Result<MemberRecord, StartError> {

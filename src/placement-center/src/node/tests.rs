@@ -3,8 +3,8 @@
 
 use super::{Listeners, Node, RunError, StartError};
 use crate::config::Config;
-use crate::monitoring::log_level::FacadeLevel;
 use crate::testing::http_client::{PATIENCE, get, read_answer, send};
+use crate::testing::log_level::FacadeLevel;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

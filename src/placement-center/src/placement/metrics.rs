@@ -1,11 +1,11 @@
 //! Placement metrics.
 
-use crate::metrics::count;
-use crate::metrics::text::{Kind, Page};
-use state::placement::{PlacementReader, Scan, count_shards};
 use super::controller::Brokers;
 use super::service::expired::ExpiredLeases;
+use crate::metrics::count;
+use crate::metrics::text::{Kind, Page};
 use scheduler::entity::{Cluster, NodeState};
+use state::placement::{PlacementReader, Scan, count_shards};
 
 const STATES: [(NodeState, &str); 5] = [
     (NodeState::Registered, "registered"),

@@ -1,11 +1,10 @@
 //! Placement of shards on brokers: its APIs, and the controller on the Raft leader. The rules are in `scheduler`.
 
-pub(crate) mod http;
-pub(crate) mod metrics;
 pub mod controller;
 pub(crate) mod grpc;
+pub(crate) mod http;
+pub(crate) mod metrics;
 pub(crate) mod service;
-
 
 #[cfg(test)]
 pub(crate) mod tests;

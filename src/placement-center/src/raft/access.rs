@@ -5,17 +5,15 @@
 //! the store. A command carries its author and is authorized by every member on apply; this module only attaches the
 //! author.
 
-
-
+use super::Raft;
 use state::auth::Rule;
 
-use super::Context;
-use crate::error::ServiceError;
-use state::auth::{AccessRequest, LeaseKeys, Need, Rejection, needs};
 use super::caller::Caller;
+use crate::error::ServiceError;
+use bytes::Bytes;
+use state::auth::{AccessRequest, LeaseKeys, Need, Rejection, needs};
 use state::lease;
 use state::machine;
-use bytes::Bytes;
 use std::sync::Arc;
 use storage::View;
 
@@ -27,18 +25,10 @@ struct Claimed {
     needs: Vec<Need>,
 }
 
-impl Context {
+impl Raft {
     /// Users and roles.
     pub(crate) fn auth(&self) -> &state::auth::AuthReader {
         &self.published.auth
-    }
-
-    /// Returns the access rule of the RPC at `path` on this member.
-    pub(crate) fn rule(&self, path: &str) -> Rule {
-        if self.anonymous_status && path == crate::server::grpc::rules::STATUS {
-            return Rule::Public;
-        }
-        crate::server::grpc::rules::rule(path)
     }
 
     /// Returns the permissions that the current caller needs for `operation`.
@@ -85,6 +75,37 @@ impl Context {
         }
         let keys_of = |id| lease::keys(&self.state.view(), id);
         self.authorize_with(&self.claim(operation), &keys_of)
+    }
+
+    /// Checks the current caller's access rule again. The message may arrive long after the headers, and a stream may
+    /// stay open for days.
+    ///
+    /// # Errors
+    /// [`Rejection`].
+    pub(crate) fn reauthorize(&self) -> Result<(), Rejection> {
+        let is_allowed =
+            !self.auth().is_enforced() || self.satisfies_rule(Caller::current().as_deref())?;
+        is_allowed.then_some(()).ok_or(Rejection::PermissionDenied)
+    }
+
+    /// Whether the caller of an open stream would still be admitted.
+    pub(crate) fn is_still_authorized(&self, caller: Option<&Caller>) -> bool {
+        !self.auth().is_enforced() || self.satisfies_rule(caller) == Ok(true)
+    }
+
+    /// Whether the caller's user satisfies the RPC's access rule.
+    pub(crate) fn satisfies_rule(&self, caller: Option<&Caller>) -> Result<bool, Rejection> {
+        // Requests that skipped authentication while it was disabled have no caller, and count as `Rule::User`.
+        let rule = caller.map_or(Rule::User, |caller| caller.rule);
+        if rule == Rule::Public {
+            return Ok(true);
+        }
+        let state = self.auth().state().ok_or(Rejection::Loading)?;
+        if !state.is_enabled() {
+            return Ok(true);
+        }
+        let user = state.identify(caller.and_then(|caller| caller.author.as_ref()))?;
+        Ok(rule.admits(user))
     }
 
     /// Attaches the caller to a command as its author, if needed. Commands that are trusted when unsigned always get an

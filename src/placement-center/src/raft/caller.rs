@@ -3,8 +3,8 @@
 //! It is a task-local rather than an argument so that no code path can omit it: a request that reaches the store by an
 //! unforeseen path has no caller and is rejected.
 
-use state::auth::{Author, Rule};
 use crate::tls::ClientName;
+use state::auth::{Author, Rule};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Session consistency: a request that names a minimum revision is never served from an older state, on any member. The
 //! revision of the client's last write gives read-your-writes; that of its last read gives monotonic reads.
 
-use super::deadline::Interrupted;
-use super::Context;
+use super::Raft;
 use super::deadline::Deadline;
+use super::deadline::Interrupted;
 use crate::error::ServiceError;
 use http::{HeaderMap, HeaderName};
 
@@ -27,19 +27,25 @@ pub fn min_revision(headers: &HeaderMap) -> Result<Option<i64>, ServiceError> {
     }
 }
 
-impl Context {
+impl Raft {
     /// Returns once this member has applied `revision`.
     ///
     /// # Errors
     /// [`ServiceError::Behind`] at the deadline; the request had no effect.
-    pub async fn reached(&self, revision: i64, deadline: Deadline) -> Result<(), ServiceError> {
+    pub(crate) async fn reached(
+        &self,
+        revision: i64,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
         let reached = self.published.kv.reached(revision);
         match deadline.within(&self.abort, reached).await {
             Ok(()) => Ok(()),
             Err(Interrupted::TimedOut) => Err(ServiceError::Behind {
                 leader: self.handle.status().leader,
             }),
-            Err(Interrupted::Stopping) => Err(ServiceError::Stopping(crate::error::Outcome::NotApplied)),
+            Err(Interrupted::Stopping) => {
+                Err(ServiceError::Stopping(crate::error::Outcome::NotApplied))
+            }
         }
     }
 }

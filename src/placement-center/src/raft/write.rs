@@ -1,57 +1,21 @@
 //! Routes commands to the Raft leader, locally or over the peer link. A command that is known not to be applied because
 //! of a leader change is retried with the next leader.
 
-use super::deadline::Interrupted;
-use super::Context;
+use super::Raft;
 use super::deadline::Deadline;
+use super::deadline::Interrupted;
+use super::peers::{COMMAND, Forwarded};
 use crate::error::{Outcome, ServiceError};
-use state::machine::{self, Reply};
-use replica::peer::RequestError;
 use bytes::Bytes;
 use consensus::{PendingReply, ProposeError};
+use replica::peer::RequestError;
+use state::machine::{self, Reply};
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// Retry interval while there is no leader. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-
-/// The pending reply to a forwarded request.
-pub type Forwarded = oneshot::Receiver<Result<Bytes, RequestError>>;
-
-/// Sends requests to other members.
-pub trait Forward: Send + Sync + 'static {
-    /// Sends a command to member `to`, without blocking. Commands arrive in call order.
-    fn forward(&self, to: u64, command: Bytes) -> Forwarded;
-
-    /// Sends a lease request to member `to`, without blocking.
-    fn forward_lease_request(&self, to: u64, request: Bytes) -> Forwarded;
-
-    /// Sends a broker request to member `to`, without blocking.
-    fn forward_broker_request(&self, to: u64, request: Bytes) -> Forwarded;
-}
-
-/// A [`Forward`] without peers: every request fails as not sent.
-#[derive(Debug)]
-pub struct NoPeers;
-
-impl Forward for NoPeers {
-    fn forward(&self, _to: u64, _command: Bytes) -> Forwarded {
-        let (reply_tx, reply_rx) = oneshot::channel();
-        // Cannot fail: the receiver is still in scope.
-        let _ = reply_tx.send(Err(RequestError::NotSent));
-        reply_rx
-    }
-
-    fn forward_lease_request(&self, to: u64, request: Bytes) -> Forwarded {
-        self.forward(to, request)
-    }
-
-    fn forward_broker_request(&self, to: u64, request: Bytes) -> Forwarded {
-        self.forward(to, request)
-    }
-}
 
 /// A command in flight. Dropping it abandons the reply, not the command.
 pub(crate) struct PendingWrite(Route);
@@ -83,7 +47,16 @@ impl Future for PendingWrite {
     }
 }
 
-impl Context {
+impl Raft {
+    /// Rejects a command that exceeds the request size limit.
+    pub(crate) fn check_size(&self, command: &Bytes) -> Result<(), ServiceError> {
+        if command.len() > self.limits.request_bytes_max {
+            Err(ServiceError::TooLarge)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Submits a command without waiting. The commands of one task enter the log in order while the leader stays the
     /// same.
     ///
@@ -93,7 +66,7 @@ impl Context {
         let command = self.signed(command);
         match self.handle.status().leader {
             Some(leader) if leader != self.identity.node_id => {
-                let reply_rx = self.forward.forward(leader, command);
+                let reply_rx = self.peers.request(leader, COMMAND, &command);
                 Ok(PendingWrite(Route::Forwarded { leader, reply_rx }))
             }
             _ => {
@@ -134,10 +107,12 @@ impl Context {
         time: Duration,
     ) -> Result<Reply, ServiceError> {
         let mut result = Err(ProposeError::NotLeader { leader: None }.into());
-        for link in self.admin.links() {
+        for link in self.peers.links() {
             let route = Route::Forwarded {
                 leader: link.node_id,
-                reply_rx: (self.forward).forward(link.node_id, self.signed(command.clone())),
+                reply_rx: self
+                    .peers
+                    .request(link.node_id, COMMAND, &self.signed(command.clone())),
             };
             result = self.reply(PendingWrite(route), Deadline::after(time)).await;
             if result.is_ok() {

@@ -1,17 +1,13 @@
 //! Metrics of the coordination registry.
 
+use super::controller;
 use crate::metrics::text::{Kind, Page};
 use state::registry::RegistryReader;
-use super::controller;
 
 /// Writes the number of registry entries, and of services with too few healthy instances.
 pub fn coordination(page: &mut Page, published: &RegistryReader) {
-    let (entries, protecting) = published.read(|state| {
-        (
-            state.entries().len(),
-            controller::protecting(state).len(),
-        )
-    });
+    let (entries, protecting) =
+        published.read(|state| (state.entries().len(), controller::protecting(state).len()));
     page.value(
         Kind::Gauge,
         "placement_registry_entries",

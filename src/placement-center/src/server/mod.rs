@@ -1,11 +1,46 @@
 //! The listeners and what every request passes through. Knows no feature: `node` registers their services and routes.
 
-pub mod http;
-pub mod origin;
 pub mod etcd;
 pub(crate) mod gateway;
 pub mod grpc;
+pub mod http;
+pub mod origin;
 
+use crate::error::ServiceError;
+use crate::raft::{Caller, Client, Raft};
+use ::http::HeaderMap;
+use futures::future::BoxFuture;
+use grpc::metrics::Metrics;
+use origin::Origins;
+use state::auth::Rule;
+use std::sync::Arc;
+
+/// What the listeners need to admit and count requests.
+pub(crate) struct Frontend {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) authenticator: Arc<dyn Authenticator>,
+    /// Whether `Maintenance.Status` is served without a login.
+    pub(crate) anonymous_status: bool,
+    pub(crate) origins: Origins,
+    pub(crate) metrics: Metrics,
+}
+
+/// Identifies the user of a request.
+pub(crate) trait Authenticator: Send + Sync {
+    /// Authenticates a request and checks its access rule. With basic authentication this includes a password check. If
+    /// the user is denied, `what` is written to the audit log. Pass `None` for reads, so that a polling client cannot
+    /// fill the log.
+    ///
+    /// # Errors
+    /// [`ServiceError::Auth`], or a failure of the password check.
+    fn authenticate<'a>(
+        &'a self,
+        rule: Rule,
+        what: Option<&'a str>,
+        headers: &'a HeaderMap,
+        client: &'a Client,
+    ) -> BoxFuture<'a, Result<Arc<Caller>, ServiceError>>;
+}
 
 #[cfg(test)]
 pub(crate) mod tests;

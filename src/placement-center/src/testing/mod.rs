@@ -2,25 +2,25 @@
 //! gRPC listener on a free port.
 
 pub(crate) mod http_client;
+pub(crate) mod log_level;
 pub(crate) mod node;
 
-use crate::placement::controller::run_controller;
-use crate::lease::controller::{run_lease_expiry, write_checkpoints};
-use crate::registry::controller::run_registry_controller;
-use crate::placement::controller::Brokers;
-use crate::raft::{Context, Identity, Parts};
-use crate::lease::controller::Leases;
-use crate::raft::write::NoPeers;
-use crate::server::grpc as server;
-use crate::members::Cluster;
 use crate::auth::jwt::Jwt;
 use crate::config::{Config, LimitsConfig, PlacementConfig};
-use crate::monitoring::log_level::FacadeLevel;
-use state::machine::{self, Machine};
-use crate::node::peers::Requester;
-use crate::server::origin::Origins;
+use crate::lease::controller::Leases;
+use crate::lease::controller::{run_lease_expiry, write_checkpoints};
+use crate::members::Cluster;
+use crate::node::services::{Parts, Services};
+use crate::placement::controller::Brokers;
+use crate::placement::controller::run_controller;
+use crate::raft::Identity;
+use crate::raft::peers::Requester;
+use crate::raft::{LONG_READS_MAX, Raft};
+use crate::registry::controller::RegistryController;
+use crate::registry::controller::run_registry_controller;
+use crate::server::grpc;
+use crate::testing::log_level::FacadeLevel;
 use crate::tls::ClientAcceptor;
-use state::watch;
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
@@ -35,12 +35,15 @@ use protocol::placement::v1::coordination_service_client::CoordinationServiceCli
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use serde_json::json;
+use state::machine::{self, Machine};
+use state::watch;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{DataDir, OpenOptions};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
@@ -53,7 +56,8 @@ pub(crate) const CLUSTER_ID: u64 = 0xc1;
 pub(crate) const NODE_ID: u64 = 7;
 
 pub(crate) struct Fixture {
-    pub(crate) context: Arc<Context>,
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) services: Services,
     pub(crate) address: SocketAddr,
     pub(crate) stop: CancellationToken,
     server: JoinSet<()>,
@@ -68,7 +72,6 @@ pub(crate) struct Options {
     pub(crate) lease_ttl_min: i64,
     pub(crate) placement: PlacementConfig,
     pub(crate) jwt: Option<Jwt>,
-    pub(crate) origins: Origins,
     pub(crate) door: ClientAcceptor,
 }
 
@@ -84,7 +87,6 @@ impl Default for Options {
             lease_ttl_min: 1,
             placement: PlacementConfig::default(),
             jwt: None,
-            origins: Origins::default(),
             door: ClientAcceptor::default(),
         }
     }
@@ -140,14 +142,11 @@ impl Fixture {
         let leases = Arc::new(leases);
         let brokers = Brokers::new(vital, Arc::clone(&published.placement), &options.placement);
         let brokers = Arc::new(brokers);
-        let context = Context::new(Parts {
+        let raft = Arc::new(Raft {
             handle,
             state,
             published,
-            leases: Arc::clone(&leases),
-            brokers: Arc::clone(&brokers),
-            broker_times: (options.placement.lease, options.placement.heartbeat),
-            lease_ttl_min: options.lease_ttl_min,
+            peers: Requester::default(),
             identity: Identity {
                 cluster_id: CLUSTER_ID,
                 node_id: NODE_ID,
@@ -159,30 +158,41 @@ impl Fixture {
             },
             limits: options.limits,
             quota_bytes: options.quota_bytes,
-            watches,
-            forward: Arc::new(NoPeers),
-            admin: Arc::new(cluster),
             leader_wait: TEST_TIMEOUT,
-            jwt: options.jwt,
-            anonymous_status: false,
-            origins: options.origins,
-            cut: CancellationToken::new(),
+            long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
+            draining: CancellationToken::new(),
+            abort: CancellationToken::new(),
         });
+        let parts = Parts {
+            raft: Arc::clone(&raft),
+            admin: Arc::new(cluster),
+            watches,
+            leases: Arc::clone(&leases),
+            brokers: Arc::clone(&brokers),
+            jwt: options.jwt,
+            lease_ttl_min: options.lease_ttl_min,
+        };
+        let config = Config {
+            placement: options.placement,
+            ..Config::default()
+        };
+        let services = Services::new(&config, parts);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         server.spawn(async move {
             let Ok(()) = watching.run(hub_stop).await;
         });
-        let serving = server::serve(
+        let serving = grpc::serve(
             listener,
             options.door,
-            Arc::clone(&context),
+            Arc::clone(&services.frontend),
+            services.grpc(),
             pages(),
             stop.clone().cancelled_owned(),
         );
         server.spawn(async move { serving.await.unwrap() });
         let registry_controller =
-            run_registry_controller(context.registry_controller(), stop.child_token());
+            run_registry_controller(RegistryController::new(&raft), stop.child_token());
         server.spawn(async move { registry_controller.await.unwrap() });
         let controller = run_controller(brokers, stop.child_token());
         server.spawn(async move { controller.await.unwrap() });
@@ -194,7 +204,8 @@ impl Fixture {
         // Wait for the takeover, because leases granted before it get a new leader's extra time.
         until(|| leases.published().deadlines().term().is_some()).await;
         Fixture {
-            context,
+            raft,
+            services,
             address,
             stop,
             server,
@@ -264,9 +275,9 @@ impl Fixture {
     }
 
     /// Stops the Raft group while the listener keeps running.
-    pub(crate) async fn stop_group(self) -> (Arc<Context>, JoinSet<()>) {
+    pub(crate) async fn stop_group(self) -> (Services, JoinSet<()>) {
         bounded(self.group.shutdown(TEST_TIMEOUT)).await.unwrap();
-        (self.context, self.server)
+        (self.services, self.server)
     }
 }
 

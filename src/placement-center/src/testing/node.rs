@@ -2,8 +2,9 @@
 
 use super::http_client::{PATIENCE, TestResponse, send};
 use crate::config::Config;
-use crate::monitoring::log_level::{FacadeLevel, LogLevel};
+use crate::monitoring::log_level::LogLevel;
 use crate::node::{Listeners, Node};
+use crate::testing::log_level::FacadeLevel;
 use protocol::etcdserverpb::CompactionRequest;
 use protocol::etcdserverpb::kv_client::KvClient;
 use std::net::SocketAddr;

@@ -19,13 +19,13 @@ mod warnings;
 pub use acceptor::{AcceptedClient, ClientAcceptor, Refused};
 pub use error::Error;
 pub use names::ClientName;
-pub(crate) use names::MemberNames;
 pub use peers::Peers;
 pub use renewal::Renewal;
 pub use replica::Socket;
 pub use revocation::RevocationWatch;
 pub use validity::Validity;
 
+use crate::config::MemberNames;
 use crate::config::TlsConfig;
 use acceptor::{Clients, Port, TlsState};
 use network::tls::provider;

@@ -1,13 +1,11 @@
 //! Identities in certificates: a client's common name, and a member's DNS name derived from its id.
 
+use crate::config::MemberNames;
 use rustls::client::verify_server_name;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::CertificateDer;
 use rustls::server::ParsedCertificate;
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, X509Certificate};
-
-/// The placeholder for the member id in the name pattern.
-const ID: &str = "{id}";
 
 /// The common name of a verified client certificate. Authentication uses it as the user name, on both ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,32 +27,7 @@ impl ClientName {
     }
 }
 
-/// The DNS name that the certificate of each member carries.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MemberNames(String);
-
 impl MemberNames {
-    /// Parses a pattern such as `node-{id}.pc.example.com`.
-    ///
-    /// # Errors
-    /// A description of the expected format.
-    pub(crate) fn new(pattern: &str) -> Result<MemberNames, String> {
-        let names = MemberNames(pattern.to_owned());
-        let is_name = matches!(names.of(u64::MAX), Ok(ServerName::DnsName(_)));
-        match is_name && pattern.matches(ID).count() == 1 {
-            true => Ok(names),
-            false => Err(format!(
-                "expected a DNS name in which {ID} stands for the member id, such as node-{ID}"
-            )),
-        }
-    }
-
-    /// The name of one member.
-    pub(super) fn of(&self, member: u64) -> Result<ServerName<'static>, String> {
-        let name = self.0.replace(ID, &member.to_string());
-        ServerName::try_from(name.clone()).map_err(|_| format!("{name:?} is not a DNS name"))
-    }
-
     /// Checks that a verified certificate belongs to `member`.
     ///
     /// # Errors

@@ -1,10 +1,10 @@
 //! Mutual TLS between members. Both sides present a certificate from the peer CA, and each is checked against the
 //! member's id, so one member cannot impersonate another.
 
-use super::names::MemberNames;
 use super::reloadable::Reloadable;
 use super::validity::Validity;
 use super::{Error, RevocationWatch, Socket, provider, server_config};
+use crate::config::MemberNames;
 use crate::config::TlsFiles;
 use network::tls::Verifier;
 use replica::{Encryption, Revocation, Securing};

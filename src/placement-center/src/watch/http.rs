@@ -1,19 +1,17 @@
 //! `GET /v1/watch`: changes of keys as server-sent events. Uses the same watchers, limits and permissions as gRPC.
 
-use crate::server::http::Shared;
+use super::WatchService;
+use crate::error::{Outcome, ServiceError};
+use crate::kv::http::PREFIX;
+use crate::kv::http::json::KeyValue;
+use crate::kv::native::{item, prefix_range};
+use crate::raft::Caller;
+use crate::server::http::Http;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
-use crate::monitoring::events::{LAST, event, event_stream};
-use crate::kv::http::PREFIX;
-use crate::kv::http::json::{Key, KeyValue};
+use crate::server::http::key::Key;
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use state::auth::AccessRequest;
-use crate::raft::caller::Caller;
-use state::kv;
-use crate::kv::native::{item, prefix_range};
-use crate::raft::Context;
-use crate::error::{Outcome, ServiceError};
-use state::watch::{Batch, Keys, Rejection, Spec, Watch, WatchError};
+use crate::server::http::sse::{LAST, event, event_stream};
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::response::sse::Event;
@@ -22,6 +20,9 @@ use futures::{StreamExt, stream};
 use http::{HeaderMap, StatusCode, Uri};
 use protocol::etcdserverpb::RangeRequest;
 use serde_json::{Value, json};
+use state::auth::AccessRequest;
+use state::kv;
+use state::watch::{Batch, Keys, Rejection, Spec, Watch, WatchError};
 use std::sync::Arc;
 
 const KEY: Parameter = Parameter::new(
@@ -41,6 +42,9 @@ const RESUME: Parameter = Parameter::new(
 );
 const QUERY: &[Parameter] = &[KEY, PREFIX, FROM];
 
+/// The state of the handlers.
+type Shared = Http<WatchService>;
+
 /// The route.
 pub(crate) fn routes() -> Api<Shared> {
     let text = "Streams the changes of a key, a prefix or all keys as server-sent events. Each is JSON whose field \
@@ -59,11 +63,11 @@ async fn watch(
     let (key, range_end) = range(&query)?;
     let start = start(&query, &headers)?;
     let keys = Keys::new(key.clone(), range_end).map_err(WatchError::from)?;
-    let context = Arc::clone(&shared.parts.context);
-    context.authorize(AccessRequest::Watch(&keys))?;
+    let service = Arc::clone(&shared.service);
+    service.raft.authorize(AccessRequest::Watch(&keys))?;
     refuse_compacted(&shared, key, start).await?;
-    let watch = context
-        .watches()
+    let watch = service
+        .watches
         .watch(Spec::new(keys.clone(), start))
         .await?;
     // With an id, so that a client that reconnects before the first change misses none.
@@ -75,7 +79,7 @@ async fn watch(
     let created = json!({ "event": "created", "revision": watch.revision() });
     let created = event(Some(seen.cast_unsigned()), &created);
     let watcher = Watcher {
-        context,
+        service,
         caller: Caller::current()
             .ok_or_else(|| ServiceError::internal("the request has no caller"))?,
         keys,
@@ -118,7 +122,7 @@ async fn refuse_compacted(shared: &Shared, key: Bytes, revision: i64) -> Result<
         serializable: true,
         ..RangeRequest::default()
     };
-    match shared.parts.context.range(probe, shared.deadline()).await {
+    match shared.service.kv.range(probe, shared.deadline()).await {
         Err(compacted @ ServiceError::Refused(kv::Rejection::Compacted)) => Err(compacted),
         // A future revision can be watched, and the watch reports other failures itself.
         _ => Ok(()),
@@ -126,7 +130,7 @@ async fn refuse_compacted(shared: &Shared, key: Bytes, revision: i64) -> Result<
 }
 
 struct Watcher {
-    context: Arc<Context>,
+    service: Arc<WatchService>,
     caller: Arc<Caller>,
     keys: Keys,
     watch: Watch,
@@ -134,21 +138,21 @@ struct Watcher {
 
 impl Watcher {
     async fn next_batch(&mut self) -> Result<Batch, ApiError> {
-        let context = &self.context;
+        let service = &self.service;
         let permitted = async {
             let batch = self.watch.next().await?;
             // Users are unknown while a snapshot is installed.
-            context.auth().known().await;
+            service.raft.auth().known().await;
             // The user may have lost the permission since the stream began.
-            context.authorize(AccessRequest::Watch(&self.keys))?;
-            context.check_integrity()?;
+            service.raft.authorize(AccessRequest::Watch(&self.keys))?;
+            service.raft.check_integrity()?;
             Ok(batch)
         };
         tokio::select! {
             biased;
-            () = context.draining().cancelled() => Err(WatchError::Stopping.into()),
+            () = service.raft.draining.cancelled() => Err(WatchError::Stopping.into()),
             batch = Arc::clone(&self.caller).serve(permitted) => batch,
-            () = context.leader_lost() => Err(ServiceError::NoLeader.into()),
+            () = service.raft.leader_lost() => Err(ServiceError::NoLeader.into()),
         }
     }
 }

@@ -1,8 +1,19 @@
 //! The APIs of watches on keys. The hub that delivers the events is in `state::watch`.
 
-pub(crate) mod http;
 pub mod grpc;
+pub(crate) mod http;
 
+/// Opens watches.
+pub(crate) struct WatchService {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) watches: Hub,
+    pub(crate) kv: Arc<KvService>,
+}
 
 #[cfg(test)]
 mod tests;
+
+use crate::kv::service::KvService;
+use crate::raft::Raft;
+use state::watch::Hub;
+use std::sync::Arc;

@@ -26,7 +26,7 @@ impl Edit<'_> {
         let Cluster { kind, name, .. } = self.cluster(key.cluster)?;
         check_registration(&registration)?;
         if let Some(claim) = &claim {
-            self.state.check_claim((kind, name), key.node, claim)?;
+            self.state.check_claim(kind, name, key.node, claim)?;
         }
         let node_load = self.state.node_load(key);
         let known = self.state.node(key).cloned();

@@ -193,7 +193,7 @@ fn compare(
             format!("shard {id}: node {node} joined"),
         );
     }
-    elr_preserved(state, group, id, (old, new), require);
+    elr_preserved(state, group, id, old, new, require);
     let before = old.isr().count();
     let left = old.isr().filter(|node| new.slot(*node).is_some()).count();
     let enough = left >= before.min(usize::from(group.policy.min_isr));
@@ -209,7 +209,8 @@ fn elr_preserved(
     state: &State,
     group: &Group,
     id: ShardId,
-    (old, new): (&Shard, &Shard),
+    old: &Shard,
+    new: &Shard,
     require: &mut impl FnMut(Rule, bool, String),
 ) {
     if new.leader.is_none() {

@@ -82,7 +82,8 @@ impl State {
     /// [`Rejection::Invalid`] for a malformed claim, else [`Rejection::IdentityMismatch`] with both ids.
     pub fn check_claim(
         &self,
-        (kind, name): (&str, &str),
+        kind: &str,
+        name: &str,
         node: NodeId,
         claim: &IdentityClaim,
     ) -> Result<(), Rejection> {

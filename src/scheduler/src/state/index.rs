@@ -59,7 +59,7 @@ impl State {
         self.names.remove(&(cluster, name));
         let mut count = 0;
         for shard in &entry.shards {
-            adjust_loads(&mut self.nodes, cluster, (shard, None), -1);
+            adjust_loads(&mut self.nodes, cluster, shard, None, -1);
             let shard_id = ShardId {
                 group: id,
                 number: count,
@@ -81,7 +81,7 @@ impl State {
         let cluster = entry.group.cluster;
         self.unhealthy.update(id, &shard, &entry.group.policy);
         self.handovers.update(cluster, id, None, Some(&shard));
-        adjust_loads(&mut self.nodes, cluster, (&shard, None), 1);
+        adjust_loads(&mut self.nodes, cluster, &shard, None, 1);
         entry.shards.push(shard);
         Some(id)
     }
@@ -101,8 +101,8 @@ impl State {
         let cluster = entry.group.cluster;
         self.handovers
             .update(cluster, id, Some(place), Some(&shard));
-        adjust_loads(&mut self.nodes, cluster, (place, Some(&shard)), -1);
-        adjust_loads(&mut self.nodes, cluster, (&shard, Some(place)), 1);
+        adjust_loads(&mut self.nodes, cluster, place, Some(&shard), -1);
+        adjust_loads(&mut self.nodes, cluster, &shard, Some(place), 1);
         *place = shard;
     }
 
@@ -145,7 +145,8 @@ impl State {
 fn adjust_loads(
     nodes: &mut Nodes,
     cluster: ClusterId,
-    (shard, other): (&Shard, Option<&Shard>),
+    shard: &Shard,
+    other: Option<&Shard>,
     sign: i32,
 ) {
     let means = |shard: &Shard, slot: &Slot| (slot.sync, shard.is_led_by(slot.node));

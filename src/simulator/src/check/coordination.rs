@@ -4,9 +4,9 @@
 use super::Checker;
 use crate::model::cluster_key;
 use crate::queue::Micros;
-use state::registry::RegistryReader;
 use registry::entity::{Check, EntryKey, Health, Holder, Instance, Key, Owner, Purpose};
 use registry::health::successes_needed;
+use state::registry::RegistryReader;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Applied;
 

@@ -6,9 +6,9 @@ use crate::model::{revision, same};
 use crate::ops::{Op, OpId, OpResult};
 use crate::workload::Freshness;
 use consensus::core::Position;
+use protocol::etcdserverpb::{RangeRequest, RangeResponse};
 use state::kv::Rejection;
 use state::machine::Reply;
-use protocol::etcdserverpb::{RangeRequest, RangeResponse};
 
 /// A read served by a node.
 pub(crate) struct ServedRead<'a> {

@@ -4,12 +4,12 @@
 
 use super::Model;
 use crate::counters::Count;
-use state::registry::RegistryReply;
-use state::placement::Placed;
 use registry::entity::{ClusterId, Entry, EntryKey, Key, Owner, Presence};
 use registry::invariants::{Previous, Violation};
 use registry::{CommandContext, Event};
 use scheduler::entity::Liveness;
+use state::placement::Placed;
+use state::registry::RegistryReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

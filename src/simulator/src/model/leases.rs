@@ -3,10 +3,10 @@
 use super::{Model, header};
 use bytes::Bytes;
 use consensus::core::Position;
-use state::kv::Rejection;
-use state::lease::{Checkpoint, LeaseRef};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
 use protocol::mvccpb::KeyValue;
+use state::kv::Rejection;
+use state::lease::{Checkpoint, LeaseRef};
 use std::collections::BTreeMap;
 
 /// All leases, by id.

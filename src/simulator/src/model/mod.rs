@@ -10,14 +10,14 @@ use bytes::Bytes;
 use consensus::core::Position;
 pub(crate) use coordination::{CLUSTER, Coordination, cluster_key};
 use leases::Leases;
-use state::kv::Rejection;
-use state::lease::{Checkpoint, LeaseRef};
-use state::machine::Reply;
 use protocol::etcdserverpb::compare::TargetUnion;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::response_op::Response;
 use protocol::etcdserverpb::*;
 use protocol::mvccpb::KeyValue;
+use state::kv::Rejection;
+use state::lease::{Checkpoint, LeaseRef};
+use state::machine::Reply;
 use std::collections::BTreeMap;
 
 /// The store's latest and compacted revisions after one log entry.
@@ -205,7 +205,7 @@ impl Model {
             value: request.value.clone(),
             lease: request.lease,
         };
-        self.record_change(revision, (Some(&kv), old.as_ref()));
+        self.record_change(revision, Some(&kv), old.as_ref());
         let versions = self.versions.entry(request.key.clone()).or_default();
         versions.push((revision, Some(kv)));
         PutResponse {
@@ -230,18 +230,14 @@ impl Model {
 
     fn delete_keys(&mut self, matched: &[KeyValue], revision: i64) {
         for kv in matched {
-            self.record_change(revision, (None, Some(kv)));
+            self.record_change(revision, None, Some(kv));
             let versions = self.versions.entry(kv.key.clone()).or_default();
             versions.push((revision, None));
         }
     }
 
     /// Appends a key's new and previous state to the watch history.
-    fn record_change(
-        &mut self,
-        revision: i64,
-        (now, before): (Option<&KeyValue>, Option<&KeyValue>),
-    ) {
+    fn record_change(&mut self, revision: i64, now: Option<&KeyValue>, before: Option<&KeyValue>) {
         let key = now.or(before).map(|kv| kv.key.to_vec());
         self.past.changes.push(watches::Change {
             revision,

@@ -90,7 +90,7 @@ impl Running {
         self.machine.committed(applied);
         self.wake_watches(env);
         env.check.batch(self.core.node_id(), applied);
-        let registry = &self.published.coordination;
+        let registry = &self.published.registry;
         env.check.coordinated(self.run.node, applied, registry);
         Ok(())
     }

@@ -91,7 +91,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(at: usize, tick: Micros, (rng, watch_rng): (Rng, Rng)) -> Self {
+    pub(crate) fn new(at: usize, tick: Micros, rng: Rng, watch_rng: Rng) -> Self {
         Node {
             at,
             id: at as u64 + 1,

@@ -8,9 +8,9 @@ use crate::queue::SECOND;
 use crate::trace::digest;
 use crate::world::Env;
 use consensus::Role;
-use state::registry::{DueCheck, HealthCheckSchedule};
 use registry::entity::{Entry, Instance};
 use registry::{Command, State};
+use state::registry::{DueCheck, HealthCheckSchedule};
 use std::time::Duration;
 
 /// Health check time runs this many times faster than simulated time.
@@ -50,7 +50,7 @@ impl Running {
         }
         let now = Duration::from_micros((env.now - self.started) * CHECK_SPEED);
         let time = self.clock(env);
-        let registry = std::sync::Arc::clone(&self.published.coordination);
+        let registry = std::sync::Arc::clone(&self.published.registry);
         let commands = registry.read(|state| {
             let is_due = state.next_due().is_some_and(|due| due <= time);
             let mut commands: Vec<Command> =

@@ -166,19 +166,14 @@ impl Running {
         }
         match self.core.step(message) {
             Ok(()) => {}
-            Err(error) => self.check_rejection(env, (kind, from), &error),
+            Err(error) => self.check_rejection(env, kind, from, &error),
         }
         self.finish_turn(env)
     }
 
     /// Checks a message that the core rejected. That is valid only if the core is busy, the message is late or
     /// duplicated, or the sender is no longer a member.
-    pub(super) fn check_rejection(
-        &self,
-        env: &mut Env,
-        (kind, from): (Kind, u64),
-        error: &StepError,
-    ) {
+    pub(super) fn check_rejection(&self, env: &mut Env, kind: Kind, from: u64, error: &StepError) {
         let core = &self.core;
         let is_member = [core.voters(), core.outgoing(), core.learners()]
             .into_iter()
@@ -308,7 +303,7 @@ impl Running {
 
     /// This node's registry.
     pub(crate) fn registry(&self) -> &state::registry::RegistryReader {
-        &self.published.coordination
+        &self.published.registry
     }
 
     /// The latest revision of its key-value store.

@@ -183,7 +183,7 @@ impl Running {
         match &stepped {
             Ok(true) => self.snapshots.staged = Some(staged),
             Ok(false) => {}
-            Err(error) => self.check_rejection(env, (Kind::Snapshot, from), error),
+            Err(error) => self.check_rejection(env, Kind::Snapshot, from, error),
         }
         self.finish_turn(env)?;
         Ok(match stepped {

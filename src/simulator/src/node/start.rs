@@ -28,7 +28,7 @@ impl Node {
             .map_err(|error| Halt::Refused(format!("{error}: {error:?}")))?;
         let tuning = env.options.watch;
         let (machine, published) = Machine::open_tuned(&stores.state, &tuning)?;
-        let watches = Watches::new(&stores.state, &published, (tuning, self.watch_rng.fork()));
+        let watches = Watches::new(&stores.state, &published, tuning, self.watch_rng.fork());
         let mut core_config = CoreConfig {
             node_id: self.id,
             incarnation: directory.incarnation(),

@@ -53,9 +53,9 @@ impl Watches {
     pub(super) fn new(
         state: &StateStore,
         published: &StateReaders,
-        parts: (Tuning, Rng),
+        tuning: Tuning,
+        rng: Rng,
     ) -> Watches {
-        let (tuning, rng) = parts;
         let (hub, driver) = SimulatedHub::new(Parts {
             state: state.clone(),
             published: published.kv.clone(),

@@ -1,8 +1,8 @@
 //! Converts production watch batches to the checker's types.
 
 use super::{Change, Version};
-use state::watch::Batch;
 use protocol::mvccpb::KeyValue;
+use state::watch::Batch;
 
 impl Version {
     /// Converts a received key-value.

@@ -177,7 +177,7 @@ impl Env {
             return;
         }
         let bytes = message.encode();
-        let arrivals = self.network.send((from, to), self.now, &mut self.counters);
+        let arrivals = self.network.send(from, to, self.now, &mut self.counters);
         let hash = digest(&bytes);
         self.trace
             .event(self.now, "send", &[from as u64, to as u64, hash]);
@@ -219,7 +219,7 @@ impl Env {
         let arrival = if refused {
             None
         } else {
-            let [arrival, _] = self.network.send((from, to), self.now, &mut self.counters);
+            let [arrival, _] = self.network.send(from, to, self.now, &mut self.counters);
             arrival
         };
         match arrival {

@@ -94,7 +94,7 @@ impl World {
                 if tick != TICK {
                     counters.add(Count::TicksOffRate);
                 }
-                Node::new(at, tick, (rng.fork(), watch_rng.fork()))
+                Node::new(at, tick, rng.fork(), watch_rng.fork())
             })
             .collect();
         let clients = (0..options.clients)

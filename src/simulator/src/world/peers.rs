@@ -7,9 +7,9 @@ use crate::monitor::PollResult;
 use crate::ops::{OpId, OpResult, Requester};
 use crate::queue::{MILLI, SECOND};
 use crate::workload::Request;
-use state::machine::Reply;
 use registry::Command;
 use registry::entity::Purpose;
+use state::machine::Reply;
 
 /// Mean time between a response and the next request.
 const PAUSE_MEAN: u64 = 400 * MILLI;

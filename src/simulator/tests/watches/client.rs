@@ -1,9 +1,9 @@
 //! A client with one stream that makes random requests and records what each of its watchers receives.
 
 use crate::store::KEYS;
-use state::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
 use simulator::Rng;
 use simulator::watches::{Change, Delivery, WatchHistory, WatchOptions, changes};
+use state::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::task::Poll;

@@ -5,9 +5,9 @@ mod client;
 mod store;
 
 use client::{Client, Ending};
-use state::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
 use simulator::Rng;
 use simulator::watches::check;
+use state::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
 use std::sync::Arc;
 use std::time::Duration;
 use store::Store;

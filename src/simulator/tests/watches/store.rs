@@ -1,12 +1,12 @@
 //! The production store, driven as the apply thread does, with an independent record of its changes.
 
 use bytes::Bytes;
-use state::watch::RevisionBuffer;
-use state::{kv, lease, machine};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::*;
 use simulator::Rng;
 use simulator::watches::{Change, StoreHistory, Version};
+use state::watch::RevisionBuffer;
+use state::{kv, lease, machine};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::{Applied, Stores};
@@ -78,7 +78,7 @@ impl Store {
             let reply = reply.expect("a good disk");
             let header = reply.expect("a good transaction").header;
             let reached = header.expect("a header").revision;
-            record_changes(request, reached, (&mut self.living, &mut self.past));
+            record_changes(request, reached, &mut self.living, &mut self.past);
             assert!(reached <= revision + 1);
             revision = reached;
         }
@@ -188,7 +188,8 @@ fn transaction(rng: &mut Rng) -> TxnRequest {
 fn record_changes(
     request: &TxnRequest,
     revision: i64,
-    (living, past): (&mut BTreeMap<Vec<u8>, Version>, &mut StoreHistory),
+    living: &mut BTreeMap<Vec<u8>, Version>,
+    past: &mut StoreHistory,
 ) {
     for operation in &request.success {
         match operation.request.as_ref().expect("our own request") {

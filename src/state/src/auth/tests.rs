@@ -1,10 +1,10 @@
 //! Tests of auth changes as log commands, and of authorization at apply time.
 
+use super::tokens::unix_seconds;
 use super::*;
 use crate::machine::{self, Machine, Reply, StateReaders};
 use bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
-use super::tokens::unix_seconds;
 use protocol::authpb::permission::Type;
 use protocol::etcdserverpb::compare::CompareTarget;
 use protocol::etcdserverpb::request_op::Request;

@@ -60,7 +60,10 @@ impl fmt::Debug for Token {
     }
 }
 
-#[allow(clippy::disallowed_methods, reason = "tokens are local, not replicated state")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "tokens are local, not replicated state"
+)]
 pub(super) fn unix_seconds() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map_or(0, |since| since.as_secs())

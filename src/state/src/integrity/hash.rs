@@ -18,10 +18,7 @@ pub struct StateHash {
 /// Reads every row, which verifies the checksums of all blocks, and hashes those that depend on the log alone. `None`
 /// if `should_continue` returned false. What is hashed is part of the peer protocol: members of different versions
 /// compare it.
-pub fn hash<R: Read>(
-    state: &R,
-    should_continue: impl Fn() -> bool,
-) -> Result<Option<String>> {
+pub fn hash<R: Read>(state: &R, should_continue: impl Fn() -> bool) -> Result<Option<String>> {
     let rows = kv::ReplicatedRows::of(state)?;
     let mut hasher = Xxh3::new();
     hasher.update(&rows.counters());

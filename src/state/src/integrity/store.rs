@@ -204,11 +204,13 @@ impl IntegrityReader {
         });
     }
 
+    /// Whether this member has found its own data corrupt.
     pub fn has_fault(&self) -> bool {
         self.if_alarmed(|findings| findings.fault.as_ref().map(drop))
             .is_some()
     }
 
+    /// Records the result of the latest scan.
     pub fn set_state_hash(&self, hash: StateHash) {
         self.findings.lock().state_hash = Some(hash);
     }

@@ -49,6 +49,7 @@ pub use replicated::ReplicatedRows;
 pub use skipped::{REVISION_MAX, Skipped};
 pub use store::Store;
 
+use bytes::Bytes;
 use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 use snapshot::Snapshot;
 use storage::{Family, Read};
@@ -111,5 +112,15 @@ pub fn txn_read<R: Read>(
 
 #[cfg(test)]
 mod testing;
+/// The exclusive end of the range of `prefix`; a single zero byte if it is unbounded.
+pub fn prefix_end(prefix: &[u8]) -> Bytes {
+    let Some(last) = prefix.iter().rposition(|byte| *byte != u8::MAX) else {
+        return Bytes::from_static(b"\0");
+    };
+    let mut end = prefix[..=last].to_vec();
+    end[last] += 1;
+    Bytes::from(end)
+}
+
 #[cfg(test)]
 mod tests;

@@ -91,7 +91,7 @@ pub fn replay<R: Read>(
             let with_previous = interest == Interest::WithPrevious
                 && at > snapshot.compacted
                 && collector.open_bytes() < PREVIOUS_BYTES_MAX;
-            add(reader, &mut collector, (position, change), with_previous)?;
+            add(reader, &mut collector, position, change, with_previous)?;
         }
         cursor.advance()?;
     }
@@ -109,7 +109,8 @@ pub fn replay<R: Read>(
 fn add<R: Read>(
     reader: &R,
     collector: &mut Collector,
-    (position, change): (Position, Change<'_>),
+    position: Position,
+    change: Change<'_>,
     with_previous: bool,
 ) -> Result<()> {
     let version = match change.is_tombstone {

@@ -101,7 +101,7 @@ impl Machine {
         self.auth = auth::Store::open(batch)?;
         self.auth.publish(&self.published.auth);
         self.placement.restore(batch)?;
-        self.coordination.restore(batch)?;
+        self.registry.restore(batch)?;
         Ok(Reply::Decided(true))
     }
 }

@@ -1,20 +1,21 @@
 //! Placement and coordination commands. A broker's registry entries are removed by the same log entry that fences it.
 
-use ::registry::CommandContext;
 use super::{Machine, encode};
 use crate::auth::Author;
-use crate::registry::{self, RegistryReply};
 use crate::placement::Placed;
+use crate::registry::{self, RegistryReply};
+use ::registry::CommandContext;
+use ::registry::entity::Presence;
 use bytes::Bytes;
 use consensus::{ApplyContext, MachineError};
 use protocol::placement::internal::v1::command;
-use ::registry::entity::Presence;
 use storage::ApplyBatch;
 
 impl Machine {
     pub(super) fn apply_placement(
         &mut self,
-        (command, author): (&[u8], Option<&Author>),
+        command: &[u8],
+        author: Option<&Author>,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Placed, MachineError> {
@@ -29,18 +30,19 @@ impl Machine {
                 hidden: status.hidden,
             });
             let user = author.map(|author| author.user.as_str());
-            self.coordination
-                .update_presence(&turn, (node, presence, user), batch);
+            self.registry
+                .update_presence(&turn, node, presence, user, batch);
         }
         if let Some(cluster) = self.placement.take_deleted() {
-            self.coordination.remove_cluster(&turn, cluster, batch);
+            self.registry.remove_cluster(&turn, cluster, batch);
         }
         Ok(placed)
     }
 
-    pub(super) fn apply_coordination(
+    pub(super) fn apply_registry(
         &mut self,
-        (command, author): (&[u8], Option<&Author>),
+        command: &[u8],
+        author: Option<&Author>,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<RegistryReply, MachineError> {
@@ -48,15 +50,14 @@ impl Machine {
         let leases = &self.leases;
         let lives = |lease| leases.exists(lease);
         let turn = turn(context, &lives);
-        self.coordination.apply(&turn, (command, user), batch)
+        self.registry.apply(&turn, command, user, batch)
     }
 
     /// Whether `author` may do something that can cost a lease its registry entries (names, locks, instances). That
     /// includes revoking it, and attaching a key that its owner may not write, which blocks renewal. Keys have their
     /// own permissions.
     pub(super) fn may_end_lease(&self, lease: i64, author: Option<&Author>) -> bool {
-        self.coordination
-            .may_end(lease, self.restricted_user(author))
+        self.registry.may_end(lease, self.restricted_user(author))
     }
 
     /// The user whose commands are limited to their own owners. `None` for root, for commands of the members

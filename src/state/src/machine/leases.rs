@@ -16,14 +16,15 @@ use storage::ApplyBatch;
 impl Machine {
     pub(super) fn grant(
         &mut self,
-        (request, author): (LeaseGrantRequest, Option<&Author>),
+        request: LeaseGrantRequest,
+        author: Option<&Author>,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<LeaseGrantResponse, Rejection> {
         let LeaseGrantRequest { ttl, id } = request;
         self.leases.grant(id, ttl, context.index, batch)?;
         let user = author.map(|author| author.user.as_str());
-        self.coordination.see_lease(id, user, batch);
+        self.registry.see_lease(id, user, batch);
         Ok(LeaseGrantResponse {
             header: header(self.kv.revision()),
             id,
@@ -42,7 +43,7 @@ impl Machine {
             return Ok(Err(Rejection::LeaseNotFound));
         }
         let revision = self.end(id, false, batch)?;
-        self.coordination.end_leases(context, &[id], batch);
+        self.registry.end_leases(context, &[id], batch);
         Ok(Ok(LeaseRevokeResponse {
             header: header(revision),
         }))
@@ -74,7 +75,7 @@ impl Machine {
         if crate::mutation::is_mutant_active(crate::mutation::Mutation::DeathUntold) {
             return Ok(true);
         }
-        self.coordination.end_leases(context, &ended, batch);
+        self.registry.end_leases(context, &ended, batch);
         Ok(true)
     }
 

@@ -13,7 +13,7 @@ pub use priority::{is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
 use crate::watch::{RevisionBuffer, Tuning};
-use crate::{auth, registry, kv, lease, members, placement};
+use crate::{auth, kv, lease, members, placement, registry};
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::{ApplyContext, MachineError, Membership, StateMachine};
 use prost::Message;
@@ -72,7 +72,7 @@ pub struct StateReaders {
     /// Placement state.
     pub placement: Arc<placement::PlacementReader>,
     /// Registry state: names, locks, services and so on.
-    pub coordination: Arc<registry::RegistryReader>,
+    pub registry: Arc<registry::RegistryReader>,
     /// Users and roles.
     pub auth: Arc<auth::AuthReader>,
     /// Alarms and the results of corruption checks.
@@ -88,7 +88,7 @@ pub struct Machine {
     leases: lease::Store,
     members: members::Store,
     placement: placement::Store,
-    coordination: registry::Store,
+    registry: registry::Store,
     auth: auth::Store,
     integrity: crate::integrity::Store,
     published: StateReaders,
@@ -116,7 +116,7 @@ impl Machine {
         let leases = lease::Store::open(&view)?;
         let members = members::Store::open(&view)?;
         let placement = placement::Store::open(&view)?;
-        let coordination = registry::Store::open(&view)?;
+        let registry = registry::Store::open(&view)?;
         let auth = auth::Store::open(&view)?;
         let integrity = crate::integrity::Store::open(state)?;
         let published = StateReaders {
@@ -124,7 +124,7 @@ impl Machine {
             leases: Arc::new(leases.published()),
             members: Arc::new(members.published()),
             placement: placement.published(),
-            coordination: coordination.published(),
+            registry: registry.published(),
             auth: Arc::new(auth.published()),
             integrity: integrity.published(),
             recent: Arc::new(RevisionBuffer::new(tuning)),
@@ -134,7 +134,7 @@ impl Machine {
             leases,
             members,
             placement,
-            coordination,
+            registry,
             auth,
             integrity,
             published: published.clone(),
@@ -194,7 +194,7 @@ impl StateMachine for Machine {
                 Reply::UpdateMember(members.update(update.id, &update.peer_address, batch))
             }
             command::Command::LeaseGrant(request) => {
-                Reply::LeaseGrant(self.grant((request, author.as_ref()), context, batch))
+                Reply::LeaseGrant(self.grant(request, author.as_ref(), context, batch))
             }
             command::Command::LeaseRevoke(request) => {
                 Reply::LeaseRevoke(self.revoke(request.id, context, batch)?)
@@ -206,10 +206,11 @@ impl StateMachine for Machine {
                 Reply::Decided(self.checkpoint(&checkpoint, context, batch))
             }
             command::Command::Placement(command) => {
-                Reply::Placed(self.apply_placement((&command, author.as_ref()), context, batch)?)
+                Reply::Placed(self.apply_placement(&command, author.as_ref(), context, batch)?)
             }
-            command::Command::Registry(command) => Reply::RegistryReply(self.apply_coordination(
-                (&command, author.as_ref()),
+            command::Command::Registry(command) => Reply::RegistryReply(self.apply_registry(
+                &command,
+                author.as_ref(),
                 context,
                 batch,
             )?),
@@ -248,7 +249,7 @@ impl StateMachine for Machine {
         self.leases.publish(&self.published.leases);
         self.members.publish(&self.published.members);
         self.placement.publish();
-        self.coordination.publish();
+        self.registry.publish();
         self.integrity.publish();
         let newest = self.published.kv.revision();
         let changes = self.kv.take_changes();
@@ -268,7 +269,7 @@ impl StateMachine for Machine {
         self.leases = lease::Store::open(&view)?;
         self.members = members::Store::open(&view)?;
         self.placement.restore(&view)?;
-        self.coordination.restore(&view)?;
+        self.registry.restore(&view)?;
         self.integrity.reload()?;
         self.kv.publish(&self.published.kv);
         self.leases.publish_all(&self.published.leases);

@@ -1,7 +1,7 @@
 //! Wire encoding of the leader's reply to a forwarded command. Never stored.
 
 use super::Reply;
-use crate::{auth, registry, kv, members, placement};
+use crate::{auth, kv, members, placement, registry};
 use bytes::Bytes;
 use consensus::ProposeError;
 use prost::Message;
@@ -52,9 +52,7 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::LeaseGrant(reply)) => wire(LEASE_GRANT, reply, Wire::LeaseGrant),
         Ok(Reply::LeaseRevoke(reply)) => wire(LEASE_REVOKE, reply, Wire::LeaseRevoke),
         Ok(Reply::Placed(placed)) => Wire::Placement(placement::encode_placed(&placed)),
-        Ok(Reply::RegistryReply(answered)) => {
-            Wire::Registry(registry::encode_result(&answered))
-        }
+        Ok(Reply::RegistryReply(answered)) => Wire::Registry(registry::encode_result(&answered)),
         Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Rejection::number)),
         // Only the leader proposes these, so a forwarder gets no details.
         Ok(Reply::Decided(_)) => Wire::Failed(Failed {

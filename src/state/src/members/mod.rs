@@ -14,6 +14,9 @@ pub use protocol::placement::internal::v1::{MemberRecord, RemovedMember};
 
 use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
 use storage::Family;
 
 /// Maximum length of a member's alias.
@@ -51,6 +54,36 @@ pub fn is_well_formed(record: &MemberRecord) -> bool {
         && record.client_urls.len() <= CLIENT_URLS_MAX
         && record.client_urls.iter().all(is_short)
         && [0, INSTANCE_BYTES].contains(&record.instance.len())
+}
+
+/// A reference to a member by id or alias.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberRef {
+    /// By id.
+    Id(u64),
+    /// By alias.
+    Alias(String),
+}
+
+impl FromStr for MemberRef {
+    type Err = std::convert::Infallible;
+
+    /// A number is parsed as an id, so a numeric alias cannot be referenced.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(match text.parse() {
+            Ok(id) => MemberRef::Id(id),
+            Err(_) => MemberRef::Alias(text.to_owned()),
+        })
+    }
+}
+
+impl fmt::Display for MemberRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            MemberRef::Id(id) => write!(f, "{id}"),
+            MemberRef::Alias(alias) => f.write_str(alias),
+        }
+    }
 }
 
 #[cfg(test)]

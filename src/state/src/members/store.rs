@@ -178,7 +178,7 @@ impl Store {
             .filter(|id| !configuration.holds(*id) && !self.members.was_removed(*id))
             .collect();
         for id in gone {
-            self.remove(id, (index, context.forced), batch);
+            self.remove(id, index, context.forced, batch);
         }
     }
 
@@ -191,7 +191,7 @@ impl Store {
         self.changed = true;
     }
 
-    fn remove(&mut self, id: u64, (index, forced): (u64, bool), batch: &mut ApplyBatch<'_>) {
+    fn remove(&mut self, id: u64, index: u64, forced: bool, batch: &mut ApplyBatch<'_>) {
         let record = self.members.present.remove(&id);
         let removed = RemovedMember {
             id,

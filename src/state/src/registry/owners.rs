@@ -46,7 +46,8 @@ impl Owners {
     /// Records a new owner.
     pub(super) fn add(
         &mut self,
-        (cluster, owner): (ClusterId, Owner),
+        cluster: ClusterId,
+        owner: Owner,
         user: Option<&str>,
         batch: &mut ApplyBatch<'_>,
     ) {

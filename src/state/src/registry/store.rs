@@ -48,7 +48,8 @@ impl Store {
     pub fn apply(
         &mut self,
         turn: &CommandContext<'_>,
-        (command, user): (&[u8], Option<&str>),
+        command: &[u8],
+        user: Option<&str>,
         batch: &mut ApplyBatch<'_>,
     ) -> std::result::Result<RegistryReply, MachineError> {
         let command: Command = decode(command)
@@ -69,15 +70,17 @@ impl Store {
 
     /// Records that `user` was granted a lease.
     pub fn see_lease(&mut self, lease: i64, user: Option<&str>, batch: &mut ApplyBatch<'_>) {
-        let owner = (ClusterId(0), Owner::Lease(lease));
-        self.owners.add(owner, user, batch);
+        let owner = Owner::Lease(lease);
+        self.owners.add(ClusterId(0), owner, user, batch);
     }
 
     /// Records a change of a broker's presence. If it is a new registration, `user` made it.
     pub fn update_presence(
         &mut self,
         turn: &CommandContext<'_>,
-        (key, presence, user): (NodeKey, Option<Presence>, Option<&str>),
+        key: NodeKey,
+        presence: Option<Presence>,
+        user: Option<&str>,
         batch: &mut ApplyBatch<'_>,
     ) {
         let (cluster, node) = (key.cluster, key.node);
@@ -90,7 +93,7 @@ impl Store {
             }
             if let Some(epoch) = new {
                 let owner = Owner::Node(node, epoch);
-                self.owners.add((cluster, owner), user, batch);
+                self.owners.add(cluster, owner, user, batch);
             }
         }
         self.change(batch, |state| {

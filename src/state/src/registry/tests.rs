@@ -30,7 +30,7 @@ impl Rig {
                     up: true,
                     hidden: false,
                 };
-                store.update_presence(turn, (key, Some(presence), Some("ann")), batch);
+                store.update_presence(turn, key, Some(presence), Some("ann"), batch);
             });
         }
         rig
@@ -59,7 +59,7 @@ impl Rig {
 
     fn apply(&mut self, command: &Command) -> RegistryReply {
         let bytes = encode_command(command);
-        let answered = self.turn(|store, turn, batch| store.apply(turn, (&bytes, None), batch));
+        let answered = self.turn(|store, turn, batch| store.apply(turn, &bytes, None, batch));
         answered.expect("a command of this version")
     }
 
@@ -268,7 +268,7 @@ fn user_cannot_act_for_another_users_owner() {
     let mut rig = Rig::new();
     let apply_as = |rig: &mut Rig, command: &Command, user: Option<&str>| {
         let bytes = encode_command(command);
-        let answered = rig.turn(|store, turn, batch| store.apply(turn, (&bytes, user), batch));
+        let answered = rig.turn(|store, turn, batch| store.apply(turn, &bytes, user, batch));
         answered.expect("a command of this version").reply
     };
     let refused = Reply::Refused(registry::Rejection::NotYours);

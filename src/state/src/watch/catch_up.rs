@@ -67,7 +67,7 @@ impl Step {
         }
         let read = match self.source {
             Source::Memory(revisions) => Ok(from_memory(revisions, self.tuning.step_bytes_max)),
-            Source::Store => from_store(&self.group, &index, (state, &self.tuning)),
+            Source::Store => from_store(&self.group, &index, state, &self.tuning),
         };
         let mut hit = vec![false; self.group.len()];
         if let Ok(read) = &read {
@@ -117,7 +117,8 @@ fn from_memory(mut revisions: Vec<Arc<Revision>>, bytes_max: usize) -> RevisionS
 fn from_store(
     group: &[LaggingWatcher],
     index: &Index,
-    (state, tuning): (&StateStore, &Tuning),
+    state: &StateStore,
+    tuning: &Tuning,
 ) -> Result<RevisionSpan, storage::Error> {
     let request = ReplayRequest {
         from: group.iter().map(|watcher| watcher.next).min().unwrap_or(0),

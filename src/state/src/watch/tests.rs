@@ -25,7 +25,12 @@ fn parts(tuning: Tuning) -> Parts {
         state: stores.state,
         published: published.kv,
         recent: published.recent,
-        limits: Limits { watchers_per_stream_max: 10_000, watchers_max: 200_000, key_bytes_max: 16 * 1024, progress_interval: Duration::from_secs(600) },
+        limits: Limits {
+            watchers_per_stream_max: 10_000,
+            watchers_max: 200_000,
+            key_bytes_max: 16 * 1024,
+            progress_interval: Duration::from_secs(600),
+        },
         tuning,
     }
 }

@@ -1,17 +1,16 @@
 //! `/v1/roles`: roles and their key permissions. A permission's keys are percent-encoded in the query, so they can be
 //! any bytes.
 
+use super::Shared;
+use super::users::{Deleted, Named};
+use crate::audit::wording;
+use crate::error::ServiceError;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
-use crate::kv::http::json::Key;
+use crate::server::http::json_body;
+use crate::server::http::key::Key;
 use crate::server::http::path::{Names, NoQuery};
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use super::users::{Deleted, Named};
-use crate::server::http::{Shared, json_body};
-use crate::audit::wording;
-use state::auth::{Permission, Rejection};
-use crate::error::ServiceError;
-use crate::kv::native::prefix_end;
 use axum::Json;
 use axum::extract::{Request, State};
 use bytes::Bytes;
@@ -20,6 +19,8 @@ use protocol::authpb::permission::Type;
 use protocol::placement::internal::v1::PermissionOfRole;
 use protocol::placement::internal::v1::auth_change::Change;
 use serde::{Deserialize, Serialize};
+use state::auth::{Permission, Rejection};
+use state::kv::prefix_end;
 use utoipa::ToSchema;
 
 const HINT_KEYS: &str = "name the keys by one of ?prefix=, ?key= and ?key=&range_end=";

@@ -1,18 +1,19 @@
 //! `/v1/users`, `/v1/login` and `/v1/access`: users and authentication. The semantics are in `auth`.
 
+use super::Shared;
+use crate::auth::password::Password;
+use crate::error::ServiceError;
 use crate::server::http::error::ApiError;
+use crate::server::http::json_body;
 use crate::server::http::path::{Names, NoQuery};
 use crate::server::http::reference::{Api, about};
-use crate::server::http::{Shared, json_body};
-use crate::auth::password::Password;
-use state::auth::{Rejection, User};
-use crate::error::ServiceError;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::StatusCode;
 use protocol::placement::internal::v1::RoleOfUser;
 use protocol::placement::internal::v1::auth_change::Change;
 use serde::{Deserialize, Serialize};
+use state::auth::{Rejection, User};
 use utoipa::ToSchema;
 
 const HINT_USER: &str =
@@ -166,8 +167,8 @@ async fn login(
 ) -> Result<Json<Token>, ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
     let NameAndPassword { name, password } = json_body::parse(&body, HINT_USER)?;
-    let context = &shared.parts.context;
-    let login = context.login(name, Password::new(password), shared.deadline());
+    let service = &shared.service;
+    let login = service.login(name, Password::new(password), shared.deadline());
     let token = login.await?.into_text();
     Ok(Json(Token { token }))
 }
@@ -232,9 +233,9 @@ async fn add(
 ) -> Result<(StatusCode, Json<Named>), ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
     let NameAndPassword { name, password } = json_body::parse(&body, HINT_USER)?;
-    let context = &shared.parts.context;
+    let service = &shared.service;
     let password = Password::new(password);
-    context
+    service
         .add_user(name.clone(), password, shared.deadline())
         .await?;
     Ok((StatusCode::CREATED, Json(Named { name })))
@@ -248,9 +249,9 @@ async fn set_password(
 ) -> Result<Json<Named>, ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
     let NewPassword { password } = json_body::parse(&body, HINT_PASSWORD)?;
-    let context = &shared.parts.context;
+    let service = &shared.service;
     let password = Password::new(password);
-    context
+    service
         .set_password(name.clone(), password, shared.deadline())
         .await?;
     Ok(Json(Named { name }))

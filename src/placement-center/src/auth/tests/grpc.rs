@@ -275,9 +275,9 @@ async fn signed_token_needs_no_log_entry() {
     })
     .await;
     assert_eq!(guarded.ann.matches('.').count(), 2, "{}", guarded.ann);
-    let before = guarded.node.context.handle().status().last_index;
+    let before = guarded.node.raft.handle.status().last_index;
     let ann = log_in(&mut guarded.auth, "ann", "ann").await.unwrap();
-    let after = guarded.node.context.handle().status().last_index;
+    let after = guarded.node.raft.handle.status().last_index;
     assert_eq!(before, after, "a login costs no entry");
     let mut kv = guarded.node.kv().await;
     bounded(kv.put(by(&ann, put("ann/k", "hers"))))
@@ -308,14 +308,14 @@ async fn auth_rejections_are_counted_in_rpc_metrics() {
     for _ in 0..2 {
         error_of(bounded(kv.range(by("x", range("ann/k", "")))).await);
     }
-    let calls = guarded.node.context.metrics().rpc(Rpc::Range);
+    let calls = guarded.node.services.frontend.metrics.rpc(Rpc::Range);
     assert_eq!(
         (calls.started(), calls.handled(Code::Unauthenticated)),
         (2, 2)
     );
     let mut lease = guarded.node.lease().await;
     error_of(bounded(lease.lease_leases(by("x", LeaseLeasesRequest {}))).await);
-    let calls = guarded.node.context.metrics().rpc(Rpc::LeaseLeases);
+    let calls = guarded.node.services.frontend.metrics.rpc(Rpc::LeaseLeases);
     assert_eq!(
         (calls.started(), calls.handled(Code::Unauthenticated)),
         (1, 1)

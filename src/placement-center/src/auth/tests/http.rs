@@ -1,8 +1,8 @@
 //! Tests `/v1/users` and `/v1/roles`, and that the other routes enforce them.
 
+use crate::audit::testing::{is_recorded, record};
 use crate::testing::http_client::{PATIENCE, TestResponse, read_answer, send};
 use crate::testing::node::TestNode;
-use crate::audit::testing::{is_recorded, record};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

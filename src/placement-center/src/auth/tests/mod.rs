@@ -1,5 +1,4 @@
 //! Tests over real sockets, against an in-process member.
 
-pub(crate) mod http;
 mod grpc;
-
+pub(crate) mod http;

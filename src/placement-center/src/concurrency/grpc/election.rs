@@ -3,11 +3,14 @@
 mod observe;
 
 use super::lock::QUEUE_WAIT_MAX;
+use crate::concurrency::service::ConcurrencyService;
+use crate::concurrency::service::{
+    Bid, QueueError, conditional_delete, conditional_put, has_create_revision, prefix_range,
+};
+use crate::raft::Deadline;
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
-use crate::concurrency::service::{Bid, QueueError, conditional_delete, conditional_put, has_create_revision, prefix_range};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use bytes::Bytes;
 use observe::Observed;
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -20,18 +23,7 @@ use protocol::v3electionpb::{
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// The service.
-#[derive(Clone)]
-pub struct ElectionService {
-    context: Arc<Context>,
-}
-
-impl ElectionService {
-    /// Serves the elections of `context`'s store.
-    pub fn new(context: Arc<Context>) -> ElectionService {
-        ElectionService { context }
-    }
-
+impl Grpc<ConcurrencyService> {
     async fn campaign(
         &self,
         request: CampaignRequest,
@@ -43,9 +35,9 @@ impl ElectionService {
             lease: request.lease,
             value: request.value,
         };
-        let head = self.context.wait_for_head(bid, deadline).await?.keep();
+        let head = self.service.wait_for_head(bid, deadline).await?.keep();
         Ok(CampaignResponse {
-            header: Some(self.context.header(head.revision)),
+            header: Some(self.raft.header(head.revision)),
             leader: Some(LeaderKey {
                 name,
                 key: head.key,
@@ -72,11 +64,11 @@ impl ElectionService {
             ..PutRequest::default()
         };
         let proclaiming = self
-            .context
+            .service
             .change_if(conditional_put(put, condition), deadline);
         match proclaiming.await? {
             (revision, true) => Ok(ProclaimResponse {
-                header: Some(self.context.header(revision)),
+                header: Some(self.raft.header(revision)),
             }),
             (_, false) => Err(QueueError::NotLeader),
         }
@@ -90,19 +82,17 @@ impl ElectionService {
     ) -> Result<ResignResponse, QueueError> {
         let leader = leader.ok_or(QueueError::LeaderMissing)?;
         let delete = conditional_delete(&leader.key, has_create_revision(&leader.key, leader.rev));
-        let (revision, _) = self.context.change_if(delete, deadline).await?;
+        let (revision, _) = self.service.change_if(delete, deadline).await?;
         Ok(ResignResponse {
-            header: Some(self.context.header(revision)),
+            header: Some(self.raft.header(revision)),
         })
     }
 
     async fn leader(&self, name: &[u8], deadline: Deadline) -> Result<LeaderResponse, QueueError> {
-        let reply = self.context.range(oldest(name), deadline).await?;
+        let reply = self.service.kv.range(oldest(name), deadline).await?;
         let kv = reply.kvs.into_iter().next().ok_or(QueueError::NoLeader)?;
         Ok(LeaderResponse {
-            header: reply
-                .header
-                .map(|header| self.context.header(header.revision)),
+            header: reply.header.map(|header| self.raft.header(header.revision)),
             kv: Some(kv),
         })
     }
@@ -119,7 +109,7 @@ fn oldest(name: &[u8]) -> RangeRequest {
 }
 
 #[tonic::async_trait]
-impl Election for ElectionService {
+impl Election for Grpc<ConcurrencyService> {
     type ObserveStream = Observed;
 
     async fn campaign(
@@ -127,7 +117,7 @@ impl Election for ElectionService {
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         let deadline = Deadline::of_request(request.metadata(), QUEUE_WAIT_MAX);
-        let (call, request) = Call::etcd(&self.context, Rpc::Campaign, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Campaign, request)?;
         let won = self.campaign(request, deadline).await;
         call.finish(won.map_err(QueueError::into_status))
     }
@@ -136,7 +126,7 @@ impl Election for ElectionService {
         &self,
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Proclaim, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Proclaim, request)?;
         let proclaiming = self.proclaim(request.leader, request.value, call.deadline());
         let proclaimed = proclaiming.await;
         call.finish(proclaimed.map_err(QueueError::into_status))
@@ -146,15 +136,15 @@ impl Election for ElectionService {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Leader, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Leader, request)?;
         let leader = self.leader(&request.name, call.deadline()).await;
         call.finish(leader.map_err(QueueError::into_status))
     }
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Observed>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Observe, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Observe, request)?;
         Ok(Response::new(observe::open(
-            Arc::clone(&self.context),
+            Arc::clone(&self.service),
             call,
             request.name,
         )))
@@ -164,7 +154,7 @@ impl Election for ElectionService {
         &self,
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Resign, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Resign, request)?;
         let resigned = self.resign(request.leader, call.deadline()).await;
         call.finish(resigned.map_err(QueueError::into_status))
     }

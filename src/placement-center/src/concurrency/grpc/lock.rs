@@ -1,15 +1,15 @@
 //! `v3lockpb.Lock`: the holder of a lock is the head of the queue with its name.
 
+use crate::concurrency::service::ConcurrencyService;
+use crate::concurrency::service::{Bid, QueueError};
+use crate::raft::Deadline;
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
-use crate::concurrency::service::{Bid, QueueError};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use bytes::Bytes;
 use protocol::etcdserverpb::DeleteRangeRequest;
 use protocol::v3lockpb::lock_server::Lock;
 use protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
@@ -17,34 +17,21 @@ use tonic::{Request, Response, Status};
 /// disconnect.
 pub(super) const QUEUE_WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The service.
-#[derive(Clone)]
-pub struct LockService {
-    context: Arc<Context>,
-}
-
-impl LockService {
-    /// Serves the locks of `context`'s store.
-    pub fn new(context: Arc<Context>) -> LockService {
-        LockService { context }
-    }
-}
-
 #[tonic::async_trait]
-impl Lock for LockService {
+impl Lock for Grpc<ConcurrencyService> {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let deadline = Deadline::of_request(request.metadata(), QUEUE_WAIT_MAX);
-        let (call, request) = Call::etcd(&self.context, Rpc::Lock, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Lock, request)?;
         let bid = Bid {
             name: request.name,
             lease: request.lease,
             value: Bytes::new(),
         };
-        let head = self.context.wait_for_head(bid, deadline).await;
+        let head = self.service.wait_for_head(bid, deadline).await;
         let reply = head.map(|head| {
             let head = head.keep();
             LockResponse {
-                header: Some(self.context.header(head.revision)),
+                header: Some(self.raft.header(head.revision)),
                 key: head.key,
             }
         });
@@ -55,16 +42,16 @@ impl Lock for LockService {
         &self,
         request: Request<UnlockRequest>,
     ) -> Result<Response<UnlockResponse>, Status> {
-        let (call, request) = Call::etcd(&self.context, Rpc::Unlock, request)?;
+        let (call, request) = Call::etcd(&self.frontend, Rpc::Unlock, request)?;
         let delete = DeleteRangeRequest {
             key: request.key,
             ..DeleteRangeRequest::default()
         };
-        let deleted = self.context.delete_range(delete, call.deadline()).await;
+        let deleted = self.service.kv.delete_range(delete, call.deadline()).await;
         let reply = deleted.map(|deleted| UnlockResponse {
             header: deleted
                 .header
-                .map(|header| self.context.header(header.revision)),
+                .map(|header| self.raft.header(header.revision)),
         });
         call.finish(reply.map_err(|failure| QueueError::from(failure).into_status()))
     }

@@ -2,4 +2,3 @@
 
 pub mod election;
 pub mod lock;
-

@@ -1,25 +1,25 @@
 //! Removes the queue entry of a client that has gone away.
 
 use super::entry::{Entry, conditional_delete};
-use state::machine;
-use crate::raft::Context;
+use crate::raft::Raft;
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::{Compare, LeaseRevokeRequest};
+use state::machine;
 use std::sync::Arc;
 
 /// Proposes a cleanup command on drop, unless disarmed. Nothing waits for the reply: if the command is lost, the
 /// lease's expiry removes the entry.
 pub(super) struct CleanupGuard {
-    context: Arc<Context>,
+    raft: Arc<Raft>,
     command: Option<Bytes>,
 }
 
 impl CleanupGuard {
     /// Creates a guard without a command.
-    pub(super) fn new(context: Arc<Context>) -> CleanupGuard {
+    pub(super) fn new(raft: Arc<Raft>) -> CleanupGuard {
         CleanupGuard {
-            context,
+            raft,
             command: None,
         }
     }
@@ -57,7 +57,7 @@ impl Drop for CleanupGuard {
         let Some(command) = self.command.take() else {
             return;
         };
-        if let Err(error) = self.context.submit(command) {
+        if let Err(error) = self.raft.submit(command) {
             log::debug!("cannot remove a queue entry: {error}; it expires with its lease");
         }
     }

@@ -13,17 +13,20 @@ mod error;
 pub(super) use entry::{conditional_delete, conditional_put, has_create_revision, prefix_range};
 pub(super) use error::QueueError;
 
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::{Outcome, ServiceError};
-use state::lease::TimeToLive;
-use state::watch::{Keys, Spec, Watch, WatchError};
+use crate::kv::service::KvService;
+use crate::lease::service::LeaseService;
+use crate::raft::Deadline;
+use crate::raft::Raft;
 use bytes::Bytes;
 use cleanup::CleanupGuard;
 use consensus::ProposeError;
 use entry::Entry;
 use protocol::etcdserverpb::response_op::Response;
 use protocol::etcdserverpb::{LeaseGrantRequest, RangeResponse, TxnRequest, TxnResponse};
+use state::lease::TimeToLive;
+use state::watch::Hub;
+use state::watch::{Keys, Spec, Watch, WatchError};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -69,7 +72,15 @@ impl QueueHead {
     }
 }
 
-impl Context {
+/// Queues clients for locks and elections.
+pub(crate) struct ConcurrencyService {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) kv: Arc<KvService>,
+    pub(crate) leases: Arc<LeaseService>,
+    pub(crate) watches: Hub,
+}
+
+impl ConcurrencyService {
     /// Joins a queue and waits to become its head. An existing entry with the same lease keeps its position.
     ///
     /// Dropping the future removes an entry that this call created or waited in, unless a later call has requested it
@@ -82,7 +93,7 @@ impl Context {
         bid: Bid,
         deadline: Deadline,
     ) -> Result<QueueHead, QueueError> {
-        let mut cleanup = CleanupGuard::new(Arc::clone(self));
+        let mut cleanup = CleanupGuard::new(Arc::clone(&self.raft));
         let lease = match bid.lease {
             0 => self.own_lease(&mut cleanup, deadline).await?,
             lease => lease,
@@ -118,6 +129,7 @@ impl Context {
             id: 0,
         };
         let lease = self
+            .leases
             .lease_grant(request, self.step_deadline(deadline))
             .await?
             .id;
@@ -127,7 +139,7 @@ impl Context {
 
     /// The deadline for a single request within a long wait.
     fn step_deadline(&self, deadline: Deadline) -> Deadline {
-        deadline.no_later_than(self.limits.request_timeout)
+        deadline.no_later_than(self.raft.limits.request_timeout)
     }
 
     async fn enqueue(
@@ -138,6 +150,7 @@ impl Context {
         let mut attempt = 1;
         loop {
             match self
+                .kv
                 .txn(entry.enqueue_request(), self.step_deadline(deadline))
                 .await
             {
@@ -160,7 +173,8 @@ impl Context {
         cleanup: &mut CleanupGuard,
         deadline: Deadline,
     ) -> Result<i64, QueueError> {
-        self.reached(entry.revision, self.step_deadline(deadline))
+        self.raft
+            .reached(entry.revision, self.step_deadline(deadline))
             .await?;
         // One future for the whole wait, because the queue may advance more often than the lease is renewed.
         let mut renewing = pin!(self.renew(entry.lease));
@@ -179,20 +193,23 @@ impl Context {
                     result = deleted(ahead) => result,
                     result = deleted(own) => result,
                     never = &mut renewing, if entry.has_own_lease => match never {},
-                    () = self.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
+                    () = self.raft.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
                     // Without a leader this member may miss releases. A retry at another member with the same lease
                     // keeps the position.
-                    () = self.leader_lost() => Err(ProposeError::OutcomeUnknown { leader: None }.into()),
+                    () = self.raft.leader_lost() => Err(ProposeError::OutcomeUnknown { leader: None }.into()),
                 }
             };
-            let waited = deadline.within(&self.abort, waiting).await;
-            waited.map_err(crate::kv::service::not_applied)??;
+            let waited = deadline.within(&self.raft.abort, waiting).await;
+            waited.map_err(crate::raft::not_applied)??;
         }
         if entry.has_own_lease {
-            self.keep_alive(&[entry.lease], self.step_deadline(deadline))
+            self.leases
+                .keep_alive(&[entry.lease], self.step_deadline(deadline))
                 .await?;
         }
-        let lease = self.lease_view(entry.lease, false, self.step_deadline(deadline));
+        let lease = self
+            .leases
+            .lease_view(entry.lease, false, self.step_deadline(deadline));
         match lease.await? {
             Some(lease) if lease.remaining_ms > 0 => {}
             _ => return Err(QueueError::EntryLost),
@@ -208,6 +225,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<(i64, Option<Bytes>), QueueError> {
         let reply = self
+            .kv
             .txn(entry.position_request(), self.step_deadline(deadline))
             .await?;
         let revision = reply.header.map_or(0, |header| header.revision);
@@ -233,10 +251,10 @@ impl Context {
     async fn renew(&self, lease: i64) -> Infallible {
         loop {
             tokio::time::sleep(OWN_LEASE_RENEWAL).await;
-            let deadline = Deadline::after(self.limits.request_timeout);
+            let deadline = Deadline::after(self.raft.limits.request_timeout);
             // If the lease is lost, the watch on the entry's key reports it.
             let _: Result<Vec<TimeToLive>, ServiceError> =
-                self.keep_alive(&[lease], deadline).await;
+                self.leases.keep_alive(&[lease], deadline).await;
         }
     }
 
@@ -246,7 +264,7 @@ impl Context {
         request: TxnRequest,
         deadline: Deadline,
     ) -> Result<(i64, bool), ServiceError> {
-        let reply = self.txn(request, deadline).await?;
+        let reply = self.kv.txn(request, deadline).await?;
         let revision = reply.header.map_or(0, |header| header.revision);
         Ok((revision, reply.succeeded))
     }

@@ -142,7 +142,7 @@ async fn observer_sees_every_leader_and_value() {
     let mut candidate = self::client(&node).await;
     let mut second = JoinSet::new();
     second.spawn(async move { elected(&mut candidate, campaign(2, "b")).await });
-    until(|| node.context.published().keys() == 2).await;
+    until(|| node.raft.published.kv.keys() == 2).await;
     bounded(client.proclaim(proclaim(&first, "a2")))
         .await
         .expect("it leads");

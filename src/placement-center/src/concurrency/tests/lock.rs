@@ -1,9 +1,9 @@
 //! `v3lockpb.Lock`: one holder at a time, in request order, and no abandoned queue entries.
 
 use crate::concurrency::service::{Bid, QueueError};
-use crate::testing::*;
-use crate::raft::deadline::Deadline;
 use crate::error::{Outcome, ServiceError};
+use crate::raft::Deadline;
+use crate::testing::*;
 use bytes::Bytes;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use protocol::v3lockpb::lock_client::LockClient;
@@ -64,10 +64,10 @@ impl<T: Send + 'static> Waiter<T> {
 
 /// Requests a held lock, and returns once the request is queued.
 async fn waiting(node: &Fixture, request: LockRequest) -> Waiter<Result<LockResponse, Status>> {
-    let entries = node.context.published().keys() + 1;
+    let entries = node.raft.published.kv.keys() + 1;
     let mut client = client(node).await;
     let waiter = Waiter::new(async move { Ok(client.lock(request).await?.into_inner()) });
-    until(|| node.context.published().keys() == entries).await;
+    until(|| node.raft.published.kv.keys() == entries).await;
     waiter
 }
 
@@ -105,7 +105,7 @@ async fn cancelled_waiter_leaves_the_queue() {
     let gone = waiting(&node, lock("l", 2)).await;
     let next = waiting(&node, lock("l", 3)).await;
     drop(gone);
-    until(|| node.context.published().keys() == 2).await;
+    until(|| node.raft.published.kv.keys() == 2).await;
     unlock(&mut client, &held.key).await;
     let next = next.result().await.expect("the lock");
     assert_eq!(next.key, "l/3");
@@ -119,15 +119,15 @@ async fn repeated_request_keeps_the_entry_when_the_first_is_cancelled() {
     granted(&node, 2, 60).await;
     let held = taken(&mut client, lock("l", 1)).await;
     let first = waiting(&node, lock("l", 2)).await;
-    let before = node.context.published().revision();
+    let before = node.raft.published.kv.revision();
     let mut again = self::client(&node).await;
     let again = Waiter::new(async move { again.lock(lock("l", 2)).await });
-    until(|| node.context.published().revision() > before).await;
+    until(|| node.raft.published.kv.revision() > before).await;
     drop(first);
-    let submitted = node.context.handle().status().applied_index;
+    let submitted = node.raft.handle.status().applied_index;
     // The first call's cleanup is the next log entry.
-    until(|| node.context.handle().status().applied_index > submitted).await;
-    assert_eq!(node.context.published().keys(), 2);
+    until(|| node.raft.handle.status().applied_index > submitted).await;
+    assert_eq!(node.raft.published.kv.keys(), 2);
     unlock(&mut client, &held.key).await;
     let next = again.result().await.expect("the lock");
     assert_eq!(next.into_inner().key, "l/2");
@@ -146,12 +146,12 @@ async fn entry_is_removed_when_both_requests_are_cancelled() {
     let mut again = self::client(&node).await;
     let again = Waiter::new(async move { again.lock(lock("l", 2)).await });
     // Each waiter watches two entries.
-    let watchers = &node.context.watches().metrics().watchers;
+    let watchers = &node.services.watch.watches.metrics().watchers;
     until(|| watchers.load(Relaxed) == 6).await;
     drop(first);
     until(|| watchers.load(Relaxed) == 4).await;
     drop(again);
-    until(|| node.context.published().keys() == 2).await;
+    until(|| node.raft.published.kv.keys() == 2).await;
     unlock(&mut client, &held.key).await;
     let next = next.result().await.expect("the lock");
     assert_eq!(next.key, "l/3");
@@ -187,10 +187,10 @@ async fn server_granted_lease_is_revoked_when_the_waiter_cancels() {
     let lease = lease.expect("a lease").into_inner();
     assert_eq!((lease.granted_ttl, &lease.keys), (60, &vec![held.key]));
     let gone = waiting(&node, lock("", 0)).await;
-    assert_eq!(node.context.lease_ids().len(), 2);
+    assert_eq!(node.services.lease.lease_ids().len(), 2);
     drop(gone);
-    until(|| node.context.lease_ids() == [id]).await;
-    assert_eq!(node.context.published().keys(), 1);
+    until(|| node.services.lease.lease_ids() == [id]).await;
+    assert_eq!(node.raft.published.kv.keys(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,7 +212,7 @@ async fn errors_match_etcd() {
     };
     let refused = client.lock(long).await.expect_err("too long");
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert_eq!(node.context.lease_ids(), [0_i64; 0]);
+    assert_eq!(node.services.lease.lease_ids(), [0_i64; 0]);
 }
 
 /// Calls the context directly, because a client may lose its connection before it reads the response.
@@ -225,10 +225,10 @@ async fn shutdown_fails_waiters() {
         lease: 0,
         value: Bytes::new(),
     };
-    let context = Arc::clone(&node.context);
+    let service = Arc::clone(&node.services.concurrency);
     let deadline = Deadline::after(TEST_TIMEOUT);
-    let waiter = Waiter::new(async move { context.wait_for_head(bid, deadline).await.map(drop) });
-    until(|| node.context.published().keys() == 2).await;
+    let waiter = Waiter::new(async move { service.wait_for_head(bid, deadline).await.map(drop) });
+    until(|| node.raft.published.kv.keys() == 2).await;
     node.stop.cancel();
     let stopping = QueueError::Service(ServiceError::Stopping(Outcome::NotApplied));
     assert_eq!(waiter.result().await, Err(stopping));

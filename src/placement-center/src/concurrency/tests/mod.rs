@@ -3,4 +3,3 @@
 mod election;
 mod lock;
 mod waits;
-

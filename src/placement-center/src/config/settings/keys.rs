@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use log::LevelFilter;
 use crate::config::ClusterToken;
+use log::LevelFilter;
 
 use super::quantity::Unit;
 use super::raw::Raw;
@@ -35,6 +35,10 @@ pub struct Key {
 
 /// The type of a key: how it is parsed, its range and its field. `set` receives only validated values.
 #[derive(Debug)]
+#[allow(
+    missing_docs,
+    reason = "every field is a bound or the accessor of the setting"
+)]
 pub enum Kind {
     /// A number in a range; the field may hold it in another unit.
     Whole {

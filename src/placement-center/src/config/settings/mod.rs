@@ -265,6 +265,5 @@ pub(crate) fn fuzz_settings(text: &str) {
     }
 }
 
-
 #[cfg(test)]
 mod tests;

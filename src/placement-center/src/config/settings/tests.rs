@@ -1,6 +1,5 @@
 //! Other spellings of a value give the same settings as its clean form, for every key and in every layer.
 
-use crate::auth::authenticate::TOKEN;
 use std::fs;
 
 use super::keys::Kind;
@@ -141,4 +140,3 @@ fn windows_encodings_are_accepted() {
         assert_eq!(node.cluster_token.expose(), "0123456789abcdef");
     }
 }
-

@@ -2,16 +2,16 @@
 //! start, and no store resources are held between chunks, so a slow client costs nothing. In exchange, a compaction
 //! past that revision ends the stream with "compacted".
 
-use state::auth::AccessRequest;
-use state::kv::{self, PageRequest};
-use crate::server::grpc::call::Call;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::kv::service::KvService;
+use crate::raft::Deadline;
+use crate::server::grpc::call::Call;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::stream::{self, Stream};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader};
+use state::auth::AccessRequest;
+use state::kv::{self, PageRequest};
 use std::pin::Pin;
 use std::sync::Arc;
 use storage::View;
@@ -28,7 +28,7 @@ pub type ChunkStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Sta
 
 /// The state of a stream between chunks.
 struct Cursor {
-    context: Arc<Context>,
+    service: Arc<KvService>,
     call: Call,
     page: PageRequest,
     /// What remains of the client's limit; `None` if it set none.
@@ -39,15 +39,17 @@ struct Cursor {
 
 /// Checks the request, chooses its revision and counts its keys; the stream reads the rest chunk by chunk.
 pub(super) async fn open(
-    context: Arc<Context>,
+    service: Arc<KvService>,
     mut call: Call,
     request: RangeRequest,
 ) -> Result<Response<ChunkStream>, Status> {
-    let first = match count(&context, &request, call.deadline()).await {
+    let first = match count(&service, &request, call.deadline()).await {
         Ok(counted) => counted,
         Err(failure) => return call.finish_etcd(Err(failure)),
     };
-    let header = context.header(first.header.map_or(0, |header| header.revision));
+    let header = service
+        .raft
+        .header(first.header.map_or(0, |header| header.revision));
     if request.count_only {
         call.end(Code::Ok);
         let only = chunk(Vec::new(), Some((header, false, first.count)));
@@ -59,7 +61,7 @@ pub(super) async fn open(
         header.revision
     };
     let cursor = Cursor {
-        context,
+        service,
         call,
         page: PageRequest {
             key: request.key,
@@ -80,7 +82,7 @@ pub(super) async fn open(
 
 /// Validates the request and counts its keys, which also checks that the revision is readable.
 async fn count(
-    context: &Arc<Context>,
+    service: &Arc<KvService>,
     request: &RangeRequest,
     deadline: Deadline,
 ) -> Result<RangeResponse, ServiceError> {
@@ -103,7 +105,7 @@ async fn count(
         limit: 0,
         ..request.clone()
     };
-    context.range(counting, deadline).await
+    service.range(counting, deadline).await
 }
 
 async fn next(
@@ -133,11 +135,13 @@ impl Cursor {
                 .map_or(CHUNK_KEYS_MAX, |left| left.min(CHUNK_KEYS_MAX)),
             ..self.page.clone()
         };
-        let deadline = Deadline::after(self.context.limits().request_timeout);
-        let context = &self.context;
-        let claim = context.claim(AccessRequest::Range(&page.key, &page.range_end));
+        let deadline = Deadline::after(self.service.raft.limits.request_timeout);
+        let service = &self.service;
+        let claim = service
+            .raft
+            .claim(AccessRequest::Range(&page.key, &page.range_end));
         let reading = move |view: &View| kv::page(view, &page);
-        let page = context.read(claim, true, deadline, reading).await?;
+        let page = service.raft.read(claim, true, deadline, reading).await?;
         if let Some(left) = &mut self.keys_left {
             *left -= page.kvs.len().min(*left);
         }

@@ -1,8 +1,9 @@
 //! HTTP representations of keys and values: JSON, raw bytes and pagination links.
 
+use super::REVISION;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
-use super::REVISION;
+use crate::server::http::key::{Key, text};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -36,16 +37,6 @@ pub(super) fn revision(query: &Query) -> Result<i64, ApiError> {
     Ok(i64::try_from(revision).expect("bounded by i64::MAX above"))
 }
 
-/// A key, always in base64, and also as text if it is valid UTF-8.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Key {
-    /// The key, if it is valid UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<String>,
-    /// The key in base64.
-    key_base64: String,
-}
-
 /// A key with its value and revisions.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct KeyValue {
@@ -65,15 +56,6 @@ pub(crate) struct KeyValue {
     version: i64,
 }
 
-impl Key {
-    pub(crate) fn of(key: &[u8]) -> Key {
-        Key {
-            key: text(key),
-            key_base64: STANDARD.encode(key),
-        }
-    }
-}
-
 impl KeyValue {
     pub(crate) fn of(item: &Item, keys_only: bool) -> KeyValue {
         let value = (!keys_only).then_some(&item.value);
@@ -86,10 +68,6 @@ impl KeyValue {
             version: item.version,
         }
     }
-}
-
-fn text(bytes: &[u8]) -> Option<String> {
-    std::str::from_utf8(bytes).ok().map(str::to_owned)
 }
 
 /// The raw value, with the key's metadata in headers.
@@ -171,8 +149,8 @@ fn next_page(request: &ListPrefixRequest, after: &[u8], revision: i64) -> String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::http::decode::AFTER;
     use crate::kv::http::{KEYS_ONLY, LIST, PREFIX};
+    use crate::server::http::decode::AFTER;
     use serde_json::{Value, json};
 
     fn to_json(item: &Item, keys_only: bool) -> Value {

@@ -2,28 +2,28 @@
 
 pub(crate) mod json;
 
+use super::fence;
+use super::service::KvService;
+use crate::error::Outcome;
+use crate::lease::http as leases;
+use crate::raft::Deadline;
+use crate::raft::session;
+use crate::server::http::Http;
 use crate::server::http::condition::{self, IF_MATCH, IF_NONE_MATCH, condition, condition_failed};
 use crate::server::http::decode::{AFTER, CONSISTENCY, LIMIT, Query, key_of};
 use crate::server::http::error::ApiError;
-use json::{KeyValue, Keys};
+use crate::server::http::layers;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
-use crate::server::http::{Shared, layers};
-use crate::lease::http as leases;
-use super::native::kv::KvService;
-use crate::raft::deadline::Deadline;
-use crate::error::Outcome;
-use super::fence;
-use crate::raft::session;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, Uri};
+use json::{KeyValue, Keys};
 use protocol::placement::v1::{
     Consistency, DeleteRequest, GetRequest, ListPrefixRequest, SetRequest,
 };
 use serde::Serialize;
-use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// The path prefix before a key.
@@ -72,6 +72,9 @@ const ALL: Parameter = Parameter::new(
 
 const GET: &[Parameter] = &[RAW, REVISION, CONSISTENCY];
 pub(super) const LIST: &[Parameter] = &[PREFIX, LIMIT, AFTER, KEYS_ONLY, REVISION, CONSISTENCY];
+
+/// The state of the handlers.
+type Shared = Http<KvService>;
 
 /// The routes.
 pub(crate) fn routes() -> Api<Shared> {
@@ -141,19 +144,10 @@ struct DeletedKeys {
 }
 
 impl Shared {
-    /// The native KV service, shared with gRPC.
-    fn store(&self) -> KvService {
-        KvService::new(Arc::clone(&self.parts.context))
-    }
-
-    pub(crate) fn deadline(&self) -> Deadline {
-        Deadline::after(self.limits.timeout)
-    }
-
     /// Waits until this member has applied the client's `min-revision`, if any.
     async fn reached(&self, headers: &HeaderMap, deadline: Deadline) -> Result<(), ApiError> {
         if let Some(revision) = session::min_revision(headers)? {
-            self.parts.context.reached(revision, deadline).await?;
+            self.raft.reached(revision, deadline).await?;
         }
         Ok(())
     }
@@ -173,7 +167,7 @@ async fn get(
     let raw = query.flag(RAW)?;
     let deadline = shared.deadline();
     shared.reached(&headers, deadline).await?;
-    let found = shared.store().get_key(request, deadline).await?;
+    let found = shared.service.get_key(request, deadline).await?;
     let item = found.item.ok_or_else(json::key_not_found)?;
     let tag = condition::etag(item.mod_revision);
     Ok(match raw {
@@ -198,13 +192,17 @@ async fn put(
         expected_mod_revision,
     };
     let fence = fence::fence(&headers)?;
-    let (context, deadline) = (&shared.parts.context, shared.deadline());
+    let (service, deadline) = (&shared.service, shared.deadline());
     let granted = match ttl {
-        Some(ttl) => Some(leases::new_lease(&shared, ttl, deadline).await?.id),
+        Some(ttl) => Some(
+            leases::new_lease(&shared.service.leases, ttl, deadline)
+                .await?
+                .id,
+        ),
         None => None,
     };
     let lease = granted.or(lease);
-    let store = shared.store();
+    let store = &shared.service;
     let set = store
         .set_key(request, lease.unwrap_or(0), fence, deadline)
         .await;
@@ -214,7 +212,7 @@ async fn put(
     };
     if let Some(id) = granted.filter(|_| is_unused) {
         // If this fails too, the lease expires.
-        let _ = context.lease_revoke(id, deadline).await;
+        let _ = service.leases.lease_revoke(id, deadline).await;
     }
     let set = set?;
     match expected_mod_revision {
@@ -256,7 +254,7 @@ async fn delete_prefix(
         let hint = "give a ?prefix= that is not empty, or ?all=true to delete every key";
         return Err(ApiError::bad_request(message, hint));
     }
-    let (store, fence) = (shared.store(), fence::fence(&headers)?);
+    let (store, fence) = (&shared.service, fence::fence(&headers)?);
     let response = store
         .delete_prefix(prefix.into(), fence, shared.deadline())
         .await?;
@@ -288,7 +286,7 @@ async fn delete(
     };
     let fence = fence::fence(&headers)?;
     let deleted = shared
-        .store()
+        .service
         .delete_key(request, fence, shared.deadline())
         .await?;
     match expected_mod_revision {
@@ -315,7 +313,7 @@ async fn list(
     };
     let deadline = shared.deadline();
     shared.reached(&headers, deadline).await?;
-    let page = shared.store().list(request.clone(), deadline).await?;
+    let page = shared.service.list(request.clone(), deadline).await?;
     Ok(Json(Keys::page(&page, &request)))
 }
 

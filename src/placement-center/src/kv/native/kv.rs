@@ -2,15 +2,13 @@
 
 use super::pipeline::Pipeline;
 use super::translate;
-use state::auth::AccessRequest;
-use state::machine::Reply;
-use crate::server::grpc::call::Call;
-use crate::server::grpc::rpc::Rpc;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
 use crate::kv::fence;
-use state::{kv, machine};
+use crate::kv::service::KvService;
+use crate::raft::Deadline;
+use crate::server::grpc::Grpc;
+use crate::server::grpc::call::Call;
+use crate::server::grpc::rpc::Rpc;
 use bytes::Bytes;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 use protocol::placement::internal::v1::Fence;
@@ -19,22 +17,14 @@ use protocol::placement::v1::{
     DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
     ListPrefixRequest, ListPrefixResponse, PipelineRequest, SetRequest, SetResponse,
 };
+use state::auth::AccessRequest;
+use state::machine::Reply;
+use state::{kv, machine};
 use std::sync::Arc;
 use storage::View;
 use tonic::{Request, Response, Status, Streaming};
 
-/// The service.
-#[derive(Clone)]
-pub struct KvService {
-    context: Arc<Context>,
-}
-
 impl KvService {
-    /// Serves `context`'s store.
-    pub fn new(context: Arc<Context>) -> KvService {
-        KvService { context }
-    }
-
     pub(crate) async fn list(
         &self,
         request: ListPrefixRequest,
@@ -42,13 +32,13 @@ impl KvService {
     ) -> Result<ListPrefixResponse, ServiceError> {
         let (page, serializable) = translate::list_page(request)?;
         if !serializable {
-            self.context.read_barrier(deadline).await?;
+            self.raft.read_barrier(deadline).await?;
         }
         let claim = self
-            .context
+            .raft
             .claim(AccessRequest::Range(&page.key, &page.range_end));
         let reading = move |view: &View| kv::page(view, &page);
-        let page = self.context.read(claim, true, deadline, reading).await?;
+        let page = self.raft.read(claim, true, deadline, reading).await?;
         Ok(ListPrefixResponse {
             // Later pages are pinned to this, so report the revision read and not the latest.
             revision: page.read_at,
@@ -64,9 +54,9 @@ impl KvService {
         fence: Option<Fence>,
         deadline: Deadline,
     ) -> Result<SetResponse, ServiceError> {
-        self.context.check_quota()?;
+        self.raft.check_quota()?;
         let command = fenced(translate::encode_leased_set(request, lease)?, fence);
-        translate::set_response(self.context.write(command, deadline).await?)
+        translate::set_response(self.raft.write(command, deadline).await?)
     }
 
     pub(crate) async fn delete_key(
@@ -76,7 +66,7 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<DeleteResponse, ServiceError> {
         let command = fenced(translate::encode_delete(request)?, fence);
-        translate::delete_response(self.context.write(command, deadline).await?)
+        translate::delete_response(self.raft.write(command, deadline).await?)
     }
 
     /// Deletes all keys with a prefix; an empty one deletes every key.
@@ -94,7 +84,7 @@ impl KvService {
         };
         kv::check_delete_range(&request)?;
         let command = fenced(machine::encode_delete_range(request), fence);
-        match self.context.write(command, deadline).await? {
+        match self.raft.write(command, deadline).await? {
             Reply::DeleteRange(reply) => Ok(reply?),
             _ => Err(ServiceError::unexpected_reply()),
         }
@@ -106,9 +96,7 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<GetResponse, ServiceError> {
         let range = translate::get_range(request)?;
-        Ok(translate::get_response(
-            self.context.range(range, deadline).await?,
-        ))
+        Ok(translate::get_response(self.range(range, deadline).await?))
     }
 
     async fn key_exists(
@@ -118,7 +106,7 @@ impl KvService {
     ) -> Result<ExistsResponse, ServiceError> {
         let range = translate::exists_range(request)?;
         Ok(translate::exists_response(
-            self.context.range(range, deadline).await?,
+            self.range(range, deadline).await?,
         ))
     }
 }
@@ -131,22 +119,26 @@ fn fenced(command: Bytes, fence: Option<Fence>) -> Bytes {
 }
 
 #[tonic::async_trait]
-impl Service for KvService {
+impl Service for Grpc<KvService> {
     type PipelineStream = Pipeline;
 
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
         let fence = fence::fence(request.metadata().as_ref());
-        let (call, request) = Call::native(&self.context, Rpc::Set, request)?;
+        let (call, request) = Call::native(&self.frontend, Rpc::Set, request)?;
         let written = match fence {
-            Ok(fence) => self.set_key(request, 0, fence, call.deadline()).await,
+            Ok(fence) => {
+                self.service
+                    .set_key(request, 0, fence, call.deadline())
+                    .await
+            }
             Err(failure) => Err(failure),
         };
         call.finish_native(written)
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let (call, request) = Call::native(&self.context, Rpc::Get, request)?;
-        let got = self.get_key(request, call.deadline()).await;
+        let (call, request) = Call::native(&self.frontend, Rpc::Get, request)?;
+        let got = self.service.get_key(request, call.deadline()).await;
         call.finish_native(got)
     }
 
@@ -155,9 +147,13 @@ impl Service for KvService {
         request: Request<DeleteRequest>,
     ) -> Result<Response<DeleteResponse>, Status> {
         let fence = fence::fence(request.metadata().as_ref());
-        let (call, request) = Call::native(&self.context, Rpc::Delete, request)?;
+        let (call, request) = Call::native(&self.frontend, Rpc::Delete, request)?;
         let deleted = match fence {
-            Ok(fence) => self.delete_key(request, fence, call.deadline()).await,
+            Ok(fence) => {
+                self.service
+                    .delete_key(request, fence, call.deadline())
+                    .await
+            }
             Err(failure) => Err(failure),
         };
         call.finish_native(deleted)
@@ -167,8 +163,8 @@ impl Service for KvService {
         &self,
         request: Request<ExistsRequest>,
     ) -> Result<Response<ExistsResponse>, Status> {
-        let (call, request) = Call::native(&self.context, Rpc::Exists, request)?;
-        let exists = self.key_exists(request, call.deadline()).await;
+        let (call, request) = Call::native(&self.frontend, Rpc::Exists, request)?;
+        let exists = self.service.key_exists(request, call.deadline()).await;
         call.finish_native(exists)
     }
 
@@ -176,8 +172,8 @@ impl Service for KvService {
         &self,
         request: Request<ListPrefixRequest>,
     ) -> Result<Response<ListPrefixResponse>, Status> {
-        let (call, request) = Call::native(&self.context, Rpc::ListPrefix, request)?;
-        let listed = self.list(request, call.deadline()).await;
+        let (call, request) = Call::native(&self.frontend, Rpc::ListPrefix, request)?;
+        let listed = self.service.list(request, call.deadline()).await;
         call.finish_native(listed)
     }
 
@@ -185,9 +181,9 @@ impl Service for KvService {
         &self,
         request: Request<Streaming<PipelineRequest>>,
     ) -> Result<Response<Pipeline>, Status> {
-        let (call, requests) = Call::native(&self.context, Rpc::Pipeline, request)?;
+        let (call, requests) = Call::native(&self.frontend, Rpc::Pipeline, request)?;
         Ok(Response::new(Pipeline::new(
-            Arc::clone(&self.context),
+            Arc::clone(&self.raft),
             call,
             requests,
         )))

@@ -4,4 +4,4 @@ pub mod kv;
 mod pipeline;
 mod translate;
 
-pub(crate) use translate::{item, prefix_end, prefix_range};
+pub(crate) use translate::{item, prefix_range};

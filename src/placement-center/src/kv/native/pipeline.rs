@@ -9,9 +9,9 @@ mod queue;
 mod reads;
 mod timer;
 
-use crate::server::grpc::call::Call;
-use crate::raft::Context;
 use crate::error::{Outcome, ServiceError};
+use crate::raft::Raft;
+use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use futures::Stream;
 use protocol::placement::v1::operation::Operation as Kind;
@@ -34,7 +34,7 @@ const ADMITTED_PER_POLL: usize = 256;
 
 /// The response stream of `Pipeline`.
 pub struct Pipeline {
-    context: Arc<Context>,
+    raft: Arc<Raft>,
     call: Call,
     /// `None` once the client has closed its side, or on shutdown.
     requests: Option<Streaming<PipelineRequest>>,
@@ -62,15 +62,15 @@ enum Waiting {
 
 impl Pipeline {
     pub(super) fn new(
-        context: Arc<Context>,
+        raft: Arc<Raft>,
         call: Call,
         requests: Streaming<PipelineRequest>,
     ) -> Pipeline {
-        let draining = Box::pin(context.draining.clone().cancelled_owned());
-        let abort = Box::pin(context.abort.clone().cancelled_owned());
+        let draining = Box::pin(raft.draining.clone().cancelled_owned());
+        let abort = Box::pin(raft.abort.clone().cancelled_owned());
         Pipeline {
             deadline: call.deadline().at(),
-            context,
+            raft,
             call,
             requests: Some(requests),
             final_status: Ok(()),
@@ -111,7 +111,7 @@ impl Pipeline {
     fn admit_all(&mut self, task: &mut TaskContext<'_>) {
         let mut budget = ADMITTED_PER_POLL;
         self.admit_waiting();
-        while self.waiting.is_none() && self.queue.len() < self.context.limits.pipeline_window {
+        while self.waiting.is_none() && self.queue.len() < self.raft.limits.pipeline_window {
             if budget == 0 {
                 task.waker().wake_by_ref();
                 return;
@@ -139,7 +139,7 @@ impl Pipeline {
         match ready!(Pin::new(requests).poll_next(task)) {
             Some(Ok(message)) => {
                 self.operations = message.operations.into_iter();
-                self.deadline = Instant::now() + self.context.limits.request_timeout;
+                self.deadline = Instant::now() + self.raft.limits.request_timeout;
             }
             Some(Err(status)) => {
                 self.requests = None;
@@ -160,7 +160,7 @@ impl Pipeline {
             }
             Kind::Set(set) => {
                 let command = self
-                    .context
+                    .raft
                     .check_quota()
                     .and_then(|()| translate::encode_set(set));
                 self.admit_command(command, WriteKind::Set);
@@ -186,8 +186,7 @@ impl Pipeline {
     }
 
     fn admit_command(&mut self, command: Result<Bytes, ServiceError>, kind: WriteKind) {
-        let checked =
-            command.and_then(|command| self.context.check_size(&command).map(|()| command));
+        let checked = command.and_then(|command| self.raft.check_size(&command).map(|()| command));
         match checked {
             Ok(command) => self.submit(command, kind),
             Err(failure) => self.reject(failure),
@@ -196,7 +195,7 @@ impl Pipeline {
 
     /// Proposes a command. If the proposal queue is full, the operation waits instead of failing.
     fn submit(&mut self, command: Bytes, kind: WriteKind) {
-        match self.context.submit(command.clone()) {
+        match self.raft.submit(command.clone()) {
             Ok(pending) => self.queue.push(self.deadline, Slot::Write(pending, kind)),
             Err(consensus::ProposeError::Overloaded) => {
                 self.waiting = Some(Waiting::QueueFull(command, kind))
@@ -233,7 +232,7 @@ impl Pipeline {
             .iter()
             .filter(|result| queue::is_error(result))
             .count();
-        let metrics = &self.context.metrics;
+        let metrics = &self.call.frontend().metrics;
         metrics.pipeline_errors.fetch_add(errors as u64, Relaxed);
         metrics
             .pipeline_operations
@@ -262,10 +261,10 @@ impl Stream for Pipeline {
             this.poll_shutdown(task);
             this.admit_all(task);
             this.reads
-                .poll_barrier(&this.context.handle, &mut this.queue, task);
+                .poll_barrier(&this.raft.handle, &mut this.queue, task);
             let results = this
                 .queue
-                .drain(&this.context, &mut this.reads, &this.timer, task);
+                .drain(&this.raft, &mut this.reads, &this.timer, task);
             if !results.is_empty() {
                 return Poll::Ready(Some(Ok(this.respond(results))));
             }

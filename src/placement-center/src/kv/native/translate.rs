@@ -1,7 +1,5 @@
 //! Converts native requests to the store's and its replies to native responses. No waiting, no I/O.
 
-use state::kv::{self, PageRequest};
-use state::machine::{self, Reply};
 use crate::error::ServiceError;
 use crate::kv::grpc::range_stream::successor;
 use bytes::Bytes;
@@ -17,6 +15,9 @@ use protocol::placement::v1::{
     Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
     GetResponse, Item, ListPrefixRequest, SetRequest, SetResponse,
 };
+use state::kv::prefix_end;
+use state::kv::{self, PageRequest};
+use state::machine::{self, Reply};
 
 /// Default keys per page.
 const PAGE_KEYS_DEFAULT: u32 = 1000;
@@ -203,16 +204,6 @@ pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool
         keys_only: request.keys_only,
     };
     Ok((page, serializable))
-}
-
-/// The exclusive end of the range of `prefix`; a single zero byte if it is unbounded.
-pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
-    let Some(last) = prefix.iter().rposition(|byte| *byte != u8::MAX) else {
-        return Bytes::from_static(b"\0");
-    };
-    let mut end = prefix[..=last].to_vec();
-    end[last] += 1;
-    Bytes::from(end)
 }
 
 /// Key and range end of all keys that start with `prefix`.

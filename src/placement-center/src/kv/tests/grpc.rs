@@ -1,9 +1,9 @@
 //! etcd's `KV`, `Cluster` and `Maintenance`: headers, order of checks, error texts, quota and limits.
 
+use crate::error::{Outcome, ServiceError};
+use crate::raft::Deadline;
 use crate::server::grpc::rpc::Rpc;
 use crate::testing::*;
-use crate::raft::deadline::Deadline;
-use crate::error::{Outcome, ServiceError};
 use bytes::Bytes;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -210,7 +210,7 @@ async fn errors_have_etcd_codes_and_texts() {
 async fn large_requests_are_rejected_with_etcd_texts() {
     let node = Fixture::start().await;
     let mut kv = node.kv().await;
-    let limit = node.context.limits().request_bytes_max;
+    let limit = node.raft.limits.request_bytes_max;
     kv.put(put("a", vec![0; limit - 64])).await.unwrap();
     let too_large = not_applied(Code::InvalidArgument, "etcdserver: request is too large");
     assert_eq!(error_of(kv.put(put("b", vec![0; limit])).await), too_large);
@@ -403,12 +403,12 @@ async fn interrupted_write_reports_an_unknown_outcome() {
     loop {
         revision += 1;
         let key = Bytes::from(format!("k{revision}"));
-        match node.context.put(put(key.clone(), "v"), at_once).await {
+        match node.services.kv.put(put(key.clone(), "v"), at_once).await {
             Ok(_) => continue,
             Err(failure) => {
                 assert_eq!(failure, ServiceError::TimedOut(Outcome::Unknown));
                 // Unknown, and in this case applied.
-                until(|| node.context.published().revision() == revision).await;
+                until(|| node.raft.published.kv.revision() == revision).await;
                 break;
             }
         }
@@ -464,7 +464,7 @@ async fn calls_are_counted_under_their_codes() {
     let mut kv = node.kv().await;
     kv.put(put("a", "1")).await.unwrap();
     error_of(kv.put(put("", "1")).await);
-    let put = node.context.metrics().rpc(Rpc::Put);
+    let put = node.services.frontend.metrics.rpc(Rpc::Put);
     assert_eq!(
         (
             put.handled(Code::Ok),

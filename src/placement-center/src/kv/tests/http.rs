@@ -1,9 +1,9 @@
 //! `/v1/kv`: good and bad requests against a real store.
 
-use crate::testing::http_client::{TestResponse, send};
-use crate::testing::node::TestNode;
 use crate::config::Config;
-use crate::monitoring::log_level::FacadeLevel;
+use crate::testing::http_client::{TestResponse, send};
+use crate::testing::log_level::FacadeLevel;
+use crate::testing::node::TestNode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;

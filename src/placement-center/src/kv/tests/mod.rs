@@ -1,8 +1,7 @@
 //! Tests over real sockets, against an in-process member.
 
-mod http;
 mod grpc;
+mod http;
 mod native;
 mod pipeline;
 mod range_stream;
-

@@ -173,7 +173,7 @@ async fn a_failed_operation_fails_alone() {
         revision: 99,
         consistency: 0,
     }));
-    let large = vec![0; node.context.limits().request_bytes_max];
+    let large = vec![0; node.raft.limits.request_bytes_max];
     let operations = vec![
         vec![
             set("a", "1"),
@@ -297,8 +297,9 @@ async fn window_limits_read_ahead() {
         .await
         .unwrap();
     let answered = || {
-        node.context
-            .metrics()
+        node.services
+            .frontend
+            .metrics
             .pipeline_operations
             .load(std::sync::atomic::Ordering::Relaxed)
     };
@@ -313,7 +314,7 @@ async fn window_limits_read_ahead() {
         "{before} answers of 1 MiB were made though nobody reads them"
     );
     assert_eq!(
-        node.context.published().revision(),
+        node.raft.published.kv.revision(),
         2,
         "the write behind the reads was not taken"
     );
@@ -324,7 +325,7 @@ async fn window_limits_read_ahead() {
         .map(|response| response.as_ref().unwrap().results.len())
         .sum();
     assert_eq!(count, 65);
-    assert_eq!(node.context.published().revision(), 3);
+    assert_eq!(node.raft.published.kv.revision(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -439,5 +440,5 @@ async fn timed_out_operation_does_not_end_the_stream() {
         assert_eq!(error.message, "request timed out");
     }
     assert!(late > 0, "a zero timeout must expire before some fsync");
-    until(|| node.context.published().revision() == 21).await;
+    until(|| node.raft.published.kv.revision() == 21).await;
 }

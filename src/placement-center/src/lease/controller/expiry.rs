@@ -1,9 +1,9 @@
 //! Revokes expired leases. One task on the Raft leader handles all leases.
 
 use super::{Leases, millis};
+use consensus::Role;
 use state::lease::LeaseRef;
 use state::machine::{self, Reply};
-use consensus::Role;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,11 +1,11 @@
 //! Batched lease requests that a follower forwards to the Raft leader.
 
 use super::Leases;
-use state::lease::TimeToLive;
 use bytes::Bytes;
 use prost::Message;
 use protocol::placement::internal::v1::leases_told::{Life as Wire, life::State};
 use protocol::placement::internal::v1::{LeasesAsked, LeasesTold};
+use state::lease::TimeToLive;
 use std::time::Duration;
 use tokio::time::timeout;
 

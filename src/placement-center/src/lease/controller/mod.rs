@@ -9,10 +9,10 @@ pub use checkpoints::write_checkpoints;
 pub use expiry::run_lease_expiry;
 pub(crate) use forwarded::{decode_response, encode_request};
 
-use state::lease::{LeaseReader, Renewal, TimeToLive};
-use state::machine::Reply;
 use consensus::{Handle, ReadError, Role};
 use protocol::placement::internal::v1::LeaseRef;
+use state::lease::{LeaseReader, Renewal, TimeToLive};
+use state::machine::Reply;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! `etcdserverpb.Lease`: grants, renewals, expiry, and the responses for missing leases.
 
 use crate::config::LimitsConfig;
-use state::lease::Deadlines;
 use crate::testing::*;
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::*;
+use state::lease::Deadlines;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -211,7 +211,7 @@ async fn only_the_unrenewed_lease_expires() {
     bounded(kv.put(attached("kept", 2))).await.expect("written");
     let mut renewing = KeepAliveStream::open(&mut leases).await;
     // Renew until the first lease is gone, which takes longer than the TTL of both.
-    let facts = |id| node.context.leases().published().deadlines().info(id);
+    let facts = |id| node.services.lease.leases.published().deadlines().info(id);
     bounded(async {
         while facts(1).is_some() {
             assert_eq!(renewing.renew(2).await, 1);
@@ -231,7 +231,7 @@ async fn late_renewal_waits_for_the_revocation() {
     let mut leases = node.lease().await;
     granted(&mut leases, 1, 60).await;
     granted(&mut leases, 2, 60).await;
-    let published = node.context.leases().published();
+    let published = node.services.lease.leases.published();
     // Take the expired leases from the expiry task, so that they are not revoked yet.
     let taken = {
         let mut deadlines = published.deadlines();
@@ -280,7 +280,7 @@ async fn renewal_clears_the_checkpoint_before_responding() {
     let node = Fixture::start().await;
     let mut leases = node.lease().await;
     granted(&mut leases, 1, 3600).await;
-    let published = node.context.leases().published();
+    let published = node.services.lease.leases.published();
     let facts = || published.deadlines().info(1).expect("it lives");
     // As if ten minutes had passed.
     {
@@ -314,8 +314,8 @@ async fn a_stream_of_renewals_ends_when_the_node_drains() {
 async fn mass_expiry_does_not_block_writes() {
     const COUNT: i64 = 10_000;
     let node = Fixture::start().await;
-    let published = node.context.leases().published();
-    let handle = node.context.handle();
+    let published = node.services.lease.leases.published();
+    let handle = &node.raft.handle;
     let mut pending = Vec::new();
     for id in 1..=COUNT {
         let grant = grant(id, 3600);

@@ -1,7 +1,7 @@
 //! `/v1/leases` against a real store.
 
-use crate::testing::node::TestNode;
 use crate::auth::tests::http::ask;
+use crate::testing::node::TestNode;
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, PutRequest, kv_client::KvClient};
 use serde_json::json;

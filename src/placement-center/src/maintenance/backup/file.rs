@@ -9,9 +9,9 @@
 //!
 //! The padding and hash are for etcd's tools, which use the file length to recognize a complete snapshot.
 
-use state::kv;
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
+use state::kv;
 use std::io::{self, Read};
 use storage::{Applied, CHUNK_BYTES_MAX, Snapshot, SnapshotSequence};
 

@@ -1,7 +1,7 @@
 //! Resets what a restored cluster must not inherit: the old members and counters.
 
-use state::bump::raise_epochs;
 use super::restore::Plan;
+use state::bump::raise_epochs;
 use state::members::MEMBERS;
 use storage::{ApplyBatch, Order, Read, Result};
 

@@ -1,13 +1,12 @@
 //! Builds a data directory from a backup. The target stays unchanged until the directory is complete and synced.
 
-use state::bump::Bump;
 use super::destination::{Destination, io_error};
 use super::file::{FileError, Reader, Verified};
 use super::renewal::renew;
 use crate::config::{Config, Invalid, StorageConfig};
-use state::machine;
-use replica::peer;
 use consensus::{BootstrapError, NewGroup};
+use state::bump::Bump;
+use state::machine;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::num::NonZeroU8;
@@ -134,7 +133,8 @@ fn options() -> OpenOptions {
 }
 
 fn instance(path: &Path) -> Result<u128, RestoreError> {
-    let random: [u8; 16] = replica::peer::random().map_err(io_error("generate an instance id for", path))?;
+    let random: [u8; 16] =
+        replica::peer::random().map_err(io_error("generate an instance id for", path))?;
     Ok(u128::from_be_bytes(random))
 }
 

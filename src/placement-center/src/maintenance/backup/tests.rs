@@ -2,14 +2,14 @@
 
 mod renewal;
 
-use state::bump::Bump;
 use super::file::{FileError, Header, Reader, pieces};
 use super::*;
-use state::machine::{self, Machine};
 use bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
 use protocol::etcdserverpb::PutRequest;
 use sha2::{Digest, Sha256};
+use state::bump::Bump;
+use state::machine::{self, Machine};
 use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::num::NonZeroU8;

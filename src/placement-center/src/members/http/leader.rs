@@ -1,13 +1,13 @@
 //! `/v1/leader`: shows the center's leader and transfers leadership.
 
+use super::Shared;
+use crate::error::admin::AdminError;
+use crate::members::audit::audited;
+use crate::members::{MemberRef, MemberView};
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::json_body;
-use super::Administration;
 use crate::server::http::reference::{Api, about};
-use crate::error::admin::AdminError;
-use crate::members::{MemberRef, MemberView};
-use crate::audit::audited;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 const HINT: &str = "send {\"to\": \"node-2\"}, {\"to\": 2}, or no body";
 
 /// The routes.
-pub(super) fn routes() -> Api<Administration> {
+pub(super) fn routes() -> Api<Shared> {
     Api::section("members")
         .get(
             "/v1/leader",
@@ -50,9 +50,9 @@ struct Transferred {
     leader: u64,
 }
 
-async fn leader(State(shared): State<Administration>, uri: Uri) -> Result<Json<Leader>, ApiError> {
+async fn leader(State(shared): State<Shared>, uri: Uri) -> Result<Json<Leader>, ApiError> {
     Query::parse(&uri, &[])?;
-    let view = shared.admin.members().await?;
+    let view = shared.service.admin.members().await?;
     let leader = view.leader.ok_or(AdminError::NoLeader)?;
     let member = view.members.into_iter().find(|member| member.id == leader);
     let term = view.term;
@@ -82,7 +82,7 @@ enum Target {
 }
 
 async fn transfer(
-    State(shared): State<Administration>,
+    State(shared): State<Shared>,
     request: Request,
 ) -> Result<Json<Transferred>, ApiError> {
     Query::parse(request.uri(), &[])?;
@@ -92,7 +92,7 @@ async fn transfer(
         Some(member) => format!("transfer leadership to member {member}"),
         None => "transfer leadership".to_owned(),
     };
-    let leader = audited(&what, shared.admin.transfer(to)).await?;
+    let leader = audited(&what, shared.service.admin.transfer(to)).await?;
     Ok(Json(Transferred { leader }))
 }
 

@@ -4,34 +4,30 @@
 
 pub(crate) mod leader;
 
+use super::service::MembersService;
+use super::{AddMember, MemberRef, MemberView, MembersView, RestartCheck};
+use crate::config::{check_alias, check_reachable};
+use crate::error::admin::AdminError;
+use crate::members::audit::audited;
+use crate::server::http::Http;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::json_body;
-use crate::server::http::layers::Limits;
 use crate::server::http::reference::{Api, about};
-use super::{AddMember, Admin, MemberRef, MemberView, MembersView, RestartCheck};
-use crate::error::admin::AdminError;
-use crate::audit::audited;
-use crate::config::{check_alias, check_reachable};
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use http::{StatusCode, Uri};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use utoipa::ToSchema;
 
 const HINT_ADD: &str = "send {\"id\": 4, \"alias\": \"node-4\", \"peer_address\": \"host:8872\"}; alias may be left out";
 
-/// State of the administration handlers.
-#[derive(Clone)]
-pub struct Administration {
-    pub(crate) admin: Arc<dyn Admin>,
-    pub(crate) limits: Limits,
-}
+/// The state of the handlers.
+type Shared = Http<MembersService>;
 
 /// The routes of administration.
-pub(crate) fn routes() -> Api<Administration> {
+pub(crate) fn routes() -> Api<Shared> {
     let member = "/v1/members/{member}";
     Api::section("members")
         .get(
@@ -92,22 +88,19 @@ pub(crate) fn routes() -> Api<Administration> {
 /// The member named in a path.
 type Named = Result<Path<String>, PathRejection>;
 
-async fn list(
-    State(shared): State<Administration>,
-    uri: Uri,
-) -> Result<Json<MembersView>, ApiError> {
+async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<MembersView>, ApiError> {
     Query::parse(&uri, &[])?;
-    Ok(Json(shared.admin.members().await?))
+    Ok(Json(shared.service.admin.members().await?))
 }
 
 async fn one(
-    State(shared): State<Administration>,
+    State(shared): State<Shared>,
     name: Named,
     uri: Uri,
 ) -> Result<Json<MemberView>, ApiError> {
     Query::parse(&uri, &[])?;
     let wanted = named(name)?;
-    let members = shared.admin.members().await?.members;
+    let members = shared.service.admin.members().await?.members;
     let found = members.into_iter().find(|member| match &wanted {
         MemberRef::Id(id) => member.id == *id,
         MemberRef::Alias(alias) => member.alias == *alias,
@@ -131,14 +124,14 @@ struct Addition {
 }
 
 async fn add(
-    State(shared): State<Administration>,
+    State(shared): State<Shared>,
     request: Request,
 ) -> Result<(StatusCode, Json<MemberView>), ApiError> {
     Query::parse(request.uri(), &[])?;
     let body = json_body::read(request, &shared.limits).await?;
     let member = addition(&body)?;
     let what = format!("add member {} at {}", member.id, member.peer_address);
-    let added = audited(&what, shared.admin.add(member)).await?;
+    let added = audited(&what, shared.service.admin.add(member)).await?;
     Ok((StatusCode::CREATED, Json(added)))
 }
 
@@ -181,47 +174,51 @@ struct Removed {
 }
 
 async fn remove(
-    State(shared): State<Administration>,
+    State(shared): State<Shared>,
     name: Named,
     uri: Uri,
 ) -> Result<Json<Removed>, ApiError> {
     Query::parse(&uri, &[])?;
     let member = named(name)?;
     let what = format!("remove member {member}");
-    audited(&what, shared.admin.remove(member.clone())).await?;
+    audited(&what, shared.service.admin.remove(member.clone())).await?;
     let removed = member.to_string();
     Ok(Json(Removed { removed }))
 }
 
 async fn promote(
-    State(shared): State<Administration>,
+    State(shared): State<Shared>,
     name: Named,
     uri: Uri,
 ) -> Result<Json<MemberView>, ApiError> {
     Query::parse(&uri, &[])?;
     let member = named(name)?;
     let what = format!("promote member {member}");
-    Ok(Json(audited(&what, shared.admin.promote(member)).await?))
+    Ok(Json(
+        audited(&what, shared.service.admin.promote(member)).await?,
+    ))
 }
 
 async fn demote(
-    State(shared): State<Administration>,
+    State(shared): State<Shared>,
     name: Named,
     uri: Uri,
 ) -> Result<Json<MemberView>, ApiError> {
     Query::parse(&uri, &[])?;
     let member = named(name)?;
     let what = format!("demote member {member}");
-    Ok(Json(audited(&what, shared.admin.demote(member)).await?))
+    Ok(Json(
+        audited(&what, shared.service.admin.demote(member)).await?,
+    ))
 }
 
 async fn check(
-    State(shared): State<Administration>,
+    State(shared): State<Shared>,
     name: Named,
     uri: Uri,
 ) -> Result<Json<RestartCheck>, ApiError> {
     Query::parse(&uri, &[])?;
-    Ok(Json(shared.admin.check(named(name)?).await?))
+    Ok(Json(shared.service.admin.check(named(name)?).await?))
 }
 
 fn named(name: Named) -> Result<MemberRef, ApiError> {

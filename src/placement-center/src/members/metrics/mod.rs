@@ -2,8 +2,8 @@
 
 pub(crate) mod snapshots;
 
-use crate::metrics::text::{Kind, Page};
 use super::{ProgressView, ReplicationState};
+use crate::metrics::text::{Kind, Page};
 use replica::peer::{LinkState, LinkStatus};
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const STATES: [(ReplicationState, &str); 3] = [
 
 /// Writes the member counts.
 pub fn members(page: &mut Page, voters: usize, learners: usize, change_pending: bool) {
-    use crate::metrics::text::Kind::Gauge;
+    use Kind::Gauge;
     let name = "placement_members";
     page.family(Gauge, name, "Members by Raft role.");
     page.sample(name, &[("role", "voter")], voters);
@@ -31,7 +31,7 @@ pub fn members(page: &mut Page, voters: usize, learners: usize, change_pending: 
 
 /// Writes the replication progress of the other members; only the leader has samples.
 pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
-    use crate::metrics::text::Kind::Gauge;
+    use Kind::Gauge;
     let peers: Vec<(String, &ProgressView)> = peers
         .iter()
         .map(|(id, progress)| (id.to_string(), progress))

@@ -2,12 +2,12 @@
 
 use crate::metrics::count;
 use crate::metrics::text::{Kind, Page};
-use replica::peer::LinkStatus;
 use consensus::{Counters, SnapshotCounters, Status};
+use replica::peer::LinkStatus;
 
 /// Writes the outcomes of snapshots and the progress of current transfers.
 pub fn snapshots(page: &mut Page, status: &Status, counters: &Counters, links: &[LinkStatus]) {
-    use crate::metrics::text::Kind::{Counter, Gauge};
+    use Kind::{Counter, Gauge};
     type Getter = fn(&SnapshotCounters) -> f64;
     let families: [(&str, &str, Getter); 4] = [
         (

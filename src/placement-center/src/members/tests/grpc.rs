@@ -1,17 +1,18 @@
 //! etcd's `Cluster` service on a single member: error texts and the responses to changes.
 
-use crate::members::{AddMember, Admin, AdminFuture, AuditLogs, MemberRef, MemberView, MembersView, NodeStatus, RestartCheck};
 use crate::error::admin::AdminError;
-use crate::server::origin::Origins;
-use replica::peer::LinkStatus;
-use crate::members::grpc::ClusterService;
+use crate::members::service::MembersService;
+use crate::members::{
+    AddMember, Admin, AdminFuture, AuditLogs, MemberRef, MemberView, MembersView, NodeStatus,
+    RestartCheck,
+};
+use crate::server::grpc::Grpc;
 use crate::testing::*;
-use crate::raft::{Context, Parts};
 use protocol::etcdserverpb::cluster_server::Cluster;
 use protocol::etcdserverpb::*;
+use replica::peer::LinkStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request};
 
 fn addition(url: &str) -> MemberAddRequest {
@@ -167,31 +168,16 @@ impl Admin for IsolatedAdmin {
 }
 
 /// A service whose member loses its leader after removing a member.
-fn isolated_service(node: &Fixture) -> ClusterService {
-    let context = &node.context;
-    ClusterService::new(Context::new(Parts {
-        handle: context.handle.clone(),
-        state: context.state.clone(),
-        published: context.published.clone(),
-        leases: Arc::clone(&context.leases),
-        brokers: Arc::clone(&context.brokers),
-        broker_times: context.broker_times,
-        lease_ttl_min: context.lease_ttl_min,
-        identity: context.identity.clone(),
-        limits: context.limits.clone(),
-        quota_bytes: context.quota_bytes,
-        watches: context.watches.clone(),
-        forward: Arc::clone(&context.forward),
-        admin: Arc::new(IsolatedAdmin {
-            cluster: Arc::clone(&context.admin),
-            is_alone: AtomicBool::new(false),
-        }),
-        leader_wait: context.leader_wait,
-        jwt: None,
-        anonymous_status: false,
-        origins: Origins::default(),
-        cut: CancellationToken::new(),
-    }))
+fn isolated_service(node: &Fixture) -> Grpc<MembersService> {
+    let admin = Arc::new(IsolatedAdmin {
+        cluster: Arc::clone(&node.services.members.admin),
+        is_alone: AtomicBool::new(false),
+    });
+    let raft = Arc::clone(&node.raft);
+    Grpc::new(
+        &node.services.frontend,
+        &Arc::new(MembersService { raft, admin }),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,14 +1,17 @@
 //! Tests the administration routes against a fake [`Admin`].
 
-use crate::testing::http_client::{PATIENCE, TestResponse, send};
 use crate::audit::testing::{is_recorded, record};
+use crate::members::http::routes;
+use crate::members::service::MembersService;
 use crate::members::*;
+use crate::server::http::Http;
 use crate::server::http::layers::Counters;
-use crate::members::http::{Administration, routes};
 use crate::server::http::{Bounds, Limits, guarded, serve};
-use replica::peer::LinkStatus;
+use crate::testing::Fixture;
+use crate::testing::http_client::{PATIENCE, TestResponse, send};
 use crate::tls::ClientAcceptor;
 use parking_lot::Mutex;
+use replica::peer::LinkStatus;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -143,10 +146,13 @@ impl Server {
             counters: Arc::new(Counters::default()),
         };
         let admin: Arc<dyn Admin> = Arc::<Fake>::clone(&fake);
-        let administration = Administration {
-            admin,
-            limits: limits.clone(),
-        };
+        let node = Fixture::start().await;
+        let raft = Arc::clone(&node.raft);
+        let administration = Http::new(
+            &limits,
+            &node.raft,
+            &Arc::new(MembersService { raft, admin }),
+        );
         let routes = routes().with_state(administration).into_router();
         let router = guarded(routes, limits);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

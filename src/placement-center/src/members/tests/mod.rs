@@ -1,5 +1,4 @@
 //! Tests over real sockets, against an in-process member.
 
-mod http;
 mod grpc;
-
+mod http;

@@ -1,16 +1,16 @@
 //! The network and identity metrics that etcd's standard alerts and dashboard use. Member ids are hexadecimal, as
 //! in etcd.
 
-use crate::metrics::count;
 use super::grpc::latency;
+use crate::metrics::count;
 use crate::metrics::text::{Kind, Page};
-use replica::peer::{LinkState, LinkStatus};
 use crate::server::etcd::ETCD_API_VERSION;
 use crate::server::grpc::metrics::Metrics;
+use replica::peer::{LinkState, LinkStatus};
 
 /// Writes them for the member `node_id`.
 pub fn etcd(page: &mut Page, node_id: u64, metrics: &Metrics, links: &[LinkStatus]) {
-    use crate::metrics::text::Kind::{Counter, Gauge};
+    use Kind::{Counter, Gauge};
     let local = format!("{node_id:x}");
     let name = "etcd_server_id";
     page.family(Gauge, name, "Always 1; the label is this member's id.");

@@ -12,7 +12,7 @@ pub fn group(page: &mut Page, status: &Status, counters: &Counters) {
 }
 
 fn leadership(page: &mut Page, status: &Status, counters: &Counters) {
-    use crate::metrics::text::Kind::{Counter, Gauge};
+    use Kind::{Counter, Gauge};
     let leads = u8::from(status.role == Role::Leader);
     let learner = u8::from(status.learners.contains(&status.node_id));
     page.value(
@@ -55,7 +55,7 @@ fn leadership(page: &mut Page, status: &Status, counters: &Counters) {
 }
 
 fn commands(page: &mut Page, status: &Status, counters: &Counters) {
-    use crate::metrics::text::Kind::{Counter, Gauge};
+    use Kind::{Counter, Gauge};
     page.value(
         Gauge,
         "etcd_server_proposals_committed_total",
@@ -101,7 +101,7 @@ fn commands(page: &mut Page, status: &Status, counters: &Counters) {
 }
 
 fn log_indexes(page: &mut Page, status: &Status) {
-    use crate::metrics::text::Kind::Gauge;
+    use Kind::Gauge;
     page.value(
         Gauge,
         "placement_log_last_index",

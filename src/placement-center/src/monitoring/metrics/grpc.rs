@@ -31,7 +31,7 @@ const CODES: &[(Code, &str)] = &[
 
 /// Writes the per-RPC counters and latencies.
 pub fn rpcs(page: &mut Page, metrics: &Metrics) {
-    let labels = Rpc::ALL.map(|rpc| (rpc, rpc.service(), rpc.method(), rpc.kind()));
+    let labels = Rpc::ALL.map(|rpc| (rpc, rpc.service(), rpc.method(), rpc.type_label()));
     let name = "grpc_server_handled_total";
     page.family(Kind::Counter, name, "RPCs completed, by code.");
     for (rpc, service, method, kind) in &labels {
@@ -53,7 +53,7 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
     page.family(Kind::Counter, name, "RPCs started.");
     for (rpc, service, method, kind) in &labels {
         let labels = [
-            ("grpc_method", method.as_str()),
+            ("grpc_method", *method),
             ("grpc_service", service),
             ("grpc_type", kind),
         ];
@@ -67,7 +67,7 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
             continue;
         }
         let labels = [
-            ("grpc_method", method.as_str()),
+            ("grpc_method", *method),
             ("grpc_service", service),
             ("grpc_type", kind),
         ];
@@ -97,7 +97,7 @@ fn cumulative<const N: usize>(buckets: [u64; N]) -> Vec<(f64, u64)> {
 
 /// Writes the metrics of pipelines, connections and the JSON gateway.
 pub fn grpc_listener(page: &mut Page, metrics: &Metrics) {
-    use crate::metrics::text::Kind::{Counter, Gauge};
+    use Kind::{Counter, Gauge};
     page.value(
         Counter,
         "placement_pipeline_operations_total",

@@ -6,24 +6,23 @@ mod grpc;
 pub mod process;
 mod tls;
 
-use crate::server::http::Shared;
-use crate::server::http::reference::{Api, about};
-use super::status::VERSION;
+use super::Shared;
+use crate::VERSION;
+use crate::lease::metrics::leases;
+use crate::members::metrics::snapshots::snapshots;
+use crate::members::metrics::{links, members, peers};
 use crate::members::progress;
 use crate::metrics::text::{CONTENT_TYPE, Kind, Page};
 use crate::placement::metrics::brokers;
 use crate::registry::metrics::coordination;
+use crate::server::http::reference::{Api, about};
+use axum::extract::State;
+use axum::response::IntoResponse;
 use etcd::etcd;
 use group::{group, syncs};
 use grpc::{grpc_listener, rpcs};
-use crate::lease::metrics::leases;
-use crate::members::metrics::{links, members, peers};
-use crate::metrics::{process, store};
-use crate::members::metrics::snapshots::snapshots;
-use tls::tls;
-use axum::extract::State;
-use axum::response::IntoResponse;
 use http::header;
+use tls::tls;
 
 /// The route.
 pub(crate) fn routes() -> Api<Shared> {
@@ -34,19 +33,16 @@ pub(crate) fn routes() -> Api<Shared> {
 
 async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
     // A scrape must not fail because one metric is unavailable.
-    let disk_bytes = match shared
-        .disk_read(|context| context.state().disk_bytes())
-        .await
-    {
+    let disk_bytes = match shared.disk_read(|raft| raft.state.disk_bytes()).await {
         Ok(measured) => measured
             .inspect_err(|error| log::warn!("measure the disk usage: {error}"))
             .ok(),
         Err(_) => None,
     };
-    let parts = &shared.parts;
+    let parts = &shared.service;
     let mut page = Page::default();
-    let status = parts.context.handle().status();
-    group(&mut page, &status, parts.context.handle().counters());
+    let status = shared.raft.handle.status();
+    group(&mut page, &status, shared.raft.handle.counters());
     members(
         &mut page,
         status.voters.len(),
@@ -59,34 +55,30 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
     etcd(
         &mut page,
         status.node_id,
-        parts.context.metrics(),
+        &parts.frontend.metrics,
         &connections,
     );
     snapshots(
         &mut page,
         &status,
-        parts.context.handle().counters(),
+        shared.raft.handle.counters(),
         &connections,
     );
-    store(
+    crate::kv::metrics::store(
         &mut page,
-        parts.context.published(),
+        &shared.raft.published.kv,
         parts.config.storage.quota_bytes,
         disk_bytes,
     );
-    crate::maintenance::metrics::alarms(&mut page, &parts.context);
-    leases(&mut page, parts.context.leases().published());
-    brokers(
-        &mut page,
-        parts.context.placement(),
-        parts.context.brokers(),
-    );
-    coordination(&mut page, parts.context.coordination());
-    syncs(&mut page, parts.context.handle().counters());
-    rpcs(&mut page, parts.context.metrics());
-    grpc_listener(&mut page, parts.context.metrics());
+    crate::maintenance::metrics::alarms(&mut page, &shared.raft);
+    leases(&mut page, parts.leases.published());
+    brokers(&mut page, &shared.raft.published.placement, &parts.brokers);
+    coordination(&mut page, &shared.raft.published.registry);
+    syncs(&mut page, shared.raft.handle.counters());
+    rpcs(&mut page, &parts.frontend.metrics);
+    grpc_listener(&mut page, &parts.frontend.metrics);
     tls(&mut page, &parts.tls);
-    process(&mut page);
+    process::process(&mut page);
     requests(&mut page, &shared);
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], page.finish())
 }
@@ -118,7 +110,7 @@ fn requests(page: &mut Page, shared: &Shared) {
         "Always 1; the label holds the version.",
     );
     page.sample("placement_build_info", &[("version", VERSION)], 1);
-    let uptime = shared.started.elapsed().as_secs_f64();
+    let uptime = shared.service.started.elapsed().as_secs_f64();
     page.value(
         Kind::Gauge,
         "placement_uptime_seconds",

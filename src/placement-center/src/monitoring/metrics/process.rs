@@ -1,6 +1,8 @@
 //! Memory, CPU time and open files of this process, read from `/proc/self` on each scrape. Linux only; values that
 //! cannot be read are omitted.
 
+use crate::metrics::text::Kind;
+use crate::metrics::text::Page;
 use std::fs;
 
 /// Clock ticks per second in `/proc/self/stat`; fixed at 100 in the Linux ABI.
@@ -66,6 +68,47 @@ fn open_files_limit(limits: &str) -> Option<u64> {
         .lines()
         .find(|line| line.starts_with("Max open files"))?;
     line.split_whitespace().nth(3)?.parse().ok()
+}
+
+/// Writes the process metrics.
+pub fn process(page: &mut Page) {
+    use Kind::{Counter, Gauge};
+    let usage = usage();
+    if let Some(bytes) = usage.resident_bytes {
+        page.value(
+            Gauge,
+            "process_resident_memory_bytes",
+            "Resident memory.",
+            bytes,
+        );
+    }
+    if let Some(seconds) = usage.cpu_seconds {
+        page.value(
+            Counter,
+            "process_cpu_seconds_total",
+            "User and system CPU time.",
+            seconds,
+        );
+    }
+    if let Some(seconds) = usage.start_seconds {
+        page.value(
+            Gauge,
+            "process_start_time_seconds",
+            "Start of the process, in seconds since the Unix epoch.",
+            seconds,
+        );
+    }
+    if let Some(files) = usage.open_files {
+        page.value(Gauge, "process_open_fds", "Open file descriptors.", files);
+    }
+    if let Some(files) = usage.open_files_max {
+        page.value(
+            Gauge,
+            "process_max_fds",
+            "Limit of open file descriptors.",
+            files,
+        );
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The audit log describes changes in plain words, not as Rust debug output.
 
+use crate::audit::testing::{is_recorded, record};
 use crate::testing::http_client::send;
 use crate::testing::node::TestNode;
-use crate::audit::testing::{is_recorded, record};
 
 #[tokio::test]
 async fn changes_are_audited_as_plain_text() {

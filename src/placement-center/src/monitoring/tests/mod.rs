@@ -2,4 +2,3 @@
 
 mod audit;
 mod routes;
-

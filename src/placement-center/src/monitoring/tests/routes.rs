@@ -1,10 +1,11 @@
 //! Health, version, status, configuration, metrics and the log level of a real node.
 
-use crate::testing::http_client::{PATIENCE, send};
-use crate::testing::node::TestNode;
+use crate::VERSION;
 use crate::audit::AuditLog;
-use crate::monitoring::log_level::{FacadeLevel, LogLevel};
-use crate::monitoring::status::VERSION;
+use crate::monitoring::log_level::LogLevel;
+use crate::testing::http_client::{PATIENCE, send};
+use crate::testing::log_level::FacadeLevel;
+use crate::testing::node::TestNode;
 use log::LevelFilter;
 use parking_lot::Mutex;
 use serde_json::json;

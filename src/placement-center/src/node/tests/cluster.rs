@@ -1,9 +1,9 @@
 //! Several nodes in one process, connected by real sockets.
 
 use super::*;
-use crate::members::{Admin, MemberRef, MemberRole};
-use crate::error::admin::AdminError;
 use crate::config::ClusterToken;
+use crate::error::admin::AdminError;
+use crate::members::{Admin, MemberRef, MemberRole};
 use crate::testing::put;
 use consensus::Role;
 use futures::future::join_all;

@@ -2,10 +2,10 @@
 
 use super::cluster::{Member, leader, three_with, write};
 use super::*;
-use state::bump::Bump;
 use crate::maintenance::backup::{Plan, restore};
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{HashKvRequest, SnapshotRequest};
+use state::bump::Bump;
 use std::collections::BTreeSet;
 
 async fn maintenance(node: &Node) -> MaintenanceClient<tonic::transport::Channel> {

@@ -3,11 +3,11 @@
 use super::Brokers;
 use super::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use super::log_ends::LogEnd;
-use state::placement::{decode_peer_message, encode_peer_message};
 use bytes::Bytes;
 use scheduler::entity::{ClusterId, ShardId};
 use scheduler::{LogReport, Session};
 use serde::{Deserialize, Serialize};
+use state::placement::{decode_peer_message, encode_peer_message};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -62,10 +62,7 @@ impl BrokerResponse {
 
 impl Brokers {
     /// Handles a request locally; `None` if this member is not the leader or runs out of time.
-    pub(crate) async fn handle_request(
-        &self,
-        request: &BrokerRequest,
-    ) -> Option<BrokerResponse> {
+    pub(crate) async fn handle_request(&self, request: &BrokerRequest) -> Option<BrokerResponse> {
         let response = async {
             match request {
                 BrokerRequest::Heartbeats(heartbeats) => self

@@ -22,7 +22,7 @@ use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
 use scheduler::{Session, State};
 use serde::{Deserialize, Serialize};
 use snapshot::BrokerInfo;
-pub use snapshot::{BrokerSnapshot, config_version};
+pub use snapshot::BrokerSnapshot;
 use std::collections::BTreeMap;
 
 /// A gap between calls of [`Sessions::tick`] longer than this, in milliseconds, means that this member stalled.

@@ -13,29 +13,29 @@
 //! on the center does not delay it.
 
 mod balancing;
-mod controller;
 mod forwarded;
-mod probe;
-mod proof;
-mod throttle;
 pub(crate) mod liveness;
 pub(crate) mod log_ends;
+mod probe;
+mod proof;
+mod reconcile;
+mod throttle;
 
 pub use balancing::run_balancer;
-pub use controller::run_controller;
 pub(crate) use forwarded::{BrokerRequest, BrokerResponse};
 pub use proof::run_proof_renewal;
+pub use reconcile::run_controller;
 
 use crate::config::PlacementConfig;
-use state::machine::Reply;
+use consensus::{Handle, ReadError, Role};
 use liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, Sessions};
 use log_ends::{LogEnd, LogEnds};
-use state::placement::PlacementReader;
-use consensus::{Handle, ReadError, Role};
 use parking_lot::Mutex;
 use proof::Proof;
 use scheduler::entity::{ClusterId, ShardId};
 use scheduler::{LogReport, Session};
+use state::machine::Reply;
+use state::placement::PlacementReader;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

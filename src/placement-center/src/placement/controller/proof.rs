@@ -5,8 +5,8 @@
 //! election. A lease is therefore safe if it counts from the start of that round: the granted lease is the configured
 //! lease minus the age of the proof.
 
-use super::{Brokers, millis};
 use super::liveness::STALL_MS;
+use super::{Brokers, millis};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;

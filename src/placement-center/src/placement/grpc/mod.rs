@@ -2,15 +2,18 @@
 
 mod watch;
 
+use super::service::PlacementService;
+use super::service::heartbeats::Heartbeats;
+use super::service::names::cluster;
+use super::service::{audit, heartbeats, moves, names};
+use crate::audit::audit_change;
+use crate::auth::presented::presented_user;
+use crate::error::ServiceError;
+use crate::raft::Deadline;
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::Feed;
 use crate::server::grpc::rpc::Rpc;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
-use crate::audit::audit_change;
-use super::service::heartbeats::Heartbeats;
-use super::service::names::cluster;
 use protocol::Encoded;
 use protocol::placement::v1::placement_service_server::PlacementService as Service;
 use protocol::placement::v1::*;
@@ -18,50 +21,42 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
 
-/// The service.
-#[derive(Clone)]
-pub struct PlacementService {
-    context: Arc<Context>,
-}
-
-impl PlacementService {
-    /// Serves the placement state of `context`.
-    pub fn new(context: Arc<Context>) -> PlacementService {
-        PlacementService { context }
-    }
-
+impl Grpc<PlacementService> {
     /// Runs a unary RPC.
-    async fn handle<Q, A, F>(
-        &self,
+    async fn handle<'a, Q, A, F>(
+        &'a self,
         rpc: Rpc,
         request: Request<Q>,
-        work: impl FnOnce(Q, Deadline) -> F,
+        work: impl FnOnce(&'a PlacementService, Q, Deadline) -> F,
     ) -> Result<Response<A>, Status>
     where
         F: Future<Output = Result<A, ServiceError>>,
     {
-        let (call, request) = Call::native(&self.context, rpc, request)?;
-        let result = work(request, call.deadline()).await;
+        let (call, request) = Call::native(&self.frontend, rpc, request)?;
+        let result = work(&self.service, request, call.deadline()).await;
         call.finish_native(result)
     }
 
     /// Runs a unary RPC and records it in the audit log as `what`.
-    async fn audited<Q, A, F>(
-        &self,
+    async fn audited<'a, Q, A, F>(
+        &'a self,
         rpc: Rpc,
-        (request, what): (Request<Q>, String),
-        work: impl FnOnce(Q, Deadline) -> F,
+        request: Request<Q>,
+        what: String,
+        work: impl FnOnce(&'a PlacementService, Q, Deadline) -> F,
     ) -> Result<Response<A>, Status>
     where
         F: Future<Output = Result<A, ServiceError>>,
     {
-        let audit = async |request, deadline| audit_change(&what, work(request, deadline)).await;
+        let audit = async |service, request, deadline| {
+            audit_change(&what, work(service, request, deadline)).await
+        };
         self.handle(rpc, request, audit).await
     }
 }
 
 #[tonic::async_trait]
-impl Service for PlacementService {
+impl Service for Grpc<PlacementService> {
     type HeartbeatStream = Heartbeats;
     type WatchClusterStream = Feed<Encoded>;
 
@@ -69,28 +64,28 @@ impl Service for PlacementService {
         &self,
         request: Request<Streaming<HeartbeatRequest>>,
     ) -> Result<Response<Heartbeats>, Status> {
-        let (call, requests) = Call::native(&self.context, Rpc::Heartbeat, request)?;
-        let context = Arc::clone(&self.context);
-        Ok(Response::new(super::service::heartbeats::serve(context, call, requests)))
+        let (call, requests) = Call::native(&self.frontend, Rpc::Heartbeat, request)?;
+        let service = Arc::clone(&self.service);
+        Ok(Response::new(heartbeats::serve(service, call, requests)))
     }
 
     async fn watch_cluster(
         &self,
         request: Request<WatchClusterRequest>,
     ) -> Result<Response<Feed<Encoded>>, Status> {
-        let (call, request) = Call::native(&self.context, Rpc::WatchCluster, request)?;
-        let context = Arc::clone(&self.context);
-        let found = context.cluster(request.cluster, call.deadline()).await;
+        let (call, request) = Call::native(&self.frontend, Rpc::WatchCluster, request)?;
+        let service = Arc::clone(&self.service);
+        let found = service.cluster(request.cluster, call.deadline()).await;
         // After the barrier, this member has every revision that the client can have seen.
-        let known = context.read_barrier(call.deadline()).await;
+        let known = service.raft.read_barrier(call.deadline()).await;
         match known.and(found) {
             Ok(cluster) => {
                 let options = WatchOptions {
                     cluster,
                     after: request.after_revision,
-                    only: super::service::names::any_node(request.only_node),
+                    only: names::any_node(request.only_node),
                 };
-                Ok(Response::new(watch::watch(context, call, options)))
+                Ok(Response::new(watch::watch(service, call, options)))
             }
             Err(failure) => call.finish_native(Err(failure)),
         }
@@ -101,10 +96,13 @@ impl Service for PlacementService {
         request: Request<CreateClusterRequest>,
     ) -> Result<Response<CreateClusterResponse>, Status> {
         let what = format!("create cluster {:?}", cluster(&request.get_ref().cluster));
-        let context = &self.context;
-        let work = |request, deadline| context.create_cluster(request, deadline);
-        self.audited(Rpc::CreateCluster, (request, what), work)
-            .await
+        self.audited(
+            Rpc::CreateCluster,
+            request,
+            what,
+            PlacementService::create_cluster,
+        )
+        .await
     }
 
     async fn delete_cluster(
@@ -112,46 +110,53 @@ impl Service for PlacementService {
         request: Request<DeleteClusterRequest>,
     ) -> Result<Response<DeleteClusterResponse>, Status> {
         let what = format!("delete cluster {:?}", cluster(&request.get_ref().cluster));
-        let work = |request, deadline| self.context.delete_named_cluster(request, deadline);
-        self.audited(Rpc::DeleteCluster, (request, what), work)
-            .await
+        self.audited(
+            Rpc::DeleteCluster,
+            request,
+            what,
+            PlacementService::delete_named_cluster,
+        )
+        .await
     }
 
     async fn list_clusters(
         &self,
         request: Request<ListClustersRequest>,
     ) -> Result<Response<ListClustersResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.list_clusters(request, deadline);
-        self.handle(Rpc::ListClusters, request, work).await
+        self.handle(Rpc::ListClusters, request, PlacementService::list_clusters)
+            .await
     }
 
     async fn set_limits(
         &self,
         request: Request<SetLimitsRequest>,
     ) -> Result<Response<SetLimitsResponse>, Status> {
-        let what = super::service::audit::limits(request.get_ref());
-        let context = &self.context;
-        let work = |request, deadline| context.set_limits(request, deadline);
-        self.audited(Rpc::SetLimits, (request, what), work).await
+        let what = audit::limits(request.get_ref());
+        self.audited(Rpc::SetLimits, request, what, PlacementService::set_limits)
+            .await
     }
 
     async fn register_node(
         &self,
         request: Request<RegisterNodeRequest>,
     ) -> Result<Response<RegisterNodeResponse>, Status> {
-        let user = self.context.presented_user(request.metadata());
-        let work = |request, deadline| self.context.register_node(request, user, deadline);
-        self.handle(Rpc::RegisterNode, request, work).await
+        let user = presented_user(request.metadata());
+        self.handle(Rpc::RegisterNode, request, |service, request, deadline| {
+            service.register_node(request, user, deadline)
+        })
+        .await
     }
 
     async fn request_shutdown(
         &self,
         request: Request<RequestShutdownRequest>,
     ) -> Result<Response<RequestShutdownResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.request_shutdown(request, deadline);
-        self.handle(Rpc::RequestShutdown, request, work).await
+        self.handle(
+            Rpc::RequestShutdown,
+            request,
+            PlacementService::request_shutdown,
+        )
+        .await
     }
 
     async fn unregister_node(
@@ -162,29 +167,35 @@ impl Service for PlacementService {
             cluster: of, node, ..
         } = request.get_ref();
         let what = format!("remove node {node} of cluster {:?}", cluster(of));
-        let context = &self.context;
-        let work = |request, deadline| context.unregister_node(request, deadline);
-        self.audited(Rpc::UnregisterNode, (request, what), work)
-            .await
+        self.audited(
+            Rpc::UnregisterNode,
+            request,
+            what,
+            PlacementService::unregister_node,
+        )
+        .await
     }
 
     async fn list_nodes(
         &self,
         request: Request<ListNodesRequest>,
     ) -> Result<Response<ListNodesResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.list_nodes(request, deadline);
-        self.handle(Rpc::ListNodes, request, work).await
+        self.handle(Rpc::ListNodes, request, PlacementService::list_nodes)
+            .await
     }
 
     async fn update_node(
         &self,
         request: Request<UpdateNodeRequest>,
     ) -> Result<Response<UpdateNodeResponse>, Status> {
-        let what = super::service::audit::node(request.get_ref());
-        let context = &self.context;
-        let work = |request, deadline| context.update_node(request, deadline);
-        self.audited(Rpc::UpdateNode, (request, what), work).await
+        let what = audit::node(request.get_ref());
+        self.audited(
+            Rpc::UpdateNode,
+            request,
+            what,
+            PlacementService::update_node,
+        )
+        .await
     }
 
     async fn create_group(
@@ -194,27 +205,29 @@ impl Service for PlacementService {
         let group = request.get_ref();
         let of = cluster(&group.cluster);
         let what = format!("create group {:?} of cluster {of:?}", group.name);
-        let context = &self.context;
-        let work = |request, deadline| context.create_group(request, deadline);
-        self.audited(Rpc::CreateGroup, (request, what), work).await
+        self.audited(
+            Rpc::CreateGroup,
+            request,
+            what,
+            PlacementService::create_group,
+        )
+        .await
     }
 
     async fn get_group(
         &self,
         request: Request<GetGroupRequest>,
     ) -> Result<Response<GetGroupResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.get_group(request, deadline);
-        self.handle(Rpc::GetGroup, request, work).await
+        self.handle(Rpc::GetGroup, request, PlacementService::get_group)
+            .await
     }
 
     async fn list_groups(
         &self,
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.list_groups(request, deadline);
-        self.handle(Rpc::ListGroups, request, work).await
+        self.handle(Rpc::ListGroups, request, PlacementService::list_groups)
+            .await
     }
 
     async fn update_group(
@@ -224,9 +237,13 @@ impl Service for PlacementService {
         let group = request.get_ref();
         let of = cluster(&group.cluster);
         let what = format!("change group {:?} of cluster {of:?}", group.name);
-        let context = &self.context;
-        let work = |request, deadline| context.update_group(request, deadline);
-        self.audited(Rpc::UpdateGroup, (request, what), work).await
+        self.audited(
+            Rpc::UpdateGroup,
+            request,
+            what,
+            PlacementService::update_group,
+        )
+        .await
     }
 
     async fn delete_group(
@@ -236,129 +253,155 @@ impl Service for PlacementService {
         let group = request.get_ref();
         let of = cluster(&group.cluster);
         let what = format!("delete group {:?} of cluster {of:?}", group.name);
-        let context = &self.context;
-        let work = |request, deadline| context.delete_group(request, deadline);
-        self.audited(Rpc::DeleteGroup, (request, what), work).await
+        self.audited(
+            Rpc::DeleteGroup,
+            request,
+            what,
+            PlacementService::delete_group,
+        )
+        .await
     }
 
     async fn get_shard(
         &self,
         request: Request<GetShardRequest>,
     ) -> Result<Response<GetShardResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.get_shard(request, deadline);
-        self.handle(Rpc::GetShard, request, work).await
+        self.handle(Rpc::GetShard, request, PlacementService::get_shard)
+            .await
     }
 
     async fn list_shards(
         &self,
         request: Request<ListShardsRequest>,
     ) -> Result<Response<ListShardsResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.list_shards(request, deadline);
-        self.handle(Rpc::ListShards, request, work).await
+        self.handle(Rpc::ListShards, request, PlacementService::list_shards)
+            .await
     }
 
     async fn locate_key(
         &self,
         request: Request<LocateKeyRequest>,
     ) -> Result<Response<LocateKeyResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.locate_key(request, deadline);
-        self.handle(Rpc::LocateKey, request, work).await
+        self.handle(Rpc::LocateKey, request, PlacementService::locate_key)
+            .await
     }
 
     async fn locate_owner(
         &self,
         request: Request<LocateOwnerRequest>,
     ) -> Result<Response<LocateOwnerResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.locate_owner(request, deadline);
-        self.handle(Rpc::LocateOwner, request, work).await
+        self.handle(Rpc::LocateOwner, request, PlacementService::locate_owner)
+            .await
     }
 
     async fn report_isr(
         &self,
         request: Request<ReportIsrRequest>,
     ) -> Result<Response<ReportIsrResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.report_isr(request, deadline);
-        self.handle(Rpc::ReportIsr, request, work).await
+        self.handle(Rpc::ReportIsr, request, PlacementService::report_isr)
+            .await
     }
 
     async fn report_replica(
         &self,
         request: Request<ReportReplicaRequest>,
     ) -> Result<Response<ReportReplicaResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.report_replica(request, deadline);
-        self.handle(Rpc::ReportReplica, request, work).await
+        self.handle(
+            Rpc::ReportReplica,
+            request,
+            PlacementService::report_replica,
+        )
+        .await
     }
 
     async fn transfer_leader(
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let what = super::service::audit::transfer(request.get_ref());
-        let context = &self.context;
-        let work = |request, deadline| context.transfer_leader(request, deadline);
-        self.audited(Rpc::TransferLeader, (request, what), work)
-            .await
+        let what = audit::transfer(request.get_ref());
+        self.audited(
+            Rpc::TransferLeader,
+            request,
+            what,
+            PlacementService::transfer_leader,
+        )
+        .await
     }
 
     async fn report_log_ends(
         &self,
         request: Request<ReportLogEndsRequest>,
     ) -> Result<Response<ReportLogEndsResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.report_log_ends(request, deadline);
-        self.handle(Rpc::ReportLogEnds, request, work).await
+        self.handle(
+            Rpc::ReportLogEnds,
+            request,
+            PlacementService::report_log_ends,
+        )
+        .await
     }
 
     async fn report_stray_replicas(
         &self,
         request: Request<ReportStrayReplicasRequest>,
     ) -> Result<Response<ReportStrayReplicasResponse>, Status> {
-        let work = |request, deadline| self.context.report_strays(request, deadline);
-        self.handle(Rpc::ReportStrayReplicas, request, work).await
+        self.handle(
+            Rpc::ReportStrayReplicas,
+            request,
+            PlacementService::report_strays,
+        )
+        .await
     }
 
     async fn recover_shard(
         &self,
         request: Request<RecoverShardRequest>,
     ) -> Result<Response<RecoverShardResponse>, Status> {
-        let what = super::service::audit::recovery(request.get_ref());
-        let context = &self.context;
-        let work = |request, deadline| context.recover_shard(request, deadline);
-        self.audited(Rpc::RecoverShard, (request, what), work).await
+        let what = audit::recovery(request.get_ref());
+        self.audited(
+            Rpc::RecoverShard,
+            request,
+            what,
+            PlacementService::recover_shard,
+        )
+        .await
     }
 
     async fn report_recovered(
         &self,
         request: Request<ReportRecoveredRequest>,
     ) -> Result<Response<ReportRecoveredResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.report_recovered(request, deadline);
-        self.handle(Rpc::ReportRecovered, request, work).await
+        self.handle(
+            Rpc::ReportRecovered,
+            request,
+            PlacementService::report_recovered,
+        )
+        .await
     }
 
     async fn move_replica(
         &self,
         request: Request<MoveReplicaRequest>,
     ) -> Result<Response<MoveReplicaResponse>, Status> {
-        let what = super::service::moves::audit_text(request.get_ref());
-        let context = &self.context;
-        let work = |request, deadline| context.move_replica(request, deadline);
-        self.audited(Rpc::MoveReplica, (request, what), work).await
+        let what = moves::audit_text(request.get_ref());
+        self.audited(
+            Rpc::MoveReplica,
+            request,
+            what,
+            PlacementService::move_replica,
+        )
+        .await
     }
 
     async fn list_operators(
         &self,
         request: Request<ListOperatorsRequest>,
     ) -> Result<Response<ListOperatorsResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.list_operators(request, deadline);
-        self.handle(Rpc::ListOperators, request, work).await
+        self.handle(
+            Rpc::ListOperators,
+            request,
+            PlacementService::list_operators,
+        )
+        .await
     }
 
     async fn cancel_operator(
@@ -366,38 +409,43 @@ impl Service for PlacementService {
         request: Request<CancelOperatorRequest>,
     ) -> Result<Response<CancelOperatorResponse>, Status> {
         let what = format!("cancel operator {}", request.get_ref().id);
-        let context = &self.context;
-        let work = |request, deadline| context.cancel_operator(request, deadline);
-        self.audited(Rpc::CancelOperator, (request, what), work)
-            .await
+        self.audited(
+            Rpc::CancelOperator,
+            request,
+            what,
+            PlacementService::cancel_operator,
+        )
+        .await
     }
 
     async fn set_balance(
         &self,
         request: Request<SetBalanceRequest>,
     ) -> Result<Response<SetBalanceResponse>, Status> {
-        let what = super::service::audit::balance(request.get_ref());
-        let context = &self.context;
-        let work = |request, deadline| context.set_balance(request, deadline);
-        self.audited(Rpc::SetBalance, (request, what), work).await
+        let what = audit::balance(request.get_ref());
+        self.audited(
+            Rpc::SetBalance,
+            request,
+            what,
+            PlacementService::set_balance,
+        )
+        .await
     }
 
     async fn explain_shard(
         &self,
         request: Request<ExplainShardRequest>,
     ) -> Result<Response<ExplainShardResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.explain_shard(request, deadline);
-        self.handle(Rpc::ExplainShard, request, work).await
+        self.handle(Rpc::ExplainShard, request, PlacementService::explain_shard)
+            .await
     }
 
     async fn simulate(
         &self,
         request: Request<SimulateRequest>,
     ) -> Result<Response<SimulateResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.simulate(request, deadline);
-        self.handle(Rpc::Simulate, request, work).await
+        self.handle(Rpc::Simulate, request, PlacementService::simulate)
+            .await
     }
 
     async fn make_plan(
@@ -405,27 +453,24 @@ impl Service for PlacementService {
         request: Request<MakePlanRequest>,
     ) -> Result<Response<MakePlanResponse>, Status> {
         let what = format!("plan for cluster {:?}", cluster(&request.get_ref().cluster));
-        let context = &self.context;
-        let work = |request, deadline| context.make_plan(request, deadline);
-        self.audited(Rpc::MakePlan, (request, what), work).await
+        self.audited(Rpc::MakePlan, request, what, PlacementService::make_plan)
+            .await
     }
 
     async fn list_plans(
         &self,
         request: Request<ListPlansRequest>,
     ) -> Result<Response<ListPlansResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.list_plans(request, deadline);
-        self.handle(Rpc::ListPlans, request, work).await
+        self.handle(Rpc::ListPlans, request, PlacementService::list_plans)
+            .await
     }
 
     async fn get_plan(
         &self,
         request: Request<GetPlanRequest>,
     ) -> Result<Response<GetPlanResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.get_plan(request, deadline);
-        self.handle(Rpc::GetPlan, request, work).await
+        self.handle(Rpc::GetPlan, request, PlacementService::get_plan)
+            .await
     }
 
     async fn approve_plan(
@@ -434,9 +479,13 @@ impl Service for PlacementService {
     ) -> Result<Response<ApprovePlanResponse>, Status> {
         let (id, of) = (request.get_ref().id, cluster(&request.get_ref().cluster));
         let what = format!("approve plan {id} of cluster {of:?}");
-        let context = &self.context;
-        let work = |request, deadline| context.approve_plan(request, deadline);
-        self.audited(Rpc::ApprovePlan, (request, what), work).await
+        self.audited(
+            Rpc::ApprovePlan,
+            request,
+            what,
+            PlacementService::approve_plan,
+        )
+        .await
     }
 
     async fn cancel_plan(
@@ -445,9 +494,13 @@ impl Service for PlacementService {
     ) -> Result<Response<CancelPlanResponse>, Status> {
         let (id, of) = (request.get_ref().id, cluster(&request.get_ref().cluster));
         let what = format!("cancel plan {id} of cluster {of:?}");
-        let context = &self.context;
-        let work = |request, deadline| context.cancel_plan(request, deadline);
-        self.audited(Rpc::CancelPlan, (request, what), work).await
+        self.audited(
+            Rpc::CancelPlan,
+            request,
+            what,
+            PlacementService::cancel_plan,
+        )
+        .await
     }
 
     async fn revert_plan(
@@ -456,27 +509,24 @@ impl Service for PlacementService {
     ) -> Result<Response<RevertPlanResponse>, Status> {
         let (id, of) = (request.get_ref().id, cluster(&request.get_ref().cluster));
         let what = format!("revert plan {id} of cluster {of:?}");
-        let context = &self.context;
-        let work = |request, deadline| context.revert(request, deadline);
-        self.audited(Rpc::RevertPlan, (request, what), work).await
+        self.audited(Rpc::RevertPlan, request, what, PlacementService::revert)
+            .await
     }
 
     async fn get_config(
         &self,
         request: Request<GetConfigRequest>,
     ) -> Result<Response<GetConfigResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.get_config(request, deadline);
-        self.handle(Rpc::GetConfig, request, work).await
+        self.handle(Rpc::GetConfig, request, PlacementService::get_config)
+            .await
     }
 
     async fn set_config(
         &self,
         request: Request<SetConfigRequest>,
     ) -> Result<Response<SetConfigResponse>, Status> {
-        let what = super::service::audit::settings(request.get_ref());
-        let context = &self.context;
-        let work = |request, deadline| context.set_config(request, deadline);
-        self.audited(Rpc::SetConfig, (request, what), work).await
+        let what = audit::settings(request.get_ref());
+        self.audited(Rpc::SetConfig, request, what, PlacementService::set_config)
+            .await
     }
 }

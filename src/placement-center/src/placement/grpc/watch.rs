@@ -6,9 +6,8 @@
 
 mod response;
 
+use crate::placement::service::PlacementService;
 use crate::placement::service::translate;
-use state::placement::{Delta, Interest, Scan, Subject};
-use crate::raft::Context;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Feed, Source, feed};
 use protocol::Encoded;
@@ -16,6 +15,7 @@ use protocol::placement::v1::change::Change;
 use response::ResponseBuilder;
 use scheduler::State;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, Shard};
+use state::placement::{Delta, Interest, Scan, Subject};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(super) struct WatchOptions {
 }
 
 struct Watcher {
-    context: Arc<Context>,
+    service: Arc<PlacementService>,
     revisions: watch::Receiver<u64>,
     options: WatchOptions,
     stage: Stage,
@@ -74,10 +74,14 @@ enum Stage {
 }
 
 /// Opens a watch stream.
-pub(super) fn watch(context: Arc<Context>, call: Call, options: WatchOptions) -> Feed<Encoded> {
-    let revisions = context.placement().subscribe();
+pub(super) fn watch(
+    service: Arc<PlacementService>,
+    call: Call,
+    options: WatchOptions,
+) -> Feed<Encoded> {
+    let revisions = service.placement().subscribe();
     let mut watcher = Watcher {
-        context: Arc::clone(&context),
+        service: Arc::clone(&service),
         revisions,
         options,
         stage: Stage::Following,
@@ -88,7 +92,7 @@ pub(super) fn watch(context: Arc<Context>, call: Call, options: WatchOptions) ->
     if options.after == 0 {
         watcher.start_snapshot();
     }
-    feed(context, call, watcher)
+    feed(call, watcher)
 }
 
 /// The staggered initial pause of a watcher.
@@ -142,7 +146,7 @@ impl Watcher {
     }
 
     fn is_deleted(&self) -> bool {
-        let placement = self.context.placement();
+        let placement = self.service.placement();
         placement.read(|it| {
             it.revision() == self.options.after && it.cluster(self.options.cluster).is_none()
         })
@@ -151,7 +155,7 @@ impl Watcher {
     /// Starts sending a snapshot.
     fn start_snapshot(&mut self) {
         let cluster = self.options.cluster;
-        self.stage = self.context.placement().read(|state| Stage::Snapshot {
+        self.stage = self.service.placement().read(|state| Stage::Snapshot {
             revision: state.revision(),
             is_first: true,
             nodes: state.nodes(cluster).map(|node| node.id).collect(),
@@ -180,7 +184,7 @@ impl Watcher {
         let settings = |node| Subject::Config(ConfigScope { cluster, node });
         let mut response = ResponseBuilder::with_room(CHANGES_MAX);
         response.reset = std::mem::take(is_first);
-        self.context.placement().read(|state| {
+        self.service.placement().read(|state| {
             if response.reset {
                 options.add_subject(state, settings(None), &mut response);
             }
@@ -221,7 +225,7 @@ impl Watcher {
 
     /// Returns the changes since the last message, as many as fit. `None` if their history is no longer available.
     fn changes(&mut self) -> Option<ResponseBuilder> {
-        let placement = self.context.placement();
+        let placement = self.service.placement();
         if self.unsent.subjects.is_empty() {
             let WatchOptions {
                 cluster,

@@ -1,20 +1,21 @@
 //! Bulk recovery of leaderless shards: previews the choice of leaders, then recovers the previewed shards.
 
+use super::Shared;
+use super::audited;
 use super::names::{Named, find_cluster, find_group, find_shard, named, shard_name, shard_parts};
 use super::shards::{GROUP, scan_from};
-use crate::server::http::Shared;
 use super::{next_page, page};
+use crate::placement::service::audit::accepted_loss;
 use crate::server::http::ApiError;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
-use crate::placement::service::audit::accepted_loss;
 use axum::Json;
 use axum::extract::{Request, State};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Uri;
 use scheduler::entity::{NodeId, ShardId};
-use scheduler::{Command, LogReport, Recovery};
+use scheduler::{LogReport, Recovery};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -148,7 +149,7 @@ async fn preview(
     let shared = &shared;
     let previews = stream::iter(leaderless).map(|(id, _)| async move {
         let reports = shared.log_ends(id).await?;
-        let placement = shared.parts.context.placement();
+        let placement = shared.service.placement();
         Ok::<_, ApiError>(placement.read(|state| Preview::of(state, id, &reports)))
     });
     let previews: Vec<_> = previews.buffered(CONCURRENCY).try_collect().await?;
@@ -224,14 +225,15 @@ async fn recover(
 async fn recover_one(shared: &Shared, cluster: &str, wanted: &Previewed) -> Result<(), ApiError> {
     let (group, number) = shard_parts(&wanted.shard)?;
     let find = |state: &scheduler::State| find_shard(state, cluster, group, number).map(|it| it.0);
-    let shard = shared.parts.context.placement().read(find)?;
-    let command = Command::ApproveUnclean(Recovery {
+    let shard = shared.service.placement().read(find)?;
+    let recovery = Recovery {
         shard,
         expected: wanted.shard_epoch,
         reports: shared.all_log_ends(shard).await?,
         waited: true,
         approved: true,
-    });
+    };
     let what = accepted_loss((cluster, group, number), &[]);
-    shared.change(&what, command).await.map(drop)
+    let electing = shared.service.elect_unclean(recovery, shared.deadline());
+    audited(&what, electing).await.map(drop)
 }

@@ -1,6 +1,6 @@
 //! Explains a shard's placement: each broker's role in it, or why the broker has no replica.
 
-use crate::server::http::Shared;
+use super::Shared;
 use super::names::{Named, find_shard, named};
 use super::shards::ShardView;
 use crate::server::http::ApiError;

@@ -1,24 +1,25 @@
 //! Routes that create, change and delete shard groups.
 
+use super::Shared;
+use super::audited;
 use super::names::{Named, find_cluster, find_group, named};
-use crate::server::http::Shared;
 use super::{next_page, page, revision};
 use crate::audit::audit_change;
+use crate::error::ServiceError;
 use crate::server::http::ApiError;
 use crate::server::http::condition::{self, IF_TAG, etag};
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
 use crate::server::http::shared::Changed;
-use state::placement::{Placed, Scan, count_shards};
-use crate::error::ServiceError;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::{StatusCode, Uri};
 use scheduler::entity::{Domain, Group, GroupId, NodeId, Policy, Strictness, Unclean};
-use scheduler::{Command, GroupChange, NewGroup, Rejection, Reply, ShardCounts};
+use scheduler::{GroupChange, NewGroup, Rejection, ShardCounts};
 use serde::{Deserialize, Serialize};
+use state::placement::{Placed, Scan, count_shards};
 use utoipa::ToSchema;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -113,7 +114,7 @@ async fn list(
     let limit = query.limit()?;
     let after = query.text(AFTER).unwrap_or_default();
     let (cluster, lapses) = shared.lapses(&named(name)?).await?;
-    let placement = shared.parts.context.placement();
+    let placement = shared.service.placement();
     let (groups, down) = placement.read(|state| {
         let groups = state.groups_by_name(cluster, &after).take(limit + 1);
         let views = groups.map(|group| GroupView::of(state, group));
@@ -228,25 +229,14 @@ async fn create(
         shards: creation.shards,
         assignment: creation.assignment,
     };
-    let command = match creation.recover_id {
-        Some(id) => {
-            shared
-                .parts
-                .context
-                .require_identities(shared.deadline())
-                .await?;
-            Command::RecoverGroup(id, group)
-        }
-        None => Command::CreateGroup(group),
-    };
-    let placed = shared.change(&what, command).await?;
-    let Reply::Group(id) = placed.reply else {
-        return Err(ServiceError::unexpected_reply().into());
-    };
+    let adding = shared
+        .service
+        .add_group(group, creation.recover_id, shared.deadline());
+    let (id, revision) = audited(&what, adding).await?;
     let created = Created {
         name: creation.name,
         id,
-        revision: placed.revision,
+        revision,
     };
     Ok((StatusCode::CREATED, Json(created)))
 }
@@ -297,7 +287,7 @@ async fn update(
         if !expected.as_ref().is_none_or(matches_policy) {
             return Err(ServiceError::from(Rejection::StalePolicy).into());
         }
-        Ok(Command::ReviseGroup(GroupChange {
+        Ok(GroupChange {
             group: found.id,
             expected: found.policy.clone(),
             policy: policy.as_ref().map(|patch| patch.applied_to(&found.policy)),
@@ -306,23 +296,23 @@ async fn update(
             expected_shards: condition
                 .as_ref()
                 .map(|_| u32::try_from(shown.shards).unwrap_or(u32::MAX)),
-        }))
+        })
     };
     Ok(revision(
         &audit_change(&what, propose_with_retry(&shared, read)).await?,
     ))
 }
 
-/// Builds and proposes a command, and retries if the policy changed concurrently.
+/// Builds and proposes a change, and retries if the policy changed concurrently.
 async fn propose_with_retry(
     shared: &Shared,
-    decide: impl Fn(&scheduler::State) -> Result<Command, ApiError>,
+    decide: impl Fn(&scheduler::State) -> Result<GroupChange, ApiError>,
 ) -> Result<Placed, ApiError> {
-    let context = &shared.parts.context;
+    let service = &shared.service;
     let mut attempt = 1;
     loop {
-        let command = shared.read_state(&decide).await?;
-        let placed = context.propose_placement(&command, shared.deadline()).await;
+        let change = shared.read_state(&decide).await?;
+        let placed = service.revise_group(change, shared.deadline()).await;
         let is_stale = matches!(placed, Err(ServiceError::Placement(Rejection::StalePolicy)));
         if !is_stale || attempt == ATTEMPTS_MAX {
             return Ok(placed?);
@@ -344,8 +334,8 @@ async fn delete(
     };
     let group = shared.read_state(read).await?;
     let what = format!("delete group {name:?} of cluster {cluster:?}");
-    let command = Command::DeleteGroup { group };
-    Ok(revision(&shared.change(&what, command).await?))
+    let removing = shared.service.remove_group(group, shared.deadline());
+    Ok(revision(&audited(&what, removing).await?))
 }
 
 #[cfg(test)]

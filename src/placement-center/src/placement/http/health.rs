@@ -2,16 +2,15 @@
 
 mod problems;
 
-use crate::server::http::Shared;
+use super::Shared;
 use super::names::{Named, named};
 use super::nodes::NodeStatus;
 use super::planning::WorstLoss;
 use super::shard_problems::{ProblemChecker, ShardProblem};
+use crate::placement::service::expired::ExpiredLeases;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::reference::{Api, about};
-use state::placement::Scan;
-use crate::placement::service::expired::ExpiredLeases;
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
@@ -20,6 +19,7 @@ use scheduler::entity::{ClusterId, Node, NodeId, NodeKey, Shard};
 use scheduler::planner::FailoverSimulator;
 use scheduler::{Intent, IntentState, ShardCounts};
 use serde::Serialize;
+use state::placement::Scan;
 use utoipa::ToSchema;
 
 /// Shards scanned between yields; takes one or two milliseconds.
@@ -136,7 +136,7 @@ async fn health(
     let (cluster, lapses) = shared.lapses(&named(name)?).await?;
     let mut scan = Scan::new(cluster, None, None);
     let (mut counts, mut crowded) = (ShardCounts::default(), 0);
-    let placement = shared.parts.context.placement();
+    let placement = shared.service.placement();
     let (mut forecast, down, outages) = placement.read(|state| {
         let outages = Outages::of(state.nodes(cluster), &lapses);
         (

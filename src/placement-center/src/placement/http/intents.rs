@@ -1,11 +1,11 @@
 //! The status of long-running work: the scheduler's intents and the registry's rolling restart.
 
-use crate::server::http::Shared;
+use super::Shared;
 use super::names::{Named, named};
+use crate::placement::service::expired::ExpiredLeases;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::reference::{Api, about};
-use crate::placement::service::expired::ExpiredLeases;
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
@@ -47,9 +47,9 @@ async fn list(
 impl Shared {
     /// A cluster's intents, including its newest rolling restart.
     pub(super) fn intents(&self, cluster: ClusterId, lapses: &ExpiredLeases) -> Vec<Intent> {
-        let context = &self.parts.context;
-        let now = context.handle().time_ms();
-        let newest = context.coordination().read(|registry| {
+        let service = &self.service;
+        let now = service.raft.handle.time_ms();
+        let newest = service.raft.published.registry.read(|registry| {
             let restarts = registry.entries_from(cluster, Bound::Included(Key::Restart(0)));
             restarts
                 .last()
@@ -58,7 +58,7 @@ impl Shared {
                     _ => None,
                 })
         });
-        context.placement().read(|state| {
+        service.placement().read(|state| {
             let mut intents = state.intents(cluster, &lapses.down(state), now);
             let restart = newest.map(|(id, restart)| {
                 let blocker = restart_blocker(state, cluster, &restart, &intents, now);

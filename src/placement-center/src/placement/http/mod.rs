@@ -18,25 +18,26 @@ mod settings;
 mod shard_problems;
 mod shards;
 
-use crate::server::http::Shared;
+use super::service::PlacementService;
+use super::service::expired::ExpiredLeases;
+use crate::audit::audit_change;
+use crate::error::ServiceError;
+use crate::server::http::Http;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
-use crate::audit::audit_change;
-use state::placement::Placed;
-use super::service::expired::ExpiredLeases;
-use crate::error::ServiceError;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::{StatusCode, Uri};
 use names::{Named, find_cluster, full_name, named};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::placement::v1::{ClusterName, CreateClusterRequest};
+use scheduler::LogReport;
 use scheduler::entity::{Balance, Cluster, ClusterId, Limits, ShardId};
-use scheduler::{Command, LogReport};
 use serde::{Deserialize, Serialize};
+use state::placement::Placed;
 use utoipa::ToSchema;
 
 const HINT_CREATE: &str = "send {\"kind\": \"mqtt\", \"name\": \"main\"}";
@@ -49,6 +50,9 @@ const FORCE: Parameter = Parameter::new(
     Values::Flag,
     "Also delete its brokers, groups and registry entries.",
 );
+
+/// The state of the handlers.
+pub(crate) type Shared = Http<PlacementService>;
 
 /// The routes.
 pub(crate) fn routes() -> Api<Shared> {
@@ -113,17 +117,28 @@ pub(crate) fn routes() -> Api<Shared> {
         .merge(moves::routes())
         .merge(operators::routes())
         .merge(plans::routes())
-        .merge(crate::registry::http::routes())
 }
 
 impl Shared {
+    /// Resolves a name in a path to the cluster's kind and name.
+    pub(crate) async fn cluster_name(&self, name: &str) -> Result<ClusterName, ApiError> {
+        let read = |state: &scheduler::State| {
+            let cluster = find_cluster(state, name)?;
+            Ok(ClusterName {
+                kind: cluster.kind.clone(),
+                name: cluster.name.clone(),
+            })
+        };
+        self.read_state(read).await
+    }
+
     /// Reads the placement state linearizably.
     pub(crate) async fn read_state<T>(
         &self,
         read: impl FnOnce(&scheduler::State) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        let context = &self.parts.context;
-        context.read_placement(self.deadline(), read).await?
+        let service = &self.service;
+        service.read_placement(self.deadline(), read).await?
     }
 
     /// Resolves a cluster name.
@@ -135,29 +150,20 @@ impl Shared {
     /// Resolves a cluster name and fetches the cluster's expired broker leases.
     async fn lapses(&self, name: &str) -> Result<(ClusterId, ExpiredLeases), ApiError> {
         let cluster = self.cluster(name).await?;
-        let lapses = self.parts.context.lapses(cluster, self.deadline());
+        let lapses = self.service.lapses(cluster, self.deadline());
         Ok((cluster, lapses.await?))
     }
 
     /// The log ends that the replicas of a leaderless shard have reported.
     async fn log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ApiError> {
-        let context = &self.parts.context;
-        Ok(context.log_ends(shard, self.deadline()).await?)
+        let service = &self.service;
+        Ok(service.log_ends(shard, self.deadline()).await?)
     }
 
     /// Like `log_ends`, but fails until every live replica has reported.
     async fn all_log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ApiError> {
-        let context = &self.parts.context;
-        Ok(context.all_log_ends(shard, self.deadline()).await?)
-    }
-
-    /// Proposes a placement command and audits it as `what`.
-    async fn change(&self, what: &str, command: Command) -> Result<Placed, ApiError> {
-        let placing = self
-            .parts
-            .context
-            .propose_placement(&command, self.deadline());
-        audited(what, placing).await
+        let service = &self.service;
+        Ok(service.all_log_ends(shard, self.deadline()).await?)
     }
 }
 
@@ -290,8 +296,8 @@ async fn create(
     let request = CreateClusterRequest {
         cluster: Some(ClusterName { kind, name }),
     };
-    let context = &shared.parts.context;
-    let creating = context.create_cluster(request, shared.deadline());
+    let service = &shared.service;
+    let creating = service.create_cluster(request, shared.deadline());
     let created = audited(&format!("create cluster {cluster:?}"), creating).await?;
     let response = Created {
         cluster,
@@ -314,8 +320,7 @@ async fn delete(
         if force { " by force" } else { "" }
     );
     let deleting = shared
-        .parts
-        .context
+        .service
         .delete_cluster(cluster, force, shared.deadline());
     Ok(revision(&audited(&what, deleting).await?))
 }
@@ -332,8 +337,10 @@ async fn set_limits(
     let cluster = shared.cluster(&name).await?;
     let values = crate::audit::wording::value(&limits);
     let what = format!("set the limits of cluster {name:?} to {values}");
-    let command = Command::SetLimits { cluster, limits };
-    Ok(revision(&shared.change(&what, command).await?))
+    let changing = shared
+        .service
+        .change_limits(cluster, limits, shared.deadline());
+    Ok(revision(&audited(&what, changing).await?))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -354,8 +361,10 @@ async fn set_balance(
     let cluster = shared.cluster(&name).await?;
     let mode = crate::audit::wording::value(&balance);
     let what = format!("make the balance of cluster {name:?} {mode}");
-    let command = Command::SetBalance { cluster, balance };
-    Ok(revision(&shared.change(&what, command).await?))
+    let changing = shared
+        .service
+        .change_balance(cluster, balance, shared.deadline());
+    Ok(revision(&audited(&what, changing).await?))
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Manual replica moves. Like automatic moves, they run as operators.
 
-use super::names::{Named, find_shard, named};
-use crate::server::http::Shared;
+use super::Shared;
 use super::audited;
+use super::names::{Named, find_shard, named};
 use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, merge_versions, version_number};
 use crate::server::http::decode::Query;
@@ -62,8 +62,8 @@ async fn start_move(
     let read = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
     let shard = shared.read_state(read).await?;
     let MoveRequest { from, to, .. } = wanted;
-    let context = &shared.parts.context;
-    let started = context.start_replica_move(shard, (from, to), expected, shared.deadline());
+    let service = &shared.service;
+    let started = service.start_replica_move(shard, (from, to), expected, shared.deadline());
     let what =
         format!("move shard {group}/{number} of cluster {cluster:?} from node {from} to node {to}");
     let started = audited(&what, started).await;

@@ -1,7 +1,7 @@
 //! Names of clusters, groups and shards in paths, parameters and responses.
 
-use crate::server::http::ApiError;
 use crate::error::ServiceError;
+use crate::server::http::ApiError;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use scheduler::State;

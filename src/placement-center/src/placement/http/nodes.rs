@@ -4,9 +4,11 @@ mod view;
 
 pub(super) use view::NodeStatus;
 
+use super::Shared;
+use super::audited;
 use super::names::{Named, find_node, missing, named};
-use crate::server::http::Shared;
 use super::revision;
+use crate::placement::service::admin::NodeChange;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::json_body;
@@ -16,7 +18,6 @@ use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
 use scheduler::entity::{Caps, Labels, NodeId, NodeKey};
-use scheduler::{Command, Description};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use view::NodeView;
@@ -110,10 +111,10 @@ async fn views(
     cluster: &str,
     wanted: Option<u32>,
 ) -> Result<Vec<NodeView>, ApiError> {
-    let context = &shared.parts.context;
+    let service = &shared.service;
     let (id, lapses) = shared.lapses(cluster).await?;
     let intents = shared.intents(id, &lapses);
-    let contacts = context.contacts(id, shared.deadline()).await?;
+    let contacts = service.contacts(id, shared.deadline()).await?;
     let read = |state: &scheduler::State| {
         if let Some(node) = wanted {
             find_node(state, cluster, node)?;
@@ -126,7 +127,7 @@ async fn views(
                 node: node.id,
             };
             let contact = contacts.get(&(key, node.epoch));
-            NodeView::of(state, (key, node), contact, &lapses, &intents)
+            NodeView::of(state, key, node, contact, &lapses, &intents)
         });
         Ok(views.collect())
     };
@@ -191,15 +192,8 @@ async fn describe(
     }
     let fields = serde_json::json!({ "weight": weight, "labels": labels, "caps": caps });
     let what = format!("set {} for", crate::audit::wording::value(&fields));
-    change_broker(&shared, name, &what, |node| {
-        Command::DescribeNode(Description {
-            node,
-            weight,
-            labels,
-            caps,
-        })
-    })
-    .await
+    let change = NodeChange::Describe(weight, labels, caps);
+    change_broker(&shared, name, &what, change).await
 }
 
 async fn mark(
@@ -209,11 +203,11 @@ async fn mark(
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, node, mark) = named(name)?;
-    let command: fn(NodeKey) -> Command = match mark.as_str() {
-        "cordon" => |node| Command::Cordon { node, on: true },
-        "uncordon" => |node| Command::Cordon { node, on: false },
-        "drain" => |node| Command::Drain { node, on: true },
-        "undrain" => |node| Command::Drain { node, on: false },
+    let change = match mark.as_str() {
+        "cordon" => NodeChange::Cordon(true),
+        "uncordon" => NodeChange::Cordon(false),
+        "drain" => NodeChange::Drain(true),
+        "undrain" => NodeChange::Drain(false),
         _ => {
             return Err(ApiError::new(
                 http::StatusCode::NOT_FOUND,
@@ -223,7 +217,7 @@ async fn mark(
             ));
         }
     };
-    change_broker(&shared, (cluster, node), &mark, command).await
+    change_broker(&shared, (cluster, node), &mark, change).await
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -248,14 +242,9 @@ async fn maintain(
             format!("minutes is 1 to {MINUTES_MAX}; DELETE ends the maintenance"),
         ));
     }
-    let now = shared.parts.context.handle().time_ms();
-    let until = Some(now.saturating_add(minutes * 60_000));
     let what = format!("{minutes} minutes of maintenance for");
-    change_broker(&shared, name, &what, |node| Command::Maintenance {
-        node,
-        until,
-    })
-    .await
+    let change = NodeChange::Maintenance(minutes * 60_000);
+    change_broker(&shared, name, &what, change).await
 }
 
 async fn end_maintenance(
@@ -265,10 +254,8 @@ async fn end_maintenance(
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
     let name = named(name)?;
-    change_broker(&shared, name, "end the maintenance of", |node| {
-        Command::Maintenance { node, until: None }
-    })
-    .await
+    let change = NodeChange::Maintenance(0);
+    change_broker(&shared, name, "end the maintenance of", change).await
 }
 
 async fn remove(
@@ -279,24 +266,21 @@ async fn remove(
     let force = Query::parse(&uri, &[FORCE])?.flag(FORCE)?;
     let name = named(name)?;
     let what = if force { "remove by force" } else { "remove" };
-    change_broker(&shared, name, what, |node| Command::Unregister {
-        node,
-        force,
-    })
-    .await
+    change_broker(&shared, name, what, NodeChange::Remove { force }).await
 }
 
-/// Proposes a command for the broker with the given cluster name and id.
+/// Changes the broker with the given cluster name and id.
 async fn change_broker(
     shared: &Shared,
     (cluster, number): (String, u32),
     what: &str,
-    command: impl FnOnce(NodeKey) -> Command,
+    change: NodeChange,
 ) -> Result<Json<Changed>, ApiError> {
     let node = NodeKey {
         cluster: shared.cluster(&cluster).await?,
         node: NodeId(number),
     };
     let what = format!("{what} node {number} of cluster {cluster:?}");
-    Ok(revision(&shared.change(&what, command(node)).await?))
+    let changing = shared.service.change_node(node, change, shared.deadline());
+    Ok(revision(&audited(&what, changing).await?))
 }

@@ -1,8 +1,9 @@
 //! Routes for operators: multi-step changes of single shards, running or recently finished.
 
+use super::Shared;
+use super::audited;
 use super::names::{Named, find_cluster, missing, named, shard_name};
 use super::{AFTER, next_page, page, revision};
-use crate::server::http::Shared;
 use crate::server::http::ApiError;
 use crate::server::http::decode::{LIMIT, Query};
 use crate::server::http::json_body;
@@ -11,7 +12,6 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
-use scheduler::Command;
 use scheduler::entity::*;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -175,6 +175,8 @@ async fn cancel(
     let read = |state: &scheduler::State| Ok(find(state, &cluster, id)?.id);
     let operator = shared.read_state(read).await?;
     let what = format!("cancel operator {id} of cluster {cluster:?}");
-    let command = Command::CancelOperator { operator, reason };
-    Ok(revision(&shared.change(&what, command).await?))
+    let stopping = shared
+        .service
+        .stop_operator(operator, reason, shared.deadline());
+    Ok(revision(&audited(&what, stopping).await?))
 }

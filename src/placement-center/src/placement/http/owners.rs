@@ -1,6 +1,6 @@
 //! Looks up the owners of an unsharded key, for scripts and debugging. Brokers use the `LocateOwner` RPC.
 
-use crate::server::http::Shared;
+use super::Shared;
 use super::names::{Named, named};
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
@@ -83,8 +83,8 @@ async fn find(
         partitions: number(PARTITIONS)?,
     };
     let cluster = shared.cluster(&named(name)?).await?;
-    let context = &shared.parts.context;
-    let located = context.owners(cluster, &request, shared.deadline()).await?;
+    let service = &shared.service;
+    let located = service.owners(cluster, &request, shared.deadline()).await?;
     let best = located.owners.into_iter().next().unwrap_or_default();
     let owners = best.nodes.iter().map(|node| {
         let known = located.nodes.iter().find(|known| known.id == *node);

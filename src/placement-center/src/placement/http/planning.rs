@@ -1,9 +1,9 @@
 //! Routes that run the planner: to create a minimal rebalancing plan, which waits for approval, or to simulate the loss
 //! or addition of brokers.
 
-use super::names::{Named, named, shard_name};
-use crate::server::http::Shared;
+use super::Shared;
 use super::audited;
+use super::names::{Named, named, shard_name};
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::json_body;
@@ -163,8 +163,8 @@ async fn make(
         .transpose()?
         .map_or(Domain::Rack, |wanted| wanted.spread);
     let cluster = shared.cluster(&name).await?;
-    let context = &shared.parts.context;
-    let planning = context.plan(cluster, spread, shared.deadline());
+    let service = &shared.service;
+    let planning = service.plan(cluster, spread, shared.deadline());
     let planned = audited(&format!("plan for cluster {name:?}"), planning).await?;
     let response = CreatedPlan {
         outcome: outcome(&shared, &planned.outline, &planned.plan),
@@ -242,8 +242,8 @@ async fn simulate(
     }
     let (cluster, spread) = (shared.cluster(&name).await?, spread.unwrap_or(Domain::Rack));
     let events = events.into_iter().map(WhatIf::from).collect();
-    let context = &shared.parts.context;
-    let foreseen = context.simulate_events(cluster, spread, events, shared.deadline());
+    let service = &shared.service;
+    let foreseen = service.simulate_events(cluster, spread, events, shared.deadline());
     let foreseen = foreseen.await?;
     let (outline, forecast) = (&foreseen.outline, &foreseen.forecast);
     let name_of = |at: usize| outline.nodes.get(at).copied();
@@ -261,7 +261,7 @@ async fn simulate(
 }
 
 fn outcome(shared: &Shared, outline: &PlannerInput, plan: &Plan) -> Outcome {
-    let blocked = shared.parts.context.placement().read(|state| {
+    let blocked = shared.service.placement().read(|state| {
         let blocked = plan.blocked.iter().map(|blocked| {
             let example = usize::try_from(blocked.example).ok();
             let example = example.and_then(|at| outline.shards.get(at));

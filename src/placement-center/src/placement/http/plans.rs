@@ -1,8 +1,9 @@
 //! Routes for plans: sets of moves that are reviewed before they run.
 
+use super::Shared;
 use super::names::{Named, find_cluster, missing, named, shard_name};
 use super::{AFTER, audited, next_page, page, planning};
-use crate::server::http::Shared;
+use crate::placement::service::admin::Decision;
 use crate::server::http::ApiError;
 use crate::server::http::decode::{LIMIT, Query};
 use crate::server::http::reference::{Api, about};
@@ -10,7 +11,6 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::State;
 use http::{StatusCode, Uri};
-use scheduler::Command;
 use scheduler::entity::{Millis, Move, NodeId, Plan, PlanId, PlanState};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -168,10 +168,7 @@ async fn approve(
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
-    decide(&shared, named(name)?, "approve", |plan| {
-        Command::ApprovePlan { plan }
-    })
-    .await
+    decide(&shared, named(name)?, "approve", Decision::Approve).await
 }
 
 async fn cancel(
@@ -180,21 +177,18 @@ async fn cancel(
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
-    decide(&shared, named(name)?, "cancel", |plan| {
-        Command::CancelPlan { plan }
-    })
-    .await
+    decide(&shared, named(name)?, "cancel", Decision::Cancel).await
 }
 
 async fn decide(
     shared: &Shared,
     (cluster, id): (String, u64),
     what: &str,
-    command: fn(PlanId) -> Command,
+    decision: Decision,
 ) -> Result<Json<Changed>, ApiError> {
     let what = format!("{what} plan {id} of cluster {cluster:?}");
-    let (cluster_id, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
-    let decided = context.decide_plan(cluster_id, PlanId(id), command, shared.deadline());
+    let (cluster_id, service) = (shared.cluster(&cluster).await?, &shared.service);
+    let decided = service.decide_plan(cluster_id, PlanId(id), decision, shared.deadline());
     let revision = audited(&what, decided).await?;
     Ok(Changed::at(revision))
 }
@@ -215,8 +209,8 @@ async fn revert(
     Query::parse(&uri, &[])?;
     let (cluster, id) = named(name)?;
     let what = format!("revert plan {id} of cluster {cluster:?}");
-    let (cluster_id, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
-    let reverted = context.revert_plan(cluster_id, PlanId(id), shared.deadline());
+    let (cluster_id, service) = (shared.cluster(&cluster).await?, &shared.service);
+    let reverted = service.revert_plan(cluster_id, PlanId(id), shared.deadline());
     let (id, revision) = audited(&what, reverted).await?;
     Ok((StatusCode::CREATED, Json(Reverted { id, revision })))
 }

@@ -1,18 +1,19 @@
 //! Manual unclean leader election, for a shard with no complete replica left.
 
-use crate::server::http::Shared;
+use super::Shared;
+use super::audited;
 use super::names::{Named, find_shard, missing, named};
 use super::shards::Transferred;
+use crate::error::ServiceError;
+use crate::placement::service::audit::accepted_loss;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
-use crate::error::ServiceError;
-use crate::placement::service::audit::accepted_loss;
 use axum::Json;
 use axum::extract::{Request, State};
 use scheduler::entity::{NodeId, NodeKey};
-use scheduler::{Command, LogReport, Recovery};
+use scheduler::{LogReport, Recovery};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -73,12 +74,12 @@ impl RecoveryRequest {
     }
 
     /// Builds the command. `reported` holds the log ends that the brokers reported.
-    fn command(
+    fn recovery(
         &self,
         state: &scheduler::State,
         (cluster, group, number): (&str, &str, u32),
         reported: Vec<LogReport>,
-    ) -> Result<Command, ApiError> {
+    ) -> Result<Recovery, ApiError> {
         let (id, shard) = find_shard(state, cluster, group, number)?;
         let cluster = state
             .group(id.group)
@@ -103,13 +104,13 @@ impl RecoveryRequest {
             true => reported,
             false => self.copies.iter().map(report).collect::<Result<_, _>>()?,
         };
-        Ok(Command::ApproveUnclean(Recovery {
+        Ok(Recovery {
             shard: id,
             expected: self.expected_shard_epoch.unwrap_or(shard.shard_epoch),
             reports,
             waited: self.accept_loss,
             approved: self.accept_loss,
-        }))
+        })
     }
 }
 
@@ -132,19 +133,19 @@ async fn recover(
         }
         false => Vec::new(),
     };
-    let command = shared
-        .read_state(|state| decision.command(state, target, reported))
+    let recovery = shared
+        .read_state(|state| decision.recovery(state, target, reported))
         .await?;
     let copies: Vec<u32> = decision.copies.iter().map(|log| log.node.0).collect();
-    let placed = shared
-        .change(&accepted_loss(target, &copies), command)
-        .await?;
+    let electing = shared.service.elect_unclean(recovery, shared.deadline());
+    let placed = audited(&accepted_loss(target, &copies), electing).await?;
     Ok(Json(Transferred::of(&placed)?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use scheduler::Command;
     use scheduler::entity::{Caps, ClusterId, GroupId, Labels, Policy, ShardId};
     use scheduler::{NewGroup, Registration, Reply, Session, State};
 
@@ -235,8 +236,11 @@ mod tests {
         assert_eq!(state.shard(SHARD).expect("a shard").leader, None);
         let decision = decision(r#"{"copies":[{"node":2}],"accept_loss":true}"#);
         decision.check().expect("one replica needs no log end");
-        let command = decision.command(&state, ("main", "orders", 0), Vec::new());
-        apply_ok(&mut state, command.expect("a command"));
+        let recovery = decision.recovery(&state, ("main", "orders", 0), Vec::new());
+        apply_ok(
+            &mut state,
+            Command::ApproveUnclean(recovery.expect("valid")),
+        );
         let shard = state.shard(SHARD).expect("a shard");
         assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
     }
@@ -247,7 +251,7 @@ mod tests {
         let decision = decision(r#"{"accept_loss":true}"#);
         decision.check().expect("the brokers report the log ends");
         let target = ("main", "orders", 0);
-        let unreported = decision.command(&state, target, Vec::new());
+        let unreported = decision.recovery(&state, target, Vec::new());
         assert_eq!(unreported.expect_err("none has").code(), "bad_request");
         let reported = LogReport {
             node: NodeId(2),
@@ -255,8 +259,11 @@ mod tests {
             last_epoch: 1,
             end: 7,
         };
-        let command = decision.command(&state, target, vec![reported]);
-        apply_ok(&mut state, command.expect("a command"));
+        let recovery = decision.recovery(&state, target, vec![reported]);
+        apply_ok(
+            &mut state,
+            Command::ApproveUnclean(recovery.expect("valid")),
+        );
         assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
     }
 
@@ -278,7 +285,7 @@ mod tests {
     #[test]
     fn unknown_broker_is_not_found() {
         let decision = decision(r#"{"copies":[{"node":9}],"accept_loss":true}"#);
-        let refused = decision.command(&lost(), ("main", "orders", 0), Vec::new());
+        let refused = decision.recovery(&lost(), ("main", "orders", 0), Vec::new());
         assert_eq!(refused.expect_err("no broker 9").code(), "not_found");
     }
 }

@@ -1,8 +1,8 @@
 //! Broker settings, per cluster or per broker, and which brokers have applied them.
 
-use super::names::{Named, named};
-use crate::server::http::Shared;
+use super::Shared;
 use super::audited;
+use super::names::{Named, named};
 use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::server::http::decode::Query;
@@ -93,8 +93,8 @@ async fn read(
         cluster: Some(cluster),
         node,
     };
-    let context = &shared.parts.context;
-    let response = context.get_config(request, shared.deadline()).await?;
+    let service = &shared.service;
+    let response = service.get_config(request, shared.deadline()).await?;
     let config = response.config.unwrap_or_default();
     let settings = Settings {
         version: config.version,
@@ -156,8 +156,8 @@ async fn change(
             .collect(),
         expected_version: merge_versions(condition, expected_version)?,
     };
-    let context = &shared.parts.context;
-    let set = audited(&what, context.set_config(request, shared.deadline())).await;
+    let service = &shared.service;
+    let set = audited(&what, service.set_config(request, shared.deadline())).await;
     let set = set.map_err(|error| match condition {
         Some(_) => error.of_conditional(),
         None => error,

@@ -1,24 +1,24 @@
 //! Routes that list, show and explain shards, and transfer their leadership.
 
+use super::Shared;
 use super::explain::{ExplanationView, explain};
 use super::names::{Named, find_group, find_shard, named, shard_name, shard_parts};
 use super::shard_problems::{PROBLEM_NAMES, ProblemChecker, ShardProblem};
-use crate::server::http::Shared;
 use super::{audited, next_page, page};
+use crate::error::ServiceError;
 use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use state::placement::{Placed, Scan};
-use crate::error::ServiceError;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::Uri;
+use scheduler::Reply;
 use scheduler::entity::{ClusterId, GroupId, NodeId, Shard, ShardId};
-use scheduler::{Command, Reply};
 use serde::{Deserialize, Serialize};
+use state::placement::{Placed, Scan};
 use utoipa::ToSchema;
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";
@@ -176,7 +176,7 @@ async fn list(
     let (limit, filter) = (query.limit()?, Filter::parse(&query)?);
     let name = named(name)?;
     let (cluster, lapses) = shared.lapses(&name).await?;
-    let placement = shared.parts.context.placement();
+    let placement = shared.service.placement();
     let (scan, down) = placement.read(|state| (filter.scan(state, cluster), lapses.down(state)));
     let mut scan = scan?;
     let mut shards = Vec::new();
@@ -271,19 +271,15 @@ async fn transfer(
     } = body.transpose()?.unwrap_or_default();
     let read = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
     let shard = shared.read_state(read).await?;
-    let command = Command::TransferLeader {
-        shard,
-        to,
-        expected: merge_versions(condition, expected_shard_epoch)?,
-    };
+    let expected = merge_versions(condition, expected_shard_epoch)?;
     let target = to.map_or_else(
         || "its preferred node".to_owned(),
         |to| format!("node {to}"),
     );
     let what =
         format!("transfer leadership of shard {group}/{number} of cluster {cluster:?} to {target}");
-    let context = &shared.parts.context;
-    let placing = context.propose_leader_change(shard, &command, shared.deadline());
+    let service = &shared.service;
+    let placing = service.move_leader(shard, to, expected, shared.deadline());
     let placed = audited(&what, placing).await;
     let placed = placed.map_err(|error| match condition {
         Some(_) => error.of_conditional(),

@@ -1,18 +1,18 @@
 //! RPCs for clusters, their limits and their broker configuration.
 
+use super::PlacementService;
 use super::heartbeats::Contacts;
 use super::names::{any_node, named};
 use super::translate;
-use state::placement::{Placed, Scan, count_shards};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
 use scheduler::entity::{self, ClusterId, ConfigScope, GroupId, NodeKey};
 use scheduler::{Command, Rejection, Reply, State};
+use state::placement::{Placed, Scan, count_shards};
 use std::collections::BTreeMap;
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn create_cluster(
         &self,
         request: CreateClusterRequest,
@@ -43,7 +43,7 @@ impl Context {
         request: DeleteClusterRequest,
         deadline: Deadline,
     ) -> Result<DeleteClusterResponse, ServiceError> {
-        self.read_barrier(deadline).await?;
+        self.raft.read_barrier(deadline).await?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let placed = self
             .delete_cluster(cluster, request.force, deadline)
@@ -64,7 +64,7 @@ impl Context {
             .placement()
             .read(|it| it.nodes(cluster).next().is_some());
         // If there are brokers, the state machine rejects the command and names them.
-        if !force && !has_nodes && self.coordination().read(|it| it.size(cluster)) > 0 {
+        if !force && !has_nodes && self.raft.published.registry.read(|it| it.size(cluster)) > 0 {
             let content = "names, locks, services or other registry entries".to_owned();
             return Err(Rejection::ClusterNotEmpty(content).into());
         }
@@ -100,11 +100,9 @@ impl Context {
         let limits = request
             .limits
             .ok_or(ServiceError::Invalid("limits are required"))?;
-        let command = Command::SetLimits {
-            cluster: self.cluster(request.cluster, deadline).await?,
-            limits: translate::limits_from(&limits),
-        };
-        let placed = self.propose_placement(&command, deadline).await?;
+        let limits = translate::limits_from(&limits);
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        let placed = self.change_limits(cluster, limits, deadline).await?;
         Ok(SetLimitsResponse {
             revision: placed.revision,
         })
@@ -117,8 +115,7 @@ impl Context {
     ) -> Result<SetBalanceResponse, ServiceError> {
         let balance = translate::balance_from(request.balance)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
-        let command = Command::SetBalance { cluster, balance };
-        let placed = self.propose_placement(&command, deadline).await?;
+        let placed = self.change_balance(cluster, balance, deadline).await?;
         Ok(SetBalanceResponse {
             revision: placed.revision,
         })

@@ -1,10 +1,10 @@
 //! Brokers whose lease has expired but that are not fenced yet. Only the Raft leader knows them.
 
+use super::PlacementService;
+use crate::error::ServiceError;
 use crate::placement::controller::liveness::ExpiredLease;
 use crate::placement::controller::{BrokerRequest, BrokerResponse};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
+use crate::raft::Deadline;
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId};
 use scheduler::{DownNodes, State};
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ impl ExpiredLeases {
     }
 }
 
-impl Context {
+impl PlacementService {
     /// Gets the expired leases of a cluster from the Raft leader.
     pub(crate) async fn lapses(
         &self,
@@ -52,7 +52,7 @@ impl Context {
     ) -> Result<ExpiredLeases, ServiceError> {
         let broker_query = BrokerRequest::ExpiredLeases(cluster);
         let query = async || match deadline
-            .within(&self.abort, self.try_broker_request(&broker_query))
+            .within(&self.raft.abort, self.try_broker_request(&broker_query))
             .await
         {
             Ok(Some(BrokerResponse::ExpiredLeases(lapses))) => {

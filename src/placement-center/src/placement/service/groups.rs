@@ -1,13 +1,13 @@
 //! RPCs that create, read, update and delete shard groups.
 
+use super::PlacementService;
 use super::names::find_group;
 use super::translate;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
 use scheduler::entity::{GroupId, NodeId};
-use scheduler::{Command, GroupChange, NewGroup, Reply};
+use scheduler::{Command, GroupChange, NewGroup};
 
 /// Default page size.
 const PAGE: usize = 1_000;
@@ -22,7 +22,7 @@ pub(super) fn page(limit: u32) -> Result<usize, ServiceError> {
     }
 }
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn create_group(
         &self,
         request: CreateGroupRequest,
@@ -35,17 +35,14 @@ impl Context {
             .into_iter()
             .map(|copies| copies.nodes.into_iter().map(NodeId).collect());
         let assignment: Vec<Vec<NodeId>> = assignment.collect();
-        let command = Command::CreateGroup(NewGroup {
+        let group = NewGroup {
             cluster,
             name: request.name.clone(),
             policy: policy.clone(),
             shards: request.shards,
             assignment: (!assignment.is_empty()).then_some(assignment),
-        });
-        let placed = self.propose_placement(&command, deadline).await?;
-        let Reply::Group(id) = placed.reply else {
-            return Err(ServiceError::unexpected_reply());
         };
+        let (id, revision) = self.add_group(group, None, deadline).await?;
         Ok(CreateGroupResponse {
             group: Some(Group {
                 name: request.name,
@@ -53,7 +50,7 @@ impl Context {
                 policy: Some(translate::policy(&policy)),
                 shards: request.shards,
             }),
-            revision: placed.revision,
+            revision,
         })
     }
 
@@ -113,21 +110,27 @@ impl Context {
             })
             .await??;
         let shards = request.shards;
-        let command = match &request.expected_policy {
-            None => Command::UpdateGroup {
-                group: id,
-                policy,
-                shards,
-            },
-            expected => Command::ReviseGroup(GroupChange {
-                group: id,
-                expected: translate::policy_from(expected.as_ref())?,
-                policy,
-                shards,
-                expected_shards: None,
-            }),
+        let placed = match &request.expected_policy {
+            None => {
+                let command = Command::UpdateGroup {
+                    group: id,
+                    policy,
+                    shards,
+                };
+                self.propose_placement(&command, deadline).await?
+            }
+            expected => {
+                let change = GroupChange {
+                    group: id,
+                    expected: translate::policy_from(expected.as_ref())?,
+                    policy,
+                    shards,
+                    expected_shards: None,
+                };
+                self.revise_group(change, deadline).await?
+            }
         };
-        let revision = self.propose_placement(&command, deadline).await?.revision;
+        let revision = placed.revision;
         self.wait_for_placement(revision, deadline).await?;
         let group = self.placement().read(|state| {
             let group = state.group(id)?;
@@ -147,9 +150,7 @@ impl Context {
                 find_group(state, cluster, &request.name).map(|group| group.id)
             })
             .await??;
-        let placed = self
-            .propose_placement(&Command::DeleteGroup { group }, deadline)
-            .await?;
+        let placed = self.remove_group(group, deadline).await?;
         Ok(DeleteGroupResponse {
             revision: placed.revision,
         })

@@ -3,18 +3,19 @@
 //! Any member accepts a broker's heartbeat stream. Each heartbeat goes to the Raft leader, which renews the broker's
 //! lease; [`crate::placement::controller`] describes what happens when heartbeats stop.
 
-use state::auth;
+use super::PlacementService;
+use crate::error::{Outcome, ServiceError};
 use crate::placement::controller::liveness::{Heartbeat, HeartbeatAck, LastHeartbeat};
 use crate::placement::controller::{BrokerRequest, BrokerResponse};
+use crate::raft::Deadline;
+use crate::raft::Interrupted;
+use crate::raft::peers::BROKERS;
 use crate::server::grpc::call::Call;
-use crate::raft::deadline::Interrupted;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::{Outcome, ServiceError};
 use futures::{Stream, StreamExt, stream};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse};
 use scheduler::entity::{ClusterId, NodeEpoch, NodeKey};
 use scheduler::{Rejection, Session};
+use state::auth;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub(crate) type Contacts = BTreeMap<(NodeKey, NodeEpoch), LastHeartbeat>;
 
 /// One broker's heartbeat stream. It has no task of its own: the connection polls it when it can send.
 struct HeartbeatStream {
-    context: Arc<Context>,
+    service: Arc<PlacementService>,
     call: Call,
     requests: Streaming<HeartbeatRequest>,
     /// The broker's session, once a heartbeat has named it.
@@ -42,12 +43,12 @@ struct HeartbeatStream {
 
 /// Returns a stream with one response for each heartbeat in `requests`.
 pub(crate) fn serve(
-    context: Arc<Context>,
+    service: Arc<PlacementService>,
     call: Call,
     requests: Streaming<HeartbeatRequest>,
 ) -> Heartbeats {
     let heartbeats = HeartbeatStream {
-        context,
+        service,
         call,
         requests,
         session: None,
@@ -76,7 +77,7 @@ impl HeartbeatStream {
     /// Waits for the next heartbeat and handles it; `None` once the broker has closed the stream.
     async fn next_response(&mut self) -> Result<Option<HeartbeatResponse>, Status> {
         let request = tokio::select! {
-            () = self.context.draining.cancelled() => {
+            () = self.service.raft.draining.cancelled() => {
                 return Err(ServiceError::Stopping(Outcome::NotApplied).into_native_status());
             }
             request = self.requests.next() => request,
@@ -92,14 +93,14 @@ impl HeartbeatStream {
         &mut self,
         request: HeartbeatRequest,
     ) -> Result<HeartbeatResponse, ServiceError> {
-        match self.context.reauthorize() {
+        match self.service.raft.reauthorize() {
             // Users and roles are unavailable while a snapshot is installed. Brokers must keep their leases meanwhile.
             Ok(()) | Err(auth::Rejection::Loading) => {}
             Err(refusal) => return Err(refusal.into()),
         }
-        let deadline = Deadline::after(self.context.limits().request_timeout);
+        let deadline = Deadline::after(self.service.raft.limits.request_timeout);
         if request.session.is_some() {
-            self.session = Some(self.context.session(request.session, deadline).await?);
+            self.session = Some(self.service.session(request.session, deadline).await?);
         }
         let session = self.session.ok_or(ServiceError::Invalid(
             "the first heartbeat of a stream must name the session",
@@ -110,19 +111,19 @@ impl HeartbeatStream {
             config_version: request.config_version,
             load: super::translate::load_from(request.load),
         };
-        let ack = self.context.renew_lease(heartbeat, deadline).await?;
+        let ack = self.service.renew_lease(heartbeat, deadline).await?;
         Ok(HeartbeatResponse {
             sequence: request.sequence,
             lease_ms: u32::try_from(ack.lease_ms).unwrap_or(u32::MAX),
             state: super::translate::node_state(ack.state).into(),
             leaders: ack.leaders,
             config_version: ack.config_version,
-            drift_ms: self.context.brokers.drift_ms,
+            drift_ms: self.service.brokers.drift_ms,
         })
     }
 }
 
-impl Context {
+impl PlacementService {
     /// Renews a broker's lease on the Raft leader, which may be this member.
     ///
     /// # Errors
@@ -181,13 +182,14 @@ impl Context {
         &self,
         broker_query: &BrokerRequest,
     ) -> Option<BrokerResponse> {
-        let leader = self.handle.status().leader?;
-        if leader == self.identity.node_id {
+        let leader = self.raft.handle.status().leader?;
+        if leader == self.raft.identity.node_id {
             return self.brokers.handle_request(broker_query).await;
         }
         let response = self
-            .forward
-            .forward_broker_request(leader, broker_query.encode())
+            .raft
+            .peers
+            .request(leader, BROKERS, &broker_query.encode())
             .await;
         BrokerResponse::decode(&response.ok()?.ok()?)
     }
@@ -198,10 +200,10 @@ impl Context {
         broker_query: &BrokerRequest,
         deadline: Deadline,
     ) -> Result<BrokerResponse, ServiceError> {
-        let leader_deadline = deadline.no_later_than(self.leader_wait);
+        let leader_deadline = deadline.no_later_than(self.raft.leader_wait);
         loop {
             match deadline
-                .within(&self.abort, self.try_broker_request(broker_query))
+                .within(&self.raft.abort, self.try_broker_request(broker_query))
                 .await
             {
                 Ok(Some(ack)) => return Ok(ack),
@@ -213,8 +215,8 @@ impl Context {
                     return Err(ServiceError::Stopping(Outcome::NotApplied));
                 }
             }
-            let next_leader = timeout(RETRY_PAUSE, self.handle.leader_changed());
-            let waited = leader_deadline.within(&self.abort, next_leader).await;
+            let next_leader = timeout(RETRY_PAUSE, self.raft.handle.leader_changed());
+            let waited = leader_deadline.within(&self.raft.abort, next_leader).await;
             if waited.is_err() {
                 return Err(ServiceError::NoLeader);
             }
@@ -228,7 +230,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
         let reached = self.placement().reached(revision);
-        match deadline.within(&self.abort, reached).await {
+        match deadline.within(&self.raft.abort, reached).await {
             Ok(()) => Ok(()),
             Err(Interrupted::TimedOut) => Err(ServiceError::TimedOut(Outcome::Unknown)),
             Err(Interrupted::Stopping) => Err(ServiceError::Stopping(Outcome::Unknown)),

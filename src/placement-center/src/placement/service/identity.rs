@@ -1,14 +1,14 @@
 //! The identities of clusters and data directories, and the evidence on which brokers delete replicas.
 
+use super::PlacementService;
 use super::recovery::LOGS_MAX;
 use super::translate;
-use state::placement::IDENTITY_FEATURE;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
 use scheduler::entity::{ClusterId, IdentityClaim, NodeId};
 use scheduler::{Command, Rejection, State, StrayAction};
+use state::placement::IDENTITY_FEATURE;
 use std::time::Duration;
 
 /// How long a request waits for the members' versions before it continues without a cluster UUID.
@@ -31,12 +31,16 @@ pub(super) fn claim(directory: Option<DataDirectory>, user: String) -> Option<Id
     })
 }
 
-impl Context {
+impl PlacementService {
     /// Checks that every member can apply the commands of [`IDENTITY_FEATURE`].
     pub(crate) async fn require_identities(&self, deadline: Deadline) -> Result<(), ServiceError> {
         match self.placement().read(State::has_identities) {
             true => Ok(()),
-            false => self.require_feature(IDENTITY_FEATURE, deadline).await,
+            false => {
+                self.members
+                    .require_feature(IDENTITY_FEATURE, deadline)
+                    .await
+            }
         }
     }
 
@@ -53,7 +57,7 @@ impl Context {
         let supported = self.require_identities(deadline);
         let supported = deadline
             .no_later_than(VERSIONS_TIMEOUT)
-            .within(&self.abort, supported);
+            .within(&self.raft.abort, supported);
         if known().is_empty() && matches!(supported.await, Ok(Ok(()))) {
             let random = replica::peer::random().map_err(|error| ServiceError::internal(error))?;
             let uuid = format!("{:032x}", u128::from_be_bytes(random));
@@ -67,7 +71,8 @@ impl Context {
     /// Refuses a broker whose data belongs elsewhere, before its registration can create a cluster.
     pub(super) async fn check_claim(
         &self,
-        (ClusterName { kind, name }, node): (&ClusterName, NodeId),
+        ClusterName { kind, name }: &ClusterName,
+        node: NodeId,
         claim: &IdentityClaim,
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
@@ -77,7 +82,7 @@ impl Context {
             // So that a refusal can name the UUID to adopt.
             self.ensure_uuid(cluster, deadline).await?;
         }
-        let check = |state: &State| state.check_claim((kind, name), node, claim);
+        let check = |state: &State| state.check_claim(kind, name, node, claim);
         Ok(self.placement().read(check)?)
     }
 

@@ -1,6 +1,7 @@
 //! Access to the placement state for all APIs. Commands go through the leader like other writes; reads use this
 //! member's state.
 
+pub(crate) mod admin;
 pub(crate) mod audit;
 mod clusters;
 pub(crate) mod expired;
@@ -20,33 +21,42 @@ mod shards;
 pub(crate) mod translate;
 
 use super::controller::Brokers;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use crate::config::PlacementConfig;
 use crate::error::ServiceError;
-use state::machine::{self, Reply};
-use state::placement::{Placed, PlacementReader};
+use crate::members::service::MembersService;
+use crate::raft::Deadline;
+use crate::raft::Raft;
 use scheduler::entity::ShardId;
 use scheduler::{Command, State};
+use state::machine::{self, Reply};
+use state::placement::{Placed, PlacementReader};
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// How long a response waits for a shard's new leader to take over.
 const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
-impl Context {
-    /// The placement state as of the latest entry that this member has applied.
-    pub fn placement(&self) -> &PlacementReader {
-        &self.published.placement
-    }
+/// Reads and changes the placement state.
+pub(crate) struct PlacementService {
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) members: Arc<MembersService>,
+    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) config: PlacementConfig,
+    /// Allows one planner run at a time, since it occupies a whole core.
+    pub(crate) planning: Arc<Semaphore>,
+}
 
-    /// Broker liveness tracking.
-    pub fn brokers(&self) -> &Brokers {
-        &self.brokers
+impl PlacementService {
+    /// The placement state as of the latest entry that this member has applied.
+    pub(crate) fn placement(&self) -> &PlacementReader {
+        &self.raft.published.placement
     }
 
     /// The broker lease duration and heartbeat interval, in milliseconds.
     pub(crate) fn heartbeat_times(&self) -> (u32, u32) {
         let ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
-        (ms(self.broker_times.0), ms(self.broker_times.1))
+        (ms(self.config.lease), ms(self.config.heartbeat))
     }
 
     /// Proposes a placement command through the leader. On return it is committed, but this member may not have applied
@@ -54,14 +64,14 @@ impl Context {
     ///
     /// # Errors
     /// [`ServiceError::Placement`] if the command is rejected, which changes nothing;
-    /// otherwise as for [`Context::put`].
-    pub async fn propose_placement(
+    /// otherwise as for [`PlacementService::put`].
+    pub(crate) async fn propose_placement(
         &self,
         command: &Command,
         deadline: Deadline,
     ) -> Result<Placed, ServiceError> {
         let encoded = machine::encode_placement(command);
-        match self.write(encoded, deadline).await? {
+        match self.raft.write(encoded, deadline).await? {
             Reply::Placed(Placed {
                 reply: scheduler::Reply::Refused(refusal),
                 ..
@@ -75,8 +85,8 @@ impl Context {
     /// step down first.
     ///
     /// # Errors
-    /// As for [`Context::propose_placement`].
-    pub async fn propose_leader_change(
+    /// As for [`PlacementService::propose_placement`].
+    pub(crate) async fn propose_leader_change(
         &self,
         id: ShardId,
         command: &Command,
@@ -96,7 +106,7 @@ impl Context {
         // On timeout, report the shard's current state.
         let _ = deadline
             .no_later_than(HANDOVER_WAIT)
-            .within(&self.abort, handover)
+            .within(&self.raft.abort, handover)
             .await;
         Ok(placement.read(|state| match state.shard(id) {
             Some(shard) if state.revision() >= placed.revision => Placed {
@@ -114,12 +124,12 @@ impl Context {
     ///
     /// # Errors
     /// The read barrier does not complete in time.
-    pub async fn read_placement<T>(
+    pub(crate) async fn read_placement<T>(
         &self,
         deadline: Deadline,
         read: impl FnOnce(&State) -> T,
     ) -> Result<T, ServiceError> {
-        self.read_barrier(deadline).await?;
+        self.raft.read_barrier(deadline).await?;
         Ok(self.placement().read(read))
     }
 }

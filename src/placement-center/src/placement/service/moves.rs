@@ -1,9 +1,9 @@
 //! Manual replica moves.
 
+use super::PlacementService;
 use super::names::{cluster, node_id};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::{MoveReplicaRequest, MoveReplicaResponse};
 use scheduler::entity::{Kind, NodeId, OperatorId, ShardId};
 use scheduler::{Command, Missing, MoveRequest, Rejection, Reply, State};
@@ -15,7 +15,7 @@ pub(crate) fn audit_text(request: &MoveReplicaRequest) -> String {
     format!("move shard {group}/{number} of cluster {of:?} from node {from} to node {to}")
 }
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn move_replica(
         &self,
         request: MoveReplicaRequest,
@@ -36,7 +36,7 @@ impl Context {
     /// Starts an operator that moves a shard's replica between brokers, if the shard is still at the `expected` epoch.
     ///
     /// # Errors
-    /// The reason why the move is not possible; otherwise as for [`Context::propose_placement`].
+    /// The reason why the move is not possible; otherwise as for [`PlacementService::propose_placement`].
     pub(crate) async fn start_replica_move(
         &self,
         shard: ShardId,

@@ -1,8 +1,8 @@
 //! Resolves the names in requests to ids.
 
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use super::PlacementService;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::{ClusterName, Session as WireSession};
 use scheduler::entity::{ClusterId, Group, NodeId, NodeKey};
 use scheduler::{Session, State};
@@ -54,13 +54,13 @@ pub(crate) fn find_group<'a>(
     group.ok_or_else(|| ServiceError::NotFound(format!("there is no group {name:?}")))
 }
 
-impl Context {
+impl PlacementService {
     /// Looks up a cluster id by kind and name. Ids are never reused, so a read barrier is needed only if this member
     /// does not know the cluster.
     ///
     /// # Errors
     /// The cluster does not exist, or the read barrier does not complete in time.
-    pub async fn cluster_id(
+    pub(crate) async fn cluster_id(
         &self,
         kind: &str,
         name: &str,

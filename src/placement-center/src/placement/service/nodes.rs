@@ -1,13 +1,14 @@
 //! RPCs that register, list, update, shut down and remove brokers.
 
+use super::PlacementService;
+use super::admin::NodeChange;
 use super::names::{named, node_id};
 use super::{identity, translate};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::{Outcome, ServiceError};
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
 use scheduler::entity::{ClusterId, Liveness, NodeKey, Run};
-use scheduler::{Command, Description, Registration, Rejection, Reply, Session, State};
+use scheduler::{Command, Registration, Rejection, Reply, Session, State};
 use std::time::Duration;
 
 /// Default broker weight.
@@ -17,7 +18,7 @@ const PROPAGATION_WAIT: Duration = Duration::from_secs(2);
 /// How often their progress is polled.
 const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn register_node(
         &self,
         request: RegisterNodeRequest,
@@ -31,7 +32,7 @@ impl Context {
         let name = named(request.cluster)?;
         let claim = identity::claim(request.directory, user.unwrap_or_default());
         if let Some(claim) = &claim {
-            self.check_claim((&name, node), claim, deadline).await?;
+            self.check_claim(&name, node, claim, deadline).await?;
         }
         let (cluster, is_new) = self.find_or_create_cluster(name, deadline).await?;
         let cluster_uuid = match is_new || claim.is_some() {
@@ -161,7 +162,7 @@ impl Context {
                 return Ok(true);
             }
             let pause = tokio::time::sleep(PROPAGATION_POLL_INTERVAL);
-            if wait_deadline.within(&self.abort, pause).await.is_err() {
+            if wait_deadline.within(&self.raft.abort, pause).await.is_err() {
                 return Ok(false);
             }
         }
@@ -174,11 +175,9 @@ impl Context {
     ) -> Result<UnregisterNodeResponse, ServiceError> {
         let node = node_id(request.node)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
-        let command = Command::Unregister {
-            node: NodeKey { cluster, node },
-            force: request.force,
-        };
-        let placed = self.propose_placement(&command, deadline).await?;
+        let (node, force) = (NodeKey { cluster, node }, request.force);
+        let removal = NodeChange::Remove { force };
+        let placed = self.change_node(node, removal, deadline).await?;
         Ok(UnregisterNodeResponse {
             revision: placed.revision,
         })
@@ -235,25 +234,18 @@ impl Context {
         }
         let cluster = self.cluster(request.cluster, deadline).await?;
         let node = NodeKey { cluster, node };
-        let described = is_described.then(|| {
-            Command::DescribeNode(Description {
-                node,
-                weight: request.weight,
-                labels: request.labels.map(translate::labels_from),
-                caps: request.caps.map(translate::caps_from),
-            })
-        });
-        let maintained = request.maintenance_ms.map(|time| Command::Maintenance {
-            node,
-            until: (time > 0).then(|| self.handle.time_ms().saturating_add(time)),
-        });
-        let cordoned = request.cordoned.map(|on| Command::Cordon { node, on });
-        let drained = request.draining.map(|on| Command::Drain { node, on });
-        // Commands that can be rejected come first, so that a rejection changes nothing.
-        let commands = [described, maintained, cordoned, drained];
+        let labels = request.labels.map(translate::labels_from);
+        let caps = request.caps.map(translate::caps_from);
+        // Changes that can be rejected come first, so that a rejection changes nothing.
+        let changes = [
+            is_described.then_some(NodeChange::Describe(request.weight, labels, caps)),
+            request.maintenance_ms.map(NodeChange::Maintenance),
+            request.cordoned.map(NodeChange::Cordon),
+            request.draining.map(NodeChange::Drain),
+        ];
         let mut revision = None;
-        for command in commands.into_iter().flatten() {
-            let placed = self.propose_placement(&command, deadline).await;
+        for change in changes.into_iter().flatten() {
+            let placed = self.change_node(node, change, deadline).await;
             let placed = placed.map_err(|failure| match revision {
                 Some(_) => after_partial_update(failure),
                 None => failure,

@@ -1,15 +1,14 @@
 //! RPCs that list and cancel operators, the multi-step changes of single shards.
 
+use super::PlacementService;
 use super::groups::page;
 use super::translate;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
-use scheduler::Command;
 use scheduler::entity::{OperatorId, Progress};
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn list_operators(
         &self,
         request: ListOperatorsRequest,
@@ -37,11 +36,8 @@ impl Context {
         request: CancelOperatorRequest,
         deadline: Deadline,
     ) -> Result<CancelOperatorResponse, ServiceError> {
-        let command = Command::CancelOperator {
-            operator: OperatorId(request.id),
-            reason: request.reason,
-        };
-        let placed = self.propose_placement(&command, deadline).await?;
+        let (operator, reason) = (OperatorId(request.id), request.reason);
+        let placed = self.stop_operator(operator, reason, deadline).await?;
         Ok(CancelOperatorResponse {
             revision: placed.revision,
         })

@@ -1,10 +1,10 @@
 //! Maps keys without shards to their owning brokers. The result is computed per request and never stored: it is not a
 //! lease.
 
+use super::PlacementService;
 use super::translate;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use bytes::Bytes;
 use protocol::placement::v1::{KeyOwners, LocateOwnerRequest, LocateOwnerResponse};
 use scheduler::entity::{ClusterId, NodeId, NodeKey};
@@ -17,7 +17,7 @@ const KEY_BYTES_MAX: usize = 4096;
 /// Partitions assigned between yields: a few milliseconds of work with a thousand brokers.
 const PARTITIONS_PER_YIELD: usize = 256;
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn locate_owner(
         &self,
         mut request: LocateOwnerRequest,

@@ -1,10 +1,10 @@
 //! Planning and simulation for all APIs. The planner takes seconds for a million shards, so it runs on a snapshot of
 //! the cluster, on a blocking thread, for one request at a time.
 
-use crate::kv::service::not_applied;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use super::PlacementService;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
+use crate::raft::not_applied;
 use scheduler::entity::{ClusterId, Domain, PlanId};
 use scheduler::planner::{self, Forecast, Plan};
 use scheduler::{Command, Missing, NewPlan, PlannerInput, Rejection, Reply, State, WhatIf};
@@ -35,11 +35,11 @@ pub(crate) struct Simulation {
     pub(crate) forecast: Forecast,
 }
 
-impl Context {
+impl PlacementService {
     /// Computes the fewest moves that repair and balance a cluster, and stores the plan for approval.
     ///
     /// # Errors
-    /// As for [`Context::propose_placement`].
+    /// As for [`PlacementService::propose_placement`].
     pub(crate) async fn plan(
         &self,
         cluster: ClusterId,
@@ -88,7 +88,7 @@ impl Context {
     /// Computes the reverse of a finished plan, and stores it for approval.
     ///
     /// # Errors
-    /// As for [`Context::propose_placement`], and if no move can be reversed or would stay reversed.
+    /// As for [`PlacementService::propose_placement`], and if no move can be reversed or would stay reversed.
     pub(crate) async fn revert_plan(
         &self,
         cluster: ClusterId,
@@ -142,10 +142,10 @@ impl Context {
         deadline: Deadline,
         work: impl FnOnce(PlannerInput) -> Result<T, Rejection> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        self.read_barrier(deadline).await?;
-        let now = self.handle.time_ms();
+        self.raft.read_barrier(deadline).await?;
+        let now = self.raft.handle.time_ms();
         let (placement, planner_slot) = (
-            Arc::clone(&self.published.placement),
+            Arc::clone(&self.raft.published.placement),
             Arc::clone(&self.planning),
         );
         let working = async {
@@ -160,7 +160,7 @@ impl Context {
             });
             working.await
         };
-        let result = deadline.within(&self.abort, working).await;
+        let result = deadline.within(&self.raft.abort, working).await;
         // A panic has already been logged.
         let result = result
             .map_err(not_applied)?

@@ -1,22 +1,23 @@
 //! RPCs for plans, simulations and shard explanations.
 
+use super::PlacementService;
+use super::admin::Decision;
 use super::outcomes::{outcome, plan};
 use super::planning::check_plan;
 use super::translate::{domain_from, shard};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
-use scheduler::entity::{ClusterId, PlanId};
+use scheduler::entity::PlanId;
 use scheduler::planner::FailoverLoad;
-use scheduler::{Command, Missing, Rejection, WhatIf as Event};
+use scheduler::{Missing, Rejection, WhatIf as Event};
 
 /// Maximum events per simulation.
 const EVENTS_MAX: usize = 1_000;
 /// Default weight of a simulated new broker.
 const WEIGHT: u32 = 100;
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn make_plan(
         &self,
         request: MakePlanRequest,
@@ -76,30 +77,13 @@ impl Context {
         .await?
     }
 
-    /// Approves or cancels a plan; `decision` builds the command.
-    pub(crate) async fn decide_plan(
-        &self,
-        cluster: ClusterId,
-        id: PlanId,
-        decision: fn(PlanId) -> Command,
-        deadline: Deadline,
-    ) -> Result<u64, ServiceError> {
-        self.read_placement(deadline, |state| check_plan(state, cluster, id))
-            .await??;
-        Ok(self
-            .propose_placement(&decision(id), deadline)
-            .await?
-            .revision)
-    }
-
     pub(crate) async fn approve_plan(
         &self,
         request: ApprovePlanRequest,
         deadline: Deadline,
     ) -> Result<ApprovePlanResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
-        let approve = |plan| Command::ApprovePlan { plan };
-        let decided = self.decide_plan(cluster, PlanId(request.id), approve, deadline);
+        let decided = self.decide_plan(cluster, PlanId(request.id), Decision::Approve, deadline);
         Ok(ApprovePlanResponse {
             revision: decided.await?,
         })
@@ -111,8 +95,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<CancelPlanResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
-        let cancel = |plan| Command::CancelPlan { plan };
-        let decided = self.decide_plan(cluster, PlanId(request.id), cancel, deadline);
+        let decided = self.decide_plan(cluster, PlanId(request.id), Decision::Cancel, deadline);
         Ok(CancelPlanResponse {
             revision: decided.await?,
         })

@@ -1,12 +1,12 @@
 //! Recovery of shards that have lost all in-sync replicas: log end reports and unclean elections.
 
+use super::PlacementService;
 use super::names::node_id;
 use super::translate;
+use crate::error::ServiceError;
 use crate::placement::controller::log_ends::LogEnd;
 use crate::placement::controller::{BrokerRequest, BrokerResponse};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
 use scheduler::entity::ShardId;
 use scheduler::{Command, LogReport, Recovery, Rejection};
@@ -14,7 +14,7 @@ use scheduler::{Command, LogReport, Recovery, Rejection};
 /// Maximum logs per report.
 pub(super) const LOGS_MAX: usize = 1_000;
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn report_log_ends(
         &self,
         request: ReportLogEndsRequest,
@@ -53,7 +53,7 @@ impl Context {
         }
     }
 
-    /// Like [`Context::log_ends`], but requires a report from every live replica.
+    /// Like [`PlacementService::log_ends`], but requires a report from every live replica.
     ///
     /// # Errors
     /// [`Rejection::ReportMissing`] while a live replica has not reported: it may have the longest log.
@@ -97,14 +97,15 @@ impl Context {
             true => self.all_log_ends(shard, deadline).await?,
             false => provided,
         };
-        let command = Command::ApproveUnclean(Recovery {
+        let recovery = Recovery {
             shard,
             expected: request.expected_shard_epoch,
             reports,
             waited: request.waited,
             approved: request.approved,
-        });
-        let (shard, revision) = self.change_shard_leader(shard, &command, deadline).await?;
+        };
+        let revision = self.elect_unclean(recovery, deadline).await?.revision;
+        let shard = self.shard_at(shard, revision, deadline).await?;
         Ok(RecoverShardResponse { shard, revision })
     }
 

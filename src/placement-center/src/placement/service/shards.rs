@@ -1,18 +1,18 @@
 //! RPCs that locate shards, accept their leaders' reports and transfer their leadership.
 
+use super::PlacementService;
 use super::groups::page;
 use super::names::{any_node, find_group, node_id};
 use super::translate;
-use state::placement::Scan;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
 use scheduler::entity::{self, ClusterId, NodeKey};
 use scheduler::planner::shard_of;
 use scheduler::{Command, IsrReport, ReplicaReport, Reply, State};
+use state::placement::Scan;
 
-impl Context {
+impl PlacementService {
     pub(crate) async fn get_shard(
         &self,
         request: GetShardRequest,
@@ -169,12 +169,12 @@ impl Context {
         let shard = self
             .shard_named(cluster, &request.group, request.number, deadline)
             .await?;
-        let command = Command::TransferLeader {
-            shard,
-            to: any_node(request.to),
-            expected: request.expected_shard_epoch,
-        };
-        let (shard, revision) = self.change_shard_leader(shard, &command, deadline).await?;
+        let (to, expected) = (any_node(request.to), request.expected_shard_epoch);
+        let revision = self
+            .move_leader(shard, to, expected, deadline)
+            .await?
+            .revision;
+        let shard = self.shard_at(shard, revision, deadline).await?;
         Ok(TransferLeaderResponse { shard, revision })
     }
 
@@ -191,22 +191,17 @@ impl Context {
         .await?
     }
 
-    /// Proposes a change of a shard's leader. Returns the resulting shard and the revision.
-    pub(super) async fn change_shard_leader(
+    /// Returns a shard once this member has applied `revision`.
+    pub(super) async fn shard_at(
         &self,
         id: entity::ShardId,
-        command: &Command,
+        revision: u64,
         deadline: Deadline,
-    ) -> Result<(Option<Shard>, u64), ServiceError> {
-        let revision = self
-            .propose_leader_change(id, command, deadline)
-            .await?
-            .revision;
+    ) -> Result<Option<Shard>, ServiceError> {
         self.wait_for_placement(revision, deadline).await?;
-        let shard = self
+        Ok(self
             .placement()
-            .read(|state| Some(translate::shard(id, state.shard(id)?)));
-        Ok((shard, revision))
+            .read(|state| Some(translate::shard(id, state.shard(id)?))))
     }
 }
 

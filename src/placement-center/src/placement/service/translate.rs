@@ -1,7 +1,7 @@
 //! Conversions between placement types and `placement.v1` messages.
 
-use crate::placement::controller::liveness::{LastHeartbeat, Load};
 use crate::error::ServiceError;
+use crate::placement::controller::liveness::{LastHeartbeat, Load};
 use bytes::Bytes;
 use protocol::placement::v1::{self as wire, Unclean as WireUnclean};
 use scheduler::State;

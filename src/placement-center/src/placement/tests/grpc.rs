@@ -61,8 +61,9 @@ async fn shards_fail_over_when_a_broker_stops_heartbeating() {
     }
     until(|| {
         rig.fixture
-            .context
-            .brokers()
+            .services
+            .placement
+            .brokers
             .counters
             .fenced
             .load(std::sync::atomic::Ordering::Relaxed)

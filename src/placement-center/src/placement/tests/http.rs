@@ -1,9 +1,9 @@
 //! Tests `/v1/clusters` against a real server, with brokers that register and send heartbeats only until they serve.
 
-use crate::testing::http_client::{PATIENCE, TestResponse, send};
-use crate::testing::node::TestNode;
 use crate::config::Config;
-use crate::monitoring::log_level::FacadeLevel;
+use crate::testing::http_client::{PATIENCE, TestResponse, send};
+use crate::testing::log_level::FacadeLevel;
+use crate::testing::node::TestNode;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::{
     ClusterName, HeartbeatRequest, Labels, NodeState, RegisterNodeRequest, Session,

@@ -1,6 +1,5 @@
 //! Tests over real sockets, against an in-process member.
 
+pub(crate) mod grpc;
 pub(crate) mod http;
 mod moves;
-pub(crate) mod grpc;
-

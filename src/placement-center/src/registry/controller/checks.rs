@@ -1,8 +1,8 @@
 //! Runs the health checks of service instances when they are due, with bounded concurrency.
 
 use super::probe;
-use state::registry::{DueCheck, HealthCheckSchedule};
 use registry::{Command, State};
+use state::registry::{DueCheck, HealthCheckSchedule};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -6,15 +6,15 @@
 mod checks;
 mod probe;
 
-use crate::raft::Context;
-use state::registry::RegistryReader;
-use state::machine::{self, Reply};
-use state::placement;
+use crate::raft::Raft;
 use checks::Checks;
 use consensus::{Handle, Priority, Role};
 use registry::entity::{ClusterId, EntryKey, Key, NodeId};
 use registry::{Command, State};
 use scheduler::entity::{Liveness, NodeKey};
+use state::machine::{self, Reply};
+use state::placement;
+use state::registry::RegistryReader;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -36,14 +36,14 @@ pub struct RegistryController {
     placement: Arc<placement::PlacementReader>,
 }
 
-impl Context {
+impl RegistryController {
     /// Returns the dependencies of the registry controller.
-    pub fn registry_controller(&self) -> RegistryController {
+    pub(crate) fn new(raft: &Raft) -> RegistryController {
         RegistryController {
             // Vital priority, so that a client that fills the proposal queue cannot keep its own entries from expiring.
-            handle: self.handle.with_priority(Priority::Vital),
-            registry: Arc::clone(&self.published.coordination),
-            placement: Arc::clone(&self.published.placement),
+            handle: raft.handle.with_priority(Priority::Vital),
+            registry: Arc::clone(&raft.published.registry),
+            placement: Arc::clone(&raft.published.placement),
         }
     }
 }

@@ -3,14 +3,14 @@
 //! A watcher pulls changes whenever its connection can send, so a slow one delays no others. One that falls too far
 //! behind gets a new snapshot.
 
+use crate::registry::service::RegistryService;
 use crate::registry::service::filter::Filter;
 use crate::registry::service::translate;
-use state::registry::{Follower, Part, Payload};
-use crate::raft::Context;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Feed, Source, feed};
 use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::entity::ClusterId;
+use state::registry::{Follower, Part, Payload};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -21,7 +21,7 @@ const MESSAGE_BYTES: usize = 256 * 1024;
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
 
 struct Watcher {
-    context: Arc<Context>,
+    service: Arc<RegistryService>,
     revisions: watch::Receiver<u64>,
     filter: Filter,
     follower: Follower,
@@ -29,17 +29,19 @@ struct Watcher {
 
 /// Opens a stream of the matching changes after revision `after`.
 pub(super) fn watch(
-    context: Arc<Context>,
+    service: Arc<RegistryService>,
     call: Call,
-    (cluster, filter, after): (ClusterId, Filter, u64),
+    cluster: ClusterId,
+    filter: Filter,
+    after: u64,
 ) -> Feed<WatchRegistryResponse> {
     let watcher = Watcher {
-        revisions: context.coordination().subscribe(),
-        context: Arc::clone(&context),
+        revisions: service.coordination().subscribe(),
+        service: Arc::clone(&service),
         filter,
         follower: Follower::new(cluster, after, MESSAGE_BYTES),
     };
-    feed(context, call, watcher)
+    feed(call, watcher)
 }
 
 impl Source for Watcher {
@@ -49,7 +51,7 @@ impl Source for Watcher {
         let (known, mut has_paused) = (self.follower.known(), false);
         loop {
             self.revisions.mark_unchanged();
-            let coordination = self.context.coordination();
+            let coordination = self.service.coordination();
             if let Some(part) = self.follower.next(coordination, &self.filter) {
                 return Some(message(part));
             }

@@ -1,16 +1,16 @@
 //! Routes that acquire and force-release names, locks and elections, and add to counters.
 
+use super::Shared;
 use super::view::{ClaimView, OwnerView};
-use crate::server::http::ApiError;
-use crate::placement::http::names::{Named, named};
-use crate::server::http::Shared;
 use crate::placement::http::audited;
+use crate::placement::http::names::{Named, named};
+use crate::raft::Deadline;
+use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, changed, version_number};
 use crate::server::http::decode::Query;
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
 use crate::server::http::timeout_extension::TimeoutExtension;
-use crate::raft::deadline::Deadline;
 use axum::Json;
 use axum::extract::{Request, State};
 use protocol::placement::v1::*;
@@ -123,9 +123,9 @@ async fn acquire(
         wait_ms: wanted.wait_ms,
         hold_ms: wanted.hold_ms,
     };
-    let context = &shared.parts.context;
+    let service = &shared.service;
     let deadline = Deadline::after(shared.limits.timeout + wait);
-    let taken = audited(&what, context.acquire(request, deadline)).await?;
+    let taken = audited(&what, service.acquire(request, deadline)).await?;
     Ok(Json(Acquired {
         acquired: taken.acquired,
         claim: taken.claim.map(ClaimView::of),
@@ -163,8 +163,8 @@ async fn release(
         holder: held.holder,
         token: held.token,
     };
-    let context = &shared.parts.context;
-    let released = audited(&what, context.release(request, shared.deadline())).await?;
+    let service = &shared.service;
+    let released = audited(&what, service.release(request, shared.deadline())).await?;
     if seen.is_some() && !released.released {
         return Err(changed());
     }
@@ -209,8 +209,8 @@ async fn add(
         add,
         expected,
     };
-    let context = &shared.parts.context;
-    let added = audited(&what, context.add_counter(request, shared.deadline())).await?;
+    let service = &shared.service;
+    let added = audited(&what, service.add_counter(request, shared.deadline())).await?;
     Ok(Json(Added {
         value: added.value,
         revision: added.revision,

@@ -1,9 +1,9 @@
 //! Routes that concern all brokers of a cluster: broadcasts and rolling restarts.
 
-use crate::server::http::ApiError;
-use crate::placement::http::names::{Named, named};
-use crate::server::http::Shared;
+use super::Shared;
 use crate::placement::http::audited;
+use crate::placement::http::names::{Named, named};
+use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
@@ -98,8 +98,8 @@ async fn publish(
         payload: message.payload,
         timeout_ms: message.timeout_ms,
     };
-    let context = &shared.parts.context;
-    let started = audited(&what, context.publish(request, shared.deadline())).await?;
+    let service = &shared.service;
+    let started = audited(&what, service.publish(request, shared.deadline())).await?;
     let response = Started {
         id: started.id,
         revision: started.revision,
@@ -137,8 +137,8 @@ async fn start(
         nodes,
         node_timeout_ms,
     };
-    let context = &shared.parts.context;
-    let starting = context.start_restart(request, shared.deadline());
+    let service = &shared.service;
+    let starting = service.start_restart(request, shared.deadline());
     let started = audited(&what, starting).await?;
     let response = Started {
         id: started.id,
@@ -170,8 +170,8 @@ async fn stop(
         id,
         reason,
     };
-    let context = &shared.parts.context;
-    let stopping = context.stop_restart(request, shared.deadline());
+    let service = &shared.service;
+    let stopping = service.stop_restart(request, shared.deadline());
     let stopped = audited(&what, stopping).await?;
     Ok(Changed::at(stopped.revision))
 }

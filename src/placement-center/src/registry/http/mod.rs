@@ -6,14 +6,15 @@ mod fleet;
 mod services;
 mod view;
 
-use crate::server::http::Shared;
-use crate::placement::http::names::{Named, find_cluster, missing, named};
+use super::service::RegistryService;
+use crate::error::ServiceError;
+use crate::placement::http::names::{Named, missing, named};
 use crate::placement::http::next_page;
 use crate::server::http::ApiError;
+use crate::server::http::Http;
 use crate::server::http::condition::etag;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::reference::{Api, Parameter, RouteDoc, Values, about};
-use crate::error::ServiceError;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
@@ -36,10 +37,13 @@ const LISTS: [(Kind, &str, &str); 7] = [
 
 const PREFIX: Parameter = Parameter::new("prefix", Values::Text, "Only names with this prefix.");
 
+/// The state of the handlers.
+type Shared = Http<RegistryService>;
+
 pub(crate) fn routes() -> Api<Shared> {
     let begin = Api::section("coordination");
     let lists = LISTS.into_iter().fold(begin, |api, (kind, path, word)| {
-        let list = move |shared, name, uri| list(shared, name, uri, (kind, path));
+        let list = move |shared, name, uri| list(shared, name, uri, kind, path);
         let one = move |shared, name, uri| one(shared, name, uri, kind);
         let lists = about(
             format!("list_{path}"),
@@ -75,23 +79,17 @@ fn with_schema(kind: Kind, about: RouteDoc, list: Option<&'static str>) -> Route
 }
 
 impl Shared {
-    /// Resolves a name in a path to the cluster's kind and name.
-    pub(crate) async fn cluster_name(&self, name: &str) -> Result<ClusterName, ApiError> {
-        let read = |state: &scheduler::State| {
-            let cluster = find_cluster(state, name)?;
-            Ok(ClusterName {
-                kind: cluster.kind.clone(),
-                name: cluster.name.clone(),
-            })
-        };
-        self.read_state(read).await
+    async fn cluster_name(&self, name: &str) -> Result<ClusterName, ApiError> {
+        let placement = Http::new(&self.limits, &self.raft, &self.service.placement);
+        placement.cluster_name(name).await
     }
 
     async fn registry(
         &self,
         cluster: ClusterName,
         filter: Filter,
-        (limit, after): (usize, Option<EntryId>),
+        limit: usize,
+        after: Option<EntryId>,
     ) -> Result<ListRegistryResponse, ApiError> {
         let request = ListRegistryRequest {
             cluster: Some(cluster),
@@ -99,8 +97,8 @@ impl Shared {
             limit: u32::try_from(limit).unwrap_or(u32::MAX),
             after,
         };
-        let context = &self.parts.context;
-        Ok(context.list_registry(request, self.deadline()).await?)
+        let service = &self.service;
+        Ok(service.list_registry(request, self.deadline()).await?)
     }
 
     /// The entry with the given kind and name.
@@ -110,7 +108,7 @@ impl Shared {
             name: name.to_owned(),
             ..Filter::default()
         };
-        let found = self.registry(cluster, filter, (1, None)).await?;
+        let found = self.registry(cluster, filter, 1, None).await?;
         let entry = found
             .entries
             .into_iter()
@@ -134,7 +132,8 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
-    (kind, path): (Kind, &'static str),
+    kind: Kind,
+    path: &'static str,
 ) -> Result<Json<Page>, ApiError> {
     let query = Query::parse(&uri, &[PREFIX, LIMIT, AFTER])?;
     let cluster = shared.cluster_name(&named(name)?).await?;
@@ -150,7 +149,7 @@ async fn list(
         instance: String::new(),
     });
     let page = shared
-        .registry(cluster, filter, (query.limit()?, after))
+        .registry(cluster, filter, query.limit()?, after)
         .await?;
     let next = page
         .last

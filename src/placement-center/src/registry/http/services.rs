@@ -1,10 +1,10 @@
 //! Routes for services: their health checks and instances.
 
+use super::Shared;
 use super::view::{EntryView, InstanceView, OwnerView};
-use crate::server::http::ApiError;
-use crate::placement::http::names::{Named, named};
-use crate::server::http::Shared;
 use crate::placement::http::audited;
+use crate::placement::http::names::{Named, named};
+use crate::server::http::ApiError;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
@@ -159,8 +159,8 @@ async fn set(
         check: check.map(CheckBody::into_check).transpose()?,
         protect_percent,
     };
-    let context = &shared.parts.context;
-    let set = audited(&what, context.set_service(request, shared.deadline())).await?;
+    let service = &shared.service;
+    let set = audited(&what, service.set_service(request, shared.deadline())).await?;
     Ok(Changed::at(set.revision))
 }
 
@@ -191,7 +191,7 @@ async fn instances(
         name: service,
         ..Filter::default()
     };
-    let page = shared.registry(cluster, filter, (limit, after)).await?;
+    let page = shared.registry(cluster, filter, limit, after).await?;
     let next = page.last.filter(|_| page.more);
     let next = next.map(|last| crate::placement::http::next_page(&uri, &last.instance));
     let is_wanted = |entry: &Entry| match &entry.entry {
@@ -250,8 +250,8 @@ async fn register(
         instance: Some(instance),
         gather: 0,
     };
-    let context = &shared.parts.context;
-    let registering = context.register_instance(request, shared.deadline());
+    let service = &shared.service;
+    let registering = service.register_instance(request, shared.deadline());
     let registered = audited(&what, registering).await?;
     Ok(Json(Registered {
         epoch: registered.epoch,
@@ -286,8 +286,8 @@ async fn unregister(
         id,
         epoch: epoch.unwrap_or_default(),
     };
-    let context = &shared.parts.context;
-    let unregistering = context.unregister_instance(request, shared.deadline());
+    let service = &shared.service;
+    let unregistering = service.unregister_instance(request, shared.deadline());
     let done = audited(&what, unregistering).await?;
     Ok(Changed::at(done.revision))
 }

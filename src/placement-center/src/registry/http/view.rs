@@ -1,7 +1,7 @@
 //! Registry entries as JSON. Fields have their proto names; unset proto values become null.
 
-use crate::server::http::ApiError;
 use crate::lease::http as leases;
+use crate::server::http::ApiError;
 use protocol::placement::v1::{self as wire, Health, Owner, entry, owner, receipt};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

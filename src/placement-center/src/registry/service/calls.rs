@@ -1,11 +1,11 @@
 //! Coordination RPCs that consist of one command or one read.
 
+use super::RegistryService;
 use super::filter::{Filter, Page};
 use super::translate;
-use crate::placement::service::names::node_id;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::placement::service::names::node_id;
+use crate::raft::Deadline;
 use protocol::placement::v1::*;
 use registry::entity::Ack;
 use registry::{Command, Reply};
@@ -19,7 +19,7 @@ const RESTART_MS: u64 = 600_000;
 /// Default and maximum page size.
 const PAGE: (usize, usize) = (1_000, 10_000);
 
-impl Context {
+impl RegistryService {
     pub(crate) async fn register_instance(
         &self,
         request: RegisterInstanceRequest,
@@ -33,7 +33,7 @@ impl Context {
             weight => weight,
         };
         let command = Command::Register(registry::Registration {
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             service: instance.service,
             id: instance.id,
             owner: instance.owner.map(translate::owner_from).transpose()?,
@@ -64,7 +64,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<UnregisterInstanceResponse, ServiceError> {
         let command = Command::Unregister {
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             service: request.service,
             id: request.id,
             epoch: (request.epoch != 0).then_some(request.epoch),
@@ -79,7 +79,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<SetServiceResponse, ServiceError> {
         let command = Command::SetService {
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             name: request.name,
             check: request.check.map(translate::check_from).transpose()?,
             protect: u8::try_from(request.protect_percent)
@@ -95,7 +95,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<AddCounterResponse, ServiceError> {
         let command = Command::Add {
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             name: request.name,
             add: request.add,
             expected: request.expected,
@@ -116,7 +116,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<PublishResponse, ServiceError> {
         let command = Command::Publish {
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             subject: request.subject,
             payload: request.payload,
             timeout: match request.timeout_ms {
@@ -133,7 +133,7 @@ impl Context {
         request: AcknowledgeRequest,
         deadline: Deadline,
     ) -> Result<AcknowledgeResponse, ServiceError> {
-        let session = self.session(request.session, deadline).await?;
+        let session = self.placement.session(request.session, deadline).await?;
         let command = Command::Acknowledge {
             cluster: session.node.cluster,
             node: session.node.node,
@@ -156,7 +156,7 @@ impl Context {
         let nodes = request.nodes.into_iter().map(node_id);
         let command = Command::StartRestart {
             nodes: nodes.collect::<Result<_, _>>()?,
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             timeout: match request.node_timeout_ms {
                 0 => RESTART_MS,
                 time => time,
@@ -172,7 +172,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<StopRestartResponse, ServiceError> {
         let command = Command::StopRestart {
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             restart: request.id,
             reason: request.reason,
         };
@@ -198,7 +198,7 @@ impl Context {
         request: ListRegistryRequest,
         deadline: Deadline,
     ) -> Result<ListRegistryResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
+        let cluster = self.placement.cluster(request.cluster, deadline).await?;
         let filter = Filter::new(request.filter)?;
         let after = request.after.map(translate::key_from).transpose()?;
         let (default, max) = PAGE;
@@ -207,7 +207,7 @@ impl Context {
             Ok(limit) if limit <= max => limit,
             _ => return Err(ServiceError::Invalid("limit must be at most 10000")),
         };
-        self.read_barrier(deadline).await?;
+        self.raft.read_barrier(deadline).await?;
         let read =
             |state: &registry::State| (filter.page(state, cluster, after, limit), state.revision());
         let (page, revision) = self.coordination().read(read);

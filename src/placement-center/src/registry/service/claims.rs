@@ -1,10 +1,10 @@
 //! Acquiring, waiting for and releasing names, locks and elections.
 
+use super::RegistryService;
 use super::translate;
-use crate::raft::deadline::Interrupted;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::{Outcome, ServiceError};
+use crate::raft::Deadline;
+use crate::raft::Interrupted;
 use protocol::placement::v1::*;
 use registry::entity::{Claim, Entry, EntryKey, Key};
 use registry::{ClaimRequest, Command, Reply};
@@ -19,7 +19,7 @@ const WITHDRAWAL_TIME: Duration = Duration::from_secs(1);
 /// Minimum interval between a waiter's checks of the registry, since there may be many waiters.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
-impl Context {
+impl RegistryService {
     pub(crate) async fn acquire(
         &self,
         request: AcquireRequest,
@@ -27,8 +27,8 @@ impl Context {
     ) -> Result<AcquireResponse, ServiceError> {
         let purpose = translate::purpose(request.kind())?;
         // `deadline` includes the wait. Joining the queue gets only the ordinary request timeout.
-        let step = deadline.no_later_than(self.limits.request_timeout);
-        let cluster = self.cluster(request.cluster, step).await?;
+        let step = deadline.no_later_than(self.raft.limits.request_timeout);
+        let cluster = self.placement.cluster(request.cluster, step).await?;
         let bid = ClaimRequest {
             cluster,
             purpose,
@@ -102,9 +102,9 @@ impl Context {
         tokio::select! {
             claim = timeout_at(until, waiting) => Ok(claim.unwrap_or(None)),
             // The queue position is kept for a while, so the client can retry at another member.
-            () = self.draining.cancelled() => Err(ServiceError::Stopping(Outcome::Unknown)),
+            () = self.raft.draining.cancelled() => Err(ServiceError::Stopping(Outcome::Unknown)),
             // Likewise without a leader: this member would never see the grant.
-            () = self.leader_lost() => Err(consensus::ProposeError::OutcomeUnknown { leader: None }.into()),
+            () = self.raft.leader_lost() => Err(consensus::ProposeError::OutcomeUnknown { leader: None }.into()),
         }
     }
 
@@ -124,7 +124,7 @@ impl Context {
         };
         let revision = self.propose_registry(&command, deadline).await?.revision;
         let reached = self.coordination().reached(revision);
-        match deadline.within(&self.abort, reached).await {
+        match deadline.within(&self.raft.abort, reached).await {
             Ok(()) => Ok(match self.claim_entry(bid).as_deref() {
                 Some(Entry::Claim(claim)) => Some(claim.clone()),
                 _ => None,
@@ -150,7 +150,7 @@ impl Context {
     ) -> Result<ReleaseResponse, ServiceError> {
         let command = Command::Release {
             purpose: translate::purpose(request.kind())?,
-            cluster: self.cluster(request.cluster, deadline).await?,
+            cluster: self.placement.cluster(request.cluster, deadline).await?,
             name: request.name,
             holder: translate::holder_from(request.holder)?,
             token: (request.token != 0).then_some(request.token),

@@ -1,12 +1,12 @@
 //! Registry filters and filtered pagination.
 
 use super::translate;
-use state::registry::RegistryFilter;
 use crate::error::ServiceError;
 use crate::placement::service::names::any_node;
 use protocol::placement::v1::{self as wire, Kind};
 use registry::entity::{ClusterId, Entry, EntryKey, Key, NodeId};
 use registry::{Event, State};
+use state::registry::RegistryFilter;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Conversions between registry types and `placement.v1` messages.
 
-use crate::raft::caller::Caller;
 use crate::error::ServiceError;
 use crate::placement::service::names::node_id;
+use crate::raft::Caller;
 use bytes::Bytes;
 use protocol::placement::v1::{self as wire, Kind, check, owner, receipt, restart};
 use registry::Event;

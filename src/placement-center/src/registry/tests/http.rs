@@ -1,8 +1,8 @@
 //! Tests the REST API of the coordination registry.
 
-use crate::testing::http_client::send;
-use crate::placement::tests::http::Center;
 use crate::config::Config;
+use crate::placement::tests::http::Center;
+use crate::testing::http_client::send;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;

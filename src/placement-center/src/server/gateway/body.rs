@@ -3,7 +3,7 @@
 use super::SHORT_BYTES_MAX;
 use super::error::ErrorResponse;
 use crate::config::LimitsConfig;
-use crate::raft::deadline::Deadline;
+use crate::raft::Deadline;
 use bytes::BytesMut;
 use http::StatusCode;
 use http_body_util::BodyExt;

@@ -2,8 +2,8 @@
 //! `error`, later ones `message`, and all read `code`, the numeric gRPC code. HTTP statuses follow etcd 3.4, which
 //! clients were written against.
 
-use crate::server::origin::OriginError;
 use crate::error::{LEADER_ADDRESS_METADATA, LEADER_METADATA, OUTCOME_METADATA};
+use crate::server::origin::OriginError;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;

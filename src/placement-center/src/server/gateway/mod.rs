@@ -19,10 +19,10 @@ mod stream;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use fuzzing::fuzz_gateway;
 
-use super::grpc::dispatch::Dispatch;
+use super::Frontend;
 use super::grpc::LOG_TARGET;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
+use super::grpc::dispatch::Dispatch;
+use crate::raft::Deadline;
 use axum::Router;
 use body::{BodyBudget, BufferedBody};
 use bytes::{Bytes, BytesMut};
@@ -59,17 +59,17 @@ pub enum GatewayError {
 /// The gateway; cheap to clone.
 #[derive(Clone)]
 pub(super) struct Gateway {
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
     routes: Arc<Routes>,
     budget: BodyBudget,
     pages: Router,
 }
 
 impl Gateway {
-    pub(super) fn new(context: Arc<Context>, pages: Router) -> Result<Gateway, GatewayError> {
+    pub(super) fn new(frontend: Arc<Frontend>, pages: Router) -> Result<Gateway, GatewayError> {
         Ok(Gateway {
-            budget: BodyBudget::new(context.limits()),
-            context,
+            budget: BodyBudget::new(&frontend.raft.limits),
+            frontend,
             routes: Arc::new(Routes::new()?),
             pages,
         })
@@ -88,8 +88,8 @@ impl Gateway {
         }
         let (method, uri) = (request.method(), request.uri());
         let visit = match self
-            .context
-            .origins()
+            .frontend
+            .origins
             .check_request(method, uri, request.headers())
         {
             Ok(visit) => visit,
@@ -109,7 +109,7 @@ impl Gateway {
     /// Builds and counts an error of the gateway itself. Services count their own errors.
     fn reject(&self, error: ErrorResponse) -> Response<Body> {
         let response = error.into_response();
-        let metrics = self.context.metrics();
+        let metrics = &self.frontend.metrics;
         metrics.count_gateway_rejection(response.status().as_u16());
         response
     }
@@ -135,10 +135,10 @@ impl Gateway {
                 .with_header(header::ALLOW, HeaderValue::from_static("POST")));
         }
         let headers = headers::metadata(&head.headers);
-        let deadline = Deadline::of_headers(&headers, self.context.limits.request_timeout);
+        let deadline = Deadline::of_headers(&headers, self.frontend.raft.limits.request_timeout);
         let buffered = self
             .budget
-            .take(body, deadline, &self.context.abort)
+            .take(body, deadline, &self.frontend.raft.abort)
             .await?;
         let mut call = Request::new(encode_request(buffered, &route.messages).await?);
         *call.uri_mut() = route.rpc.clone().into();

@@ -1,10 +1,10 @@
 //! The lifecycle of one RPC: deadline, preconditions and metrics.
 
-use crate::error::{LEADER_ADDRESS_METADATA, LEADER_METADATA};
 use super::rpc::Rpc;
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::ServiceError;
+use crate::error::{LEADER_ADDRESS_METADATA, LEADER_METADATA};
+use crate::raft::Deadline;
+use crate::server::Frontend;
 use http::HeaderName;
 use std::sync::Arc;
 use tonic::metadata::MetadataMap;
@@ -22,7 +22,7 @@ const ADMINISTRATION: [&str; 3] = [
 
 /// An RPC in flight. If dropped unfinished, it counts as cancelled by the client.
 pub(crate) struct Call {
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
     rpc: Rpc,
     deadline: Deadline,
     finished: bool,
@@ -34,13 +34,13 @@ impl Call {
     /// # Errors
     /// The caller is no longer authorized, or requires a leader and there is none.
     pub(crate) fn etcd<T>(
-        context: &Arc<Context>,
+        frontend: &Arc<Frontend>,
         rpc: Rpc,
         request: Request<T>,
     ) -> Result<(Call, T), Status> {
-        let call = Call::begin(context, rpc, &request)?;
+        let call = Call::begin(frontend, rpc, &request)?;
         let is_refused =
-            requires_leader(request.metadata()) && context.handle.status().leader.is_none();
+            requires_leader(request.metadata()) && frontend.raft.handle.status().leader.is_none();
         match is_refused {
             true => Err(call.reject(ServiceError::NoLeader.into_etcd_status())),
             false => Ok((call, request.into_inner())),
@@ -57,25 +57,26 @@ impl Call {
     /// # Errors
     /// The caller is no longer authorized.
     pub(crate) fn native<T>(
-        context: &Arc<Context>,
+        frontend: &Arc<Frontend>,
         rpc: Rpc,
         request: Request<T>,
     ) -> Result<(Call, T), Status> {
-        let call = Call::begin(context, rpc, &request)?;
+        let call = Call::begin(frontend, rpc, &request)?;
         Ok((call, request.into_inner()))
     }
 
     /// Authorizes the caller again: it was admitted when the headers arrived, possibly long before the message.
-    fn begin<T>(context: &Arc<Context>, rpc: Rpc, request: &Request<T>) -> Result<Call, Status> {
-        context.metrics.rpc(rpc).begin();
-        let deadline = Deadline::of_request(request.metadata(), context.limits.request_timeout);
+    fn begin<T>(frontend: &Arc<Frontend>, rpc: Rpc, request: &Request<T>) -> Result<Call, Status> {
+        frontend.metrics.rpc(rpc).begin();
+        let deadline =
+            Deadline::of_request(request.metadata(), frontend.raft.limits.request_timeout);
         let call = Call {
-            context: Arc::clone(context),
+            frontend: Arc::clone(frontend),
             rpc,
             deadline,
             finished: false,
         };
-        if let Err(failure) = context.check_integrity()
+        if let Err(failure) = frontend.raft.check_integrity()
             && !ADMINISTRATION.contains(&rpc.service())
         {
             return Err(call.reject(match rpc.service().starts_with("placement.") {
@@ -83,7 +84,7 @@ impl Call {
                 false => failure.into_etcd_status(),
             }));
         }
-        match context.reauthorize() {
+        match frontend.raft.reauthorize() {
             Ok(()) => Ok(call),
             Err(refusal) => Err(call.reject(ServiceError::from(refusal).into_etcd_status())),
         }
@@ -91,9 +92,14 @@ impl Call {
 
     /// Ends a stream of the etcd services once this member is corrupt.
     pub(crate) fn check_integrity(&self) -> Result<(), Status> {
-        self.context
+        self.frontend
+            .raft
             .check_integrity()
             .map_err(ServiceError::into_etcd_status)
+    }
+
+    pub(crate) fn frontend(&self) -> &Frontend {
+        &self.frontend
     }
 
     pub(crate) fn deadline(&self) -> Deadline {
@@ -121,7 +127,22 @@ impl Call {
         self.end(result.as_ref().err().map_or(Code::Ok, Status::code));
         result
             .map(Response::new)
-            .map_err(|status| self.context.with_leader_address(status))
+            .map_err(|status| self.with_leader_address(status))
+    }
+
+    /// Adds the leader's client URL to a status that carries the leader's id.
+    fn with_leader_address(&self, mut status: Status) -> Status {
+        let metadata = status.metadata();
+        let leader = metadata
+            .get(LEADER_METADATA)
+            .and_then(|id| id.to_str().ok()?.parse().ok());
+        let members = self.frontend.raft.members();
+        let record = leader.and_then(|leader| members.get(leader));
+        let url = record.and_then(|record| record.client_urls.first()?.parse().ok());
+        if let Some(url) = url {
+            status.metadata_mut().insert(LEADER_ADDRESS_METADATA, url);
+        }
+        status
     }
 
     fn reject(mut self, status: Status) -> Status {
@@ -137,28 +158,11 @@ impl Call {
                 true => Code::Internal,
                 false => code,
             };
-            self.context
+            self.frontend
                 .metrics
                 .rpc(self.rpc)
                 .end(code, self.deadline.elapsed());
         }
-    }
-}
-
-impl Context {
-    /// Adds the leader's client URL to a status that carries the leader's id.
-    fn with_leader_address(&self, mut status: Status) -> Status {
-        let metadata = status.metadata();
-        let leader = metadata
-            .get(LEADER_METADATA)
-            .and_then(|id| id.to_str().ok()?.parse().ok());
-        let members = self.members();
-        let record = leader.and_then(|leader| members.get(leader));
-        let url = record.and_then(|record| record.client_urls.first()?.parse().ok());
-        if let Some(url) = url {
-            status.metadata_mut().insert(LEADER_ADDRESS_METADATA, url);
-        }
-        status
     }
 }
 

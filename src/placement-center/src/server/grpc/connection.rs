@@ -9,9 +9,9 @@ pub(super) use inline::own_task;
 pub(super) use slots::{Slot, Slots};
 pub(super) use streams::{RequestExecutor, Streams};
 
+use super::LOG_TARGET;
 use super::dispatch::Dispatch;
-use crate::raft::Context;
-use crate::server::grpc as server;
+use crate::server::Frontend;
 use crate::server::http::WriteDeadline;
 use crate::tls::Socket;
 use authority::AuthorityFilter;
@@ -74,7 +74,7 @@ const LINGER_BYTES_MAX: u64 = 32 * 1024 * 1024;
 const LINGER_BYTES: usize = 16 * 1024;
 
 /// Builds a server for both HTTP versions on one port; the preface identifies HTTP/2.
-pub(super) fn builder(context: &Context, requests: &RequestExecutor) -> Builder<RequestExecutor> {
+pub(super) fn builder(frontend: &Frontend, requests: &RequestExecutor) -> Builder<RequestExecutor> {
     let mut builder = Builder::new(requests.clone());
     builder
         .http1()
@@ -89,14 +89,14 @@ pub(super) fn builder(context: &Context, requests: &RequestExecutor) -> Builder<
         .auto_date_header(false)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(streams::stream_limit(&context.limits))
+        .max_concurrent_streams(streams::stream_limit(&frontend.raft.limits))
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(HEADERS_BYTES_MAX)
         .max_send_buf_size(SEND_BUFFER_BYTES_MAX)
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
         .max_local_error_reset_streams(ERROR_RESETS_MAX)
-        .keep_alive_interval(context.limits.keepalive)
-        .keep_alive_timeout(context.limits.keepalive);
+        .keep_alive_interval(frontend.raft.limits.keepalive)
+        .keep_alive_timeout(frontend.raft.limits.keepalive);
     builder
 }
 
@@ -112,9 +112,9 @@ pub(super) async fn serve(
     stream: Socket,
     (builder, streams, inline): (Builder<RequestExecutor>, Arc<Streams>, Inline),
     dispatch: Dispatch,
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
 ) -> Ended {
-    let (socket, mut returned) = CountingSocket::new(stream, &streams, &context);
+    let (socket, mut returned) = CountingSocket::new(stream, &streams, &frontend);
     let received = Arc::clone(&socket.received);
     let ended = {
         let connection = builder.serve_connection(
@@ -122,13 +122,13 @@ pub(super) async fn serve(
             dispatch,
         );
         let connection = pin!(connection);
-        let serving = serve_until_end(connection, (&received, &streams), &context);
+        let serving = serve_until_end(connection, &received, &streams, &frontend);
         inline.run_with(pin!(serving)).await
     };
     if ended == Ended::Closed
         && let Ok(stream) = returned.try_recv()
     {
-        linger(stream, &context.draining).await;
+        linger(stream, &frontend.raft.draining).await;
     }
     ended
 }
@@ -142,19 +142,20 @@ type Connection<'a> = hyper_util::server::conn::auto::Connection<
 
 async fn serve_until_end(
     mut connection: Pin<&mut Connection<'_>>,
-    (received, streams): (&AtomicUsize, &Streams),
-    context: &Context,
+    received: &AtomicUsize,
+    streams: &Streams,
+    frontend: &Frontend,
 ) -> Ended {
-    let mut idle = tokio::time::interval(context.limits.idle_timeout);
+    let mut idle = tokio::time::interval(frontend.raft.limits.idle_timeout);
     idle.reset();
     let mut handshake = pin!(sleep(HANDSHAKE_TIME));
-    let mut draining = pin!(context.draining.cancelled());
+    let mut draining = pin!(frontend.raft.draining.cancelled());
     let (mut awaits_handshake, mut is_draining) = (true, false);
     loop {
         tokio::select! {
             result = connection.as_mut() => {
                 if let Err(error) = result {
-                    log::debug!(target: server::LOG_TARGET, "a connection ended: {error}");
+                    log::debug!(target: LOG_TARGET, "a connection ended: {error}");
                 }
                 return Ended::Closed;
             }
@@ -207,7 +208,7 @@ struct CountingSocket {
     /// Dropped as soon as the connection is known not to need it.
     filter: Option<Box<AuthorityFilter>>,
     streams: Arc<Streams>,
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
     received: Arc<AtomicUsize>,
     has_written: bool,
     returned_tx: Option<oneshot::Sender<Socket>>,
@@ -218,14 +219,14 @@ impl CountingSocket {
     fn new(
         stream: Socket,
         streams: &Arc<Streams>,
-        context: &Arc<Context>,
+        frontend: &Arc<Frontend>,
     ) -> (CountingSocket, oneshot::Receiver<Socket>) {
         let (returned_tx, returned_rx) = oneshot::channel();
         let counted = CountingSocket {
             stream: Some(stream),
             filter: Some(Box::new(AuthorityFilter::new())),
             streams: Arc::clone(streams),
-            context: Arc::clone(context),
+            frontend: Arc::clone(frontend),
             received: Arc::new(AtomicUsize::new(0)),
             has_written: false,
             returned_tx: Some(returned_tx),
@@ -239,7 +240,7 @@ impl CountingSocket {
     }
 
     fn count_sent(&self, bytes: usize) -> usize {
-        let sent_bytes = &self.context.metrics.sent_bytes;
+        let sent_bytes = &self.frontend.metrics.sent_bytes;
         sent_bytes.fetch_add(bytes as u64, Relaxed);
         bytes
     }
@@ -275,7 +276,7 @@ impl AsyncRead for CountingSocket {
         let bytes = buffer.filled().len() - before;
         if bytes > 0 {
             self.received.fetch_add(bytes, Relaxed);
-            let received_bytes = &self.context.metrics.received_bytes;
+            let received_bytes = &self.frontend.metrics.received_bytes;
             received_bytes.fetch_add(bytes as u64, Relaxed);
         }
         result

@@ -1,49 +1,31 @@
 //! Routes requests to the gRPC services or the JSON gateway. Also turns a handler panic into an error of that request
 //! alone, and reports oversized messages with etcd's status.
 
+mod caller_body;
 mod gzip;
 mod panics;
 mod status_text;
 
-use crate::raft::access;
-use crate::auth::authenticate::CallerBody;
 use super::connection::{Slot, Slots, Streams, own_task};
-use crate::registry::grpc::CoordinationService;
-use crate::auth::grpc::AuthService;
-use crate::members::grpc::ClusterService;
-use crate::concurrency::grpc::election::ElectionService;
-use crate::kv::grpc::KvService;
-use crate::lease::grpc::LeaseService;
-use crate::concurrency::grpc::lock::LockService;
-use crate::maintenance::grpc::MaintenanceService;
-use crate::watch::grpc::{UnauthenticatedWatch, WatchService};
-use crate::server::gateway::{Gateway, GatewayError};
 use super::health::HealthService;
 use super::metrics::Metrics;
 use super::rpc::Rpc;
-use crate::placement::grpc::PlacementService;
-use super::unary::FastKv;
-use crate::raft::{Context, session};
-use crate::raft::deadline::Deadline;
+use super::rpc::{self, Kind};
+use super::unary::has_fast_path;
 use crate::error::ServiceError;
-use crate::kv::native;
-use crate::raft::caller::Client;
+use crate::raft::Client;
+use crate::raft::Deadline;
+use crate::raft::Raft;
+use crate::raft::session;
+use crate::server::Frontend;
+use crate::server::gateway::{Gateway, GatewayError};
 use axum::Router;
+use caller_body::CallerBody;
 use futures::FutureExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
 use panics::{PanicGuardBody, catch_panic};
-use protocol::etcdserverpb::auth_server::AuthServer;
-use protocol::etcdserverpb::cluster_server::ClusterServer;
-use protocol::etcdserverpb::kv_server::KvServer;
-use protocol::etcdserverpb::lease_server::LeaseServer;
-use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
-use protocol::etcdserverpb::watch_server::WatchServer;
-use protocol::placement::v1::coordination_service_server::CoordinationServiceServer;
-use protocol::placement::v1::kv_service_server::KvServiceServer;
-use protocol::placement::v1::placement_service_server::PlacementServiceServer;
-use protocol::v3electionpb::election_server::ElectionServer;
-use protocol::v3lockpb::lock_server::LockServer;
+use state::auth::{Rejection, Rule};
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -63,16 +45,48 @@ const CODEC_TOO_LARGE: &[u8] = b"Error, decoded message length too large";
 /// Path prefixes of the two high-traffic services.
 const KV_PATH: &str = "/etcdserverpb.KV/";
 const NATIVE_PATH: &str = "/placement.v1.KvService/";
-const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
 
-/// All services of the listener; cheap to clone. The two high-traffic services bypass the router, which costs as much
-/// as all other work between the frame and the handler.
+/// The features' gRPC services.
+pub(crate) struct GrpcServices {
+    /// All services.
+    pub(crate) routes: Routes,
+    /// The two high-traffic services again. They bypass the router, which costs as much as all other work between the
+    /// frame and the handler.
+    pub(crate) kv: Box<dyn DirectRoute>,
+    pub(crate) native: Box<dyn DirectRoute>,
+    pub(crate) refused_watch: RefusedWatch,
+}
+
+/// Builds the service for a Watch call whose user was refused, if the client expects the error inside the stream.
+type RefusedWatch = fn(&Arc<Raft>, Rejection, &HeaderMap) -> Option<Routes>;
+
+/// A service that is called without the router.
+pub(crate) trait DirectRoute: Send + Sync {
+    fn call(&self, dispatch: &Dispatch, request: Request<Body>) -> BoxedResponse;
+}
+
+impl<S> DirectRoute for S
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
+    S: Clone + Send + Sync + 'static,
+{
+    fn call(&self, dispatch: &Dispatch, request: Request<Body>) -> BoxedResponse {
+        match dispatch.frontend.raft.auth().is_enforced() {
+            false => Box::pin(call_service(
+                Arc::clone(&dispatch.frontend),
+                self.clone(),
+                request,
+            )),
+            true => dispatch.authenticated(self.clone(), request),
+        }
+    }
+}
+
+/// All services of the listener; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Dispatch {
-    context: Arc<Context>,
-    kv: FastKv,
-    native: KvServiceServer<native::kv::KvService>,
-    routes: Routes,
+    frontend: Arc<Frontend>,
+    services: Arc<GrpcServices>,
     gateway: Gateway,
     /// The client of the connection that this clone serves.
     client: Arc<Client>,
@@ -94,40 +108,14 @@ pub enum ServicesError {
 type BoxedResponse = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
 impl Dispatch {
-    pub(super) fn new(context: Arc<Context>, pages: Router) -> Result<Dispatch, ServicesError> {
-        let bytes_max = context.limits.message_bytes_max();
-        let service = KvService::new(Arc::clone(&context));
-        let kv = KvServer::new(service.clone()).max_decoding_message_size(bytes_max);
-        let auth = AuthServer::new(AuthService::new(Arc::clone(&context)));
-        let cluster = ClusterServer::new(ClusterService::new(Arc::clone(&context)));
-        let lease = LeaseServer::new(LeaseService::new(Arc::clone(&context)));
-        let maintenance = MaintenanceServer::new(MaintenanceService::new(Arc::clone(&context)));
-        let native = KvServiceServer::new(native::kv::KvService::new(Arc::clone(&context)))
-            .max_decoding_message_size(bytes_max);
-        let watch = WatchServer::new(WatchService::new(Arc::clone(&context)))
-            .max_decoding_message_size(bytes_max);
-        let lock = LockServer::new(LockService::new(Arc::clone(&context)))
-            .max_decoding_message_size(bytes_max);
-        let election = ElectionServer::new(ElectionService::new(Arc::clone(&context)))
-            .max_decoding_message_size(bytes_max);
-        let placement = PlacementServiceServer::new(PlacementService::new(Arc::clone(&context)))
-            .max_decoding_message_size(bytes_max);
-        let coordination = CoordinationService::new(Arc::clone(&context));
-        let coordination =
-            CoordinationServiceServer::new(coordination).max_decoding_message_size(bytes_max);
-        let health = HealthServer::new(HealthService::new(Arc::clone(&context)));
-        // Includes the high-traffic services, so that the router handles their unknown methods.
-        let routes = Routes::new(kv.clone())
-            .add_service(native.clone())
-            .add_service(watch)
-            .add_service(lease)
-            .add_service(auth)
-            .add_service(cluster)
-            .add_service(maintenance)
-            .add_service(lock)
-            .add_service(election)
-            .add_service(placement)
-            .add_service(coordination)
+    pub(super) fn new(
+        frontend: Arc<Frontend>,
+        mut services: GrpcServices,
+        pages: Router,
+    ) -> Result<Dispatch, ServicesError> {
+        let health = HealthServer::new(HealthService::new(Arc::clone(&frontend.raft)));
+        services.routes = services
+            .routes
             .add_service(health)
             .add_service(reflection().build_v1().map_err(ServicesError::Reflection)?)
             .add_service(
@@ -136,13 +124,11 @@ impl Dispatch {
                     .map_err(ServicesError::Reflection)?,
             )
             .prepare();
-        let gateway = Gateway::new(Arc::clone(&context), pages).map_err(ServicesError::Gateway)?;
+        let gateway = Gateway::new(Arc::clone(&frontend), pages).map_err(ServicesError::Gateway)?;
         Ok(Dispatch {
-            streams: Arc::new(Streams::new(&context.limits)),
-            context,
-            kv: FastKv::new(service, kv),
-            native,
-            routes,
+            streams: Arc::new(Streams::new(&frontend.raft.limits)),
+            frontend,
+            services: Arc::new(services),
             gateway,
             client: Arc::default(),
         })
@@ -163,38 +149,37 @@ impl Dispatch {
     /// Handles a gRPC request from the socket or from the gateway.
     pub(crate) fn rpc(&self, request: Request<Body>) -> BoxedResponse {
         let path = request.uri().path();
-        let context = Arc::clone(&self.context);
-        let client = || Arc::clone(&self.client);
-        let is_enforced = context.auth().is_enforced();
         if path.starts_with(KV_PATH) {
-            let kv = self.kv.clone();
-            match is_enforced {
-                false => Box::pin(call_service(context, kv, request)),
-                true => Box::pin(call_authenticated(context, client(), kv, request)),
-            }
+            self.services.kv.call(self, request)
         } else if path.starts_with(NATIVE_PATH) {
-            let native = self.native.clone();
-            match is_enforced {
-                false => Box::pin(call_service(context, native, request)),
-                true => Box::pin(call_authenticated(context, client(), native, request)),
-            }
+            self.services.native.call(self, request)
         } else {
             // Always track the caller here: the audit log covers these services.
-            Box::pin(call_authenticated(
-                context,
-                client(),
-                self.routes.clone(),
-                request,
-            ))
+            self.authenticated(self.services.routes.clone(), request)
         }
+    }
+
+    fn authenticated<S>(&self, service: S, request: Request<Body>) -> BoxedResponse
+    where
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
+        S: Send + 'static,
+    {
+        let (frontend, client) = (Arc::clone(&self.frontend), Arc::clone(&self.client));
+        Box::pin(call_authenticated(
+            frontend,
+            client,
+            self.services.refused_watch,
+            service,
+            request,
+        ))
     }
 
     /// Handles a gRPC request from the socket.
     fn grpc(&self, request: Request<Body>) -> BoxedResponse {
         if gzip::is_used(&request) {
-            let bytes_max = self.context.limits.message_bytes_max();
+            let bytes_max = self.frontend.raft.limits.message_bytes_max();
             in_own_task(self.rpc(gzip::decompressed(request, bytes_max)))
-        } else if FastKv::has_fast_path(request.uri().path()) {
+        } else if has_fast_path(request.uri().path()) {
             self.rpc(request)
         } else {
             in_own_task(self.rpc(request))
@@ -206,16 +191,16 @@ impl Dispatch {
         let (started, uri) = (Instant::now(), request.uri().clone());
         match self.streams.slots.wait(request).await {
             Ok((_slot, request)) => self.grpc(request).await,
-            Err(failure) => reject(&self.context, uri.path(), started, failure),
+            Err(failure) => reject(&self.frontend, uri.path(), started, failure),
         }
     }
 
     /// Handles a non-gRPC request. The services catch their own panics; this catches those of the gateway.
     fn plain(&self, request: Request<Body>) -> BoxedResponse {
-        let (context, gateway) = (Arc::clone(&self.context), self.gateway.clone());
+        let (frontend, gateway) = (Arc::clone(&self.frontend), self.gateway.clone());
         let handler = gateway.handle(self.clone(), request);
         Box::pin(async move {
-            let response = catch_panic(&context.metrics, handler).await;
+            let response = catch_panic(&frontend.metrics, handler).await;
             response.unwrap_or_else(|| {
                 let mut broken = Response::new(Body::empty());
                 *broken.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
@@ -283,8 +268,9 @@ fn in_own_task(handler: BoxedResponse) -> BoxedResponse {
 
 /// Authenticates the request, then calls `service` as that caller.
 async fn call_authenticated<S>(
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
     client: Arc<Client>,
+    refused_watch: RefusedWatch,
     service: S,
     request: Request<Body>,
 ) -> Response<Body>
@@ -293,31 +279,39 @@ where
 {
     let started = Instant::now();
     let path = request.uri().path();
-    let what = Some(path).filter(|path| !super::rules::is_read_only(path));
-    let admission = context.authenticate((context.rule(path), what), request.headers(), &client);
+    let rpc = Rpc::from_path(path);
+    let what = (rpc.map(Rpc::kind) != Some(Kind::Query)).then_some(path);
+    let rule = match rpc {
+        Some(Rpc::Status) if frontend.anonymous_status => Rule::Public,
+        _ => rpc::rule(path),
+    };
+    let admission = frontend
+        .authenticator
+        .authenticate(rule, what, request.headers(), &client);
     match admission.await {
         Ok(caller) => {
-            let handler = Arc::clone(&caller).serve(call_service(context, service, request));
+            let handler = Arc::clone(&caller).serve(call_service(frontend, service, request));
             CallerBody::wrap(caller, handler.await)
         }
-        Err(ServiceError::Auth(refusal)) if path == WATCH_PATH => {
+        Err(ServiceError::Auth(refusal)) if rpc == Some(Rpc::Watch) => {
             // Counts as a rejected call, even if the error is delivered inside the stream.
-            let failed = reject(&context, path, started, refusal.into());
-            let Some(watch) = UnauthenticatedWatch::new(&context, refusal, request.headers())
-            else {
+            let failed = reject(&frontend, path, started, refusal.into());
+            let Some(mut watch) = refused_watch(&frontend.raft, refusal, request.headers()) else {
                 return failed;
             };
-            let bytes_max = context.limits.message_bytes_max();
-            let mut watch = WatchServer::new(watch).max_decoding_message_size(bytes_max);
-            let response = Box::pin(guarded(&context.metrics, watch.call(request))).await;
-            PanicGuardBody::wrap(context, response)
+            let response = Box::pin(guarded(
+                &frontend.metrics,
+                Service::call(&mut watch, request),
+            ))
+            .await;
+            PanicGuardBody::wrap(frontend, response)
         }
-        Err(failure) => reject(&context, path, started, failure),
+        Err(failure) => reject(&frontend, path, started, failure),
     }
 }
 
 async fn call_service<S>(
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
     mut service: S,
     request: Request<Body>,
 ) -> Response<Body>
@@ -325,23 +319,23 @@ where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
     let started = Instant::now();
-    if let Err(failure) = wait_for_min_revision(&context, request.headers()).await {
-        return reject(&context, request.uri().path(), started, failure);
+    if let Err(failure) = wait_for_min_revision(&frontend, request.headers()).await {
+        return reject(&frontend, request.uri().path(), started, failure);
     }
-    let response = guarded(&context.metrics, service.call(request)).await;
-    PanicGuardBody::wrap(context, response)
+    let response = guarded(&frontend.metrics, service.call(request)).await;
+    PanicGuardBody::wrap(frontend, response)
 }
 
 /// Rejects a call before it reaches its service, and records it in the RPC metrics.
 fn reject(
-    context: &Context,
+    frontend: &Frontend,
     path: &str,
     started: Instant,
     failure: ServiceError,
 ) -> Response<Body> {
     let status = failure.into_etcd_status();
     if let Some(rpc) = Rpc::from_path(path) {
-        let calls = context.metrics.rpc(rpc);
+        let calls = frontend.metrics.rpc(rpc);
         calls.begin();
         calls.end(status.code(), started.elapsed());
     }
@@ -349,12 +343,15 @@ fn reject(
 }
 
 /// Waits until this member has applied the request's minimum revision.
-async fn wait_for_min_revision(context: &Context, headers: &HeaderMap) -> Result<(), ServiceError> {
+async fn wait_for_min_revision(
+    frontend: &Frontend,
+    headers: &HeaderMap,
+) -> Result<(), ServiceError> {
     let Some(revision) = session::min_revision(headers)? else {
         return Ok(());
     };
-    let deadline = Deadline::of_headers(headers, context.limits.request_timeout);
-    context.reached(revision, deadline).await
+    let deadline = Deadline::of_headers(headers, frontend.raft.limits.request_timeout);
+    frontend.raft.reached(revision, deadline).await
 }
 
 /// Awaits a handler and turns a panic into an error response.

@@ -2,12 +2,11 @@
 //! when this member loses its leader.
 
 use super::call::Call;
-use crate::raft::Context;
 use crate::error::{Outcome, ServiceError};
+use crate::raft::Raft;
 use futures::{Stream, stream};
 use std::pin::Pin;
 use std::sync::Arc;
-use tokio::time::timeout;
 use tonic::{Code, Status};
 
 /// A response stream.
@@ -22,7 +21,7 @@ pub(crate) trait Source: Send + 'static {
 }
 
 struct Watch<T> {
-    context: Arc<Context>,
+    raft: Arc<Raft>,
     call: Call,
     source: T,
 }
@@ -35,9 +34,9 @@ impl<T> Drop for Watch<T> {
 }
 
 /// Builds the response stream for `source`.
-pub(crate) fn feed<T: Source>(context: Arc<Context>, call: Call, source: T) -> Feed<T::Message> {
+pub(crate) fn feed<T: Source>(call: Call, source: T) -> Feed<T::Message> {
     let watch = Watch {
-        context,
+        raft: Arc::clone(&call.frontend().raft),
         call,
         source,
     };
@@ -61,33 +60,20 @@ async fn next<T: Source>(
 impl<T: Source> Watch<T> {
     /// Returns the next message, or the error that ends the stream.
     async fn message(&mut self) -> Result<T::Message, ServiceError> {
-        let context = &self.context;
+        let raft = &self.raft;
         let next_message = async {
             let message = self.source.message().await;
             // Wait for users and roles, which are unavailable while a snapshot is being installed.
-            context.auth().known().await;
-            context.reauthorize()?;
-            context.check_integrity()?;
+            raft.auth().known().await;
+            raft.reauthorize()?;
+            raft.check_integrity()?;
             message.ok_or(ServiceError::Stopping(Outcome::NotApplied))
         };
         tokio::select! {
             biased;
-            () = context.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
+            () = raft.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
             result = next_message => result,
-            () = context.leader_lost() => Err(ServiceError::NoLeader),
-        }
-    }
-}
-
-impl Context {
-    /// Resolves once this member has had no leader for longer than an election takes. It may be partitioned and missing
-    /// updates.
-    pub(crate) async fn leader_lost(&self) {
-        loop {
-            let changed = timeout(self.leader_wait, self.handle.leader_changed()).await;
-            if changed.is_err() && self.handle.status().leader.is_none() {
-                return;
-            }
+            () = raft.leader_lost() => Err(ServiceError::NoLeader),
         }
     }
 }

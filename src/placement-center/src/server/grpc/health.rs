@@ -1,8 +1,8 @@
 //! `grpc.health.v1`. A service is SERVING while this member has a leader, is not shutting down and is not corrupt.
 //! Without a leader it could serve only serializable reads.
 
-use crate::raft::Context;
 use super::rpc::Rpc;
+use crate::raft::Raft;
 use futures::stream::{self, Stream};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,23 +23,21 @@ fn is_known(service: &str) -> bool {
 /// The service.
 #[derive(Clone)]
 pub(super) struct HealthService {
-    context: Arc<Context>,
+    raft: Arc<Raft>,
 }
 
 impl HealthService {
-    pub(super) fn new(context: Arc<Context>) -> HealthService {
-        HealthService { context }
+    pub(super) fn new(raft: Arc<Raft>) -> HealthService {
+        HealthService { raft }
     }
 }
 
-impl Context {
-    fn serving_status(&self) -> ServingStatus {
-        let has_leader = self.handle.status().leader.is_some();
-        if has_leader && !self.draining.is_cancelled() && self.corruption().is_none() {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        }
+fn serving_status(raft: &Raft) -> ServingStatus {
+    let has_leader = raft.handle.status().leader.is_some();
+    if has_leader && !raft.draining.is_cancelled() && raft.corruption().is_none() {
+        ServingStatus::Serving
+    } else {
+        ServingStatus::NotServing
     }
 }
 
@@ -62,7 +60,7 @@ impl Health for HealthService {
         if !is_known(&request.get_ref().service) {
             return Err(Status::not_found("service is not known"));
         }
-        Ok(Response::new(response(self.context.serving_status())))
+        Ok(Response::new(response(serving_status(&self.raft))))
     }
 
     async fn watch(
@@ -70,30 +68,30 @@ impl Health for HealthService {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<WatchStream>, Status> {
         let is_known = is_known(&request.get_ref().service);
-        let first = (Arc::clone(&self.context), is_known, None);
+        let first = (Arc::clone(&self.raft), is_known, None);
         Ok(Response::new(Box::pin(stream::unfold(first, next))))
     }
 }
 
-type Watch = (Arc<Context>, bool, Option<ServingStatus>);
+type Watch = (Arc<Raft>, bool, Option<ServingStatus>);
 
 /// The next status that differs from the one sent last; the end when the listener drains.
 async fn next(
-    (context, is_known, sent): Watch,
+    (raft, is_known, sent): Watch,
 ) -> Option<(Result<HealthCheckResponse, Status>, Watch)> {
     let current = || {
         if is_known {
-            context.serving_status()
+            serving_status(&raft)
         } else {
             ServingStatus::ServiceUnknown
         }
     };
     while Some(current()) == sent {
         tokio::select! {
-            () = context.draining.cancelled() => return None,
+            () = raft.draining.cancelled() => return None,
             () = tokio::time::sleep(WATCH_INTERVAL) => {}
         }
     }
     let status = current();
-    Some((Ok(response(status)), (context, is_known, Some(status))))
+    Some((Ok(response(status)), (raft, is_known, Some(status))))
 }

@@ -1,11 +1,9 @@
 //! Metrics of the gRPC services, as plain atomics: recording costs a few uncontended additions, and reading blocks no
 //! request. The metrics page formats them.
 
-
 use super::rpc::Rpc;
 
 use parking_lot::Mutex;
-use super::rpc::RPC_COUNT;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -23,7 +21,7 @@ pub const LATENCY_BOUNDS_MICROS: [u64; 14] = [
 
 /// Metrics of one RPC.
 #[derive(Debug, Default)]
-pub struct RpcMetrics {
+pub(crate) struct RpcMetrics {
     handled: [AtomicU64; CODE_COUNT],
     buckets: [AtomicU64; LATENCY_BOUNDS_MICROS.len()],
     micros_total: AtomicU64,
@@ -32,34 +30,35 @@ pub struct RpcMetrics {
 
 impl RpcMetrics {
     /// Calls completed with `code`.
-    pub fn handled(&self, code: Code) -> u64 {
+    pub(crate) fn handled(&self, code: Code) -> u64 {
         self.handled[code as usize].load(Relaxed)
     }
 
     /// Calls completed with any code.
-    pub fn handled_total(&self) -> u64 {
+    pub(crate) fn handled_total(&self) -> u64 {
         self.handled.iter().map(|count| count.load(Relaxed)).sum()
     }
 
     /// Calls started.
-    pub fn started(&self) -> u64 {
+    pub(crate) fn started(&self) -> u64 {
         self.started.load(Relaxed)
     }
 
     /// Calls started but not completed.
-    pub fn in_flight(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn in_flight(&self) -> u64 {
         // Read completions first, so that a call between the two reads cannot make the result negative.
         let handled = self.handled_total();
         self.started().saturating_sub(handled)
     }
 
     /// Calls per bucket of [`LATENCY_BOUNDS_MICROS`]; not cumulative.
-    pub fn latency(&self) -> [u64; LATENCY_BOUNDS_MICROS.len()] {
+    pub(crate) fn latency(&self) -> [u64; LATENCY_BOUNDS_MICROS.len()] {
         std::array::from_fn(|bucket| self.buckets[bucket].load(Relaxed))
     }
 
     /// Total duration of completed calls.
-    pub fn micros_total(&self) -> u64 {
+    pub(crate) fn micros_total(&self) -> u64 {
         self.micros_total.load(Relaxed)
     }
 
@@ -80,7 +79,7 @@ impl RpcMetrics {
 
 /// Metrics of all RPCs, in the order of [`Rpc::ALL`].
 #[derive(Debug)]
-struct Rpcs([RpcMetrics; RPC_COUNT]);
+struct Rpcs([RpcMetrics; Rpc::ALL.len()]);
 
 impl Default for Rpcs {
     fn default() -> Self {
@@ -90,7 +89,7 @@ impl Default for Rpcs {
 
 /// Metrics of all gRPC services of this member.
 #[derive(Debug, Default)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     rpcs: Rpcs,
     /// Operations of Pipeline streams answered with a result.
     pub pipeline_operations: AtomicU64,
@@ -118,7 +117,7 @@ pub struct Metrics {
 
 impl Metrics {
     /// Metrics of one RPC.
-    pub fn rpc(&self, rpc: Rpc) -> &RpcMetrics {
+    pub(crate) fn rpc(&self, rpc: Rpc) -> &RpcMetrics {
         &self.rpcs.0[rpc as usize]
     }
 
@@ -129,7 +128,7 @@ impl Metrics {
     }
 
     /// Round-trip times to a member, if any probe succeeded.
-    pub fn round_trips(&self, member: u64) -> Option<Arc<RpcMetrics>> {
+    pub(crate) fn round_trips(&self, member: u64) -> Option<Arc<RpcMetrics>> {
         self.round_trips.lock().get(&member).cloned()
     }
 
@@ -139,7 +138,7 @@ impl Metrics {
     }
 
     /// Requests that the JSON gateway itself rejected, by HTTP status.
-    pub fn refused_by_gateway(&self) -> BTreeMap<u16, u64> {
+    pub(crate) fn refused_by_gateway(&self) -> BTreeMap<u16, u64> {
         self.refused_by_gateway.lock().clone()
     }
 }
@@ -147,13 +146,6 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn rpc_list_is_in_enum_order() {
-        for (index, rpc) in Rpc::ALL.into_iter().enumerate() {
-            assert_eq!(rpc as usize, index, "{rpc:?}");
-        }
-    }
 
     #[test]
     fn call_is_counted_in_one_bucket_and_one_code() {

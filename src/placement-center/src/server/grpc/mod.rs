@@ -1,6 +1,5 @@
 //! The gRPC listener: limits connections, owns their tasks, and drains them on shutdown.
 
-pub(crate) mod rules;
 pub(crate) mod call;
 mod connection;
 pub(crate) mod dispatch;
@@ -8,16 +7,18 @@ pub(crate) mod feed;
 mod health;
 pub mod metrics;
 pub(crate) mod rpc;
-mod unary;
+pub(crate) mod unary;
 
-use connection::{Ended, RequestExecutor, WRITE_TIME};
-use dispatch::{Dispatch, ServicesError};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
-use crate::raft::caller::Client;
-use replica::guests::ConnectionLimiter;
+use super::Frontend;
+use crate::raft::Client;
+use crate::raft::Deadline;
+use crate::raft::Raft;
 use crate::tls::{AcceptedClient, ClientAcceptor, Refused};
 use axum::Router;
+use connection::{Ended, RequestExecutor, WRITE_TIME};
+use dispatch::GrpcServices;
+use dispatch::{Dispatch, ServicesError};
+use replica::guests::ConnectionLimiter;
 use replica::{accept_failed, prepare};
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -28,6 +29,23 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
+
+/// A feature's service as a gRPC service. Each feature implements the generated server traits for it.
+pub(crate) struct Grpc<S> {
+    pub(crate) frontend: Arc<Frontend>,
+    pub(crate) raft: Arc<Raft>,
+    pub(crate) service: Arc<S>,
+}
+
+impl<S> Grpc<S> {
+    pub(crate) fn new(frontend: &Arc<Frontend>, service: &Arc<S>) -> Grpc<S> {
+        Grpc {
+            frontend: Arc::clone(frontend),
+            raft: Arc::clone(&frontend.raft),
+            service: Arc::clone(service),
+        }
+    }
+}
 
 /// Where this listener logs.
 pub(crate) const LOG_TARGET: &str = "grpc";
@@ -41,25 +59,26 @@ const CLOSE_TIME: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// The services cannot be built. Nothing has been served then.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
     door: ClientAcceptor,
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
+    services: GrpcServices,
     pages: Router,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServicesError> {
     let requests = TaskTracker::new();
     let mut connections = Connections {
         door,
-        dispatch: Dispatch::new(Arc::clone(&context), pages)?,
+        dispatch: Dispatch::new(Arc::clone(&frontend), services, pages)?,
         requests: requests.clone(),
         running: JoinSet::new(),
-        permits: Arc::new(Semaphore::new(context.limits.connections_max)),
+        permits: Arc::new(Semaphore::new(frontend.raft.limits.connections_max)),
         guests: ConnectionLimiter::new(
-            context.limits.connections_max,
-            context.limits.connections_per_address_max,
+            frontend.raft.limits.connections_max,
+            frontend.raft.limits.connections_per_address_max,
         ),
-        context: Arc::clone(&context),
+        frontend: Arc::clone(&frontend),
     };
     {
         let mut shutdown = pin!(shutdown);
@@ -72,15 +91,15 @@ pub async fn serve(
             }
         }
     }
-    context.draining.cancel();
+    frontend.raft.draining.cancel();
     requests.close();
-    let deadline = Deadline::after(context.limits.shutdown_timeout);
+    let deadline = Deadline::after(frontend.raft.limits.shutdown_timeout);
     if deadline
-        .within(&context.abort, connections.join())
+        .within(&frontend.raft.abort, connections.join())
         .await
         .is_err()
     {
-        context.abort.cancel();
+        frontend.raft.abort.cancel();
         if tokio::time::timeout(CLOSE_TIME, connections.join())
             .await
             .is_err()
@@ -95,7 +114,7 @@ pub async fn serve(
         .await
         .is_err()
     {
-        context.abort.cancel();
+        frontend.raft.abort.cancel();
         if tokio::time::timeout(CLOSE_TIME, requests.wait())
             .await
             .is_err()
@@ -129,7 +148,7 @@ async fn accept(
 
 struct Connections {
     door: ClientAcceptor,
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
     dispatch: Dispatch,
     requests: TaskTracker,
     running: JoinSet<Ended>,
@@ -143,27 +162,27 @@ impl Connections {
         (stream, address): (TcpStream, SocketAddr),
         permit: Option<OwnedSemaphorePermit>,
     ) {
-        let context = Arc::clone(&self.context);
+        let frontend = Arc::clone(&self.frontend);
         // Close silently: no response is possible before the client has sent a request, and it will retry.
         let guest = match self.guests.enter(address.ip()) {
             Ok(guest) => guest,
             Err(full) => {
-                context.metrics.connections_refused.fetch_add(1, Relaxed);
+                frontend.metrics.connections_refused.fetch_add(1, Relaxed);
                 log::debug!(target: LOG_TARGET, "rejected a connection from {address}: {full}");
                 return;
             }
         };
-        context.metrics.connections_accepted.fetch_add(1, Relaxed);
-        context.metrics.connections.fetch_add(1, Relaxed);
-        let (executor, inline) = RequestExecutor::new(self.requests.clone(), &context.limits);
-        let builder = connection::builder(&context, &executor);
+        frontend.metrics.connections_accepted.fetch_add(1, Relaxed);
+        frontend.metrics.connections.fetch_add(1, Relaxed);
+        let (executor, inline) = RequestExecutor::new(self.requests.clone(), &frontend.raft.limits);
+        let builder = connection::builder(&frontend, &executor);
         let (door, dispatch) = (self.door.clone(), self.dispatch.clone());
         self.running.spawn(async move {
             let _permits = (permit, guest);
-            let _open = OpenConnectionGuard(Arc::clone(&context));
+            let _open = OpenConnectionGuard(Arc::clone(&frontend));
             let entered = tokio::select! {
                 entered = door.enter(stream) => entered,
-                () = context.draining.cancelled() => return Ended::Closed,
+                () = frontend.raft.draining.cancelled() => return Ended::Closed,
             };
             match entered {
                 Ok(AcceptedClient {
@@ -178,7 +197,7 @@ impl Connections {
                     let dispatch = dispatch.for_client(client, executor.streams());
                     let http = (builder, executor.streams(), inline);
                     tokio::select! {
-                        ended = connection::serve(socket, http, dispatch, context) => ended,
+                        ended = connection::serve(socket, http, dispatch, frontend) => ended,
                         () = standing.revoked() => {
                             log::info!(target: LOG_TARGET, "disconnected {address}: its certificate was revoked");
                             Ended::Closed
@@ -198,13 +217,13 @@ impl Connections {
         match ended {
             Ok(Ended::Closed) => {}
             Ok(Ended::HandshakeTimedOut) => {
-                self.context
+                self.frontend
                     .metrics
                     .handshakes_timed_out
                     .fetch_add(1, Relaxed);
             }
             Err(error) => {
-                self.context.metrics.panics.fetch_add(1, Relaxed);
+                self.frontend.metrics.panics.fetch_add(1, Relaxed);
                 log::error!(target: LOG_TARGET, "a connection's task failed: {error}");
             }
         }
@@ -219,7 +238,7 @@ impl Connections {
 }
 
 /// Decrements the connection gauge on drop.
-struct OpenConnectionGuard(Arc<Context>);
+struct OpenConnectionGuard(Arc<Frontend>);
 
 impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {

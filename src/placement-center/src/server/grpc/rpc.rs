@@ -1,433 +1,248 @@
-//! The RPCs that have metrics, named as in the .proto files.
+//! The table of all RPCs: path, access rule and kind. Metrics are labelled from it. A test checks it against the .proto
+//! files, and a path that is not listed requires `root`.
 
-/// The RPCs this server counts.
+use state::auth::Rule;
+
+/// How an RPC behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rpc {
-    /// etcd: read a range.
-    Range,
-    /// etcd: read a range in chunks.
-    RangeStream,
-    /// etcd: write a key.
-    Put,
-    /// etcd: delete a range.
-    DeleteRange,
-    /// etcd: run a transaction.
-    Txn,
-    /// etcd: compact history.
-    Compact,
-    /// etcd: add a member.
-    MemberAdd,
-    /// etcd: remove a member.
-    MemberRemove,
-    /// etcd: change a member's peer URL.
-    MemberUpdate,
-    /// etcd: make a learner a voter.
-    MemberPromote,
-    /// etcd: watch keys.
-    Watch,
-    /// etcd: grant a lease.
-    LeaseGrant,
-    /// etcd: revoke a lease.
-    LeaseRevoke,
-    /// etcd: renew leases.
-    LeaseKeepAlive,
-    /// etcd: remaining time of a lease.
-    LeaseTimeToLive,
-    /// etcd: list leases.
-    LeaseLeases,
-    /// etcd: list the members.
-    MemberList,
-    /// etcd: list alarms.
-    Alarm,
-    /// etcd: state of this member.
-    Status,
-    /// etcd: reclaim disk space.
-    Defragment,
-    /// etcd: hash of everything.
-    Hash,
-    /// etcd: hash of the keys and their history.
-    HashKV,
-    /// etcd: make a backup.
-    Snapshot,
-    /// etcd: transfer Raft leadership.
-    MoveLeader,
-    /// etcd: downgrade the cluster.
-    Downgrade,
-    /// etcd: take a lock.
-    Lock,
-    /// etcd: give up a lock.
-    Unlock,
-    /// etcd: become the leader.
-    Campaign,
-    /// etcd: update the leader's value.
-    Proclaim,
-    /// etcd: get an election's leader.
-    Leader,
-    /// etcd: follow the leaders.
-    Observe,
-    /// etcd: give up leadership.
-    Resign,
-    /// etcd: enable authentication.
-    AuthEnable,
-    /// etcd: disable authentication.
-    AuthDisable,
-    /// etcd: whether authentication is enabled.
-    AuthStatus,
-    /// etcd: log in.
-    Authenticate,
-    /// etcd: add a user.
-    UserAdd,
-    /// etcd: roles of a user.
-    UserGet,
-    /// etcd: list users.
-    UserList,
-    /// etcd: delete a user.
-    UserDelete,
-    /// etcd: set a password.
-    UserChangePassword,
-    /// etcd: grant a role.
-    UserGrantRole,
-    /// etcd: revoke a role.
-    UserRevokeRole,
-    /// etcd: add a role.
-    RoleAdd,
-    /// etcd: permissions of a role.
-    RoleGet,
-    /// etcd: list roles.
-    RoleList,
-    /// etcd: delete a role.
-    RoleDelete,
-    /// etcd: grant a permission.
-    RoleGrantPermission,
-    /// etcd: revoke a permission.
-    RoleRevokePermission,
-    /// Native: write a key.
-    Set,
-    /// Native: read a key.
-    Get,
-    /// Native: delete a key.
-    Delete,
-    /// Native: whether a key exists.
-    Exists,
-    /// Native: list keys a page at a time.
-    ListPrefix,
-    /// Native: many operations on one stream.
-    Pipeline,
-    /// Placement: create a cluster.
-    CreateCluster,
-    /// Placement: list the clusters.
-    ListClusters,
-    /// Placement: set the limits on concurrent moves.
-    SetLimits,
-    /// Placement: register a broker.
-    RegisterNode,
-    /// Placement: request a controlled shutdown.
-    RequestShutdown,
-    /// Placement: remove a broker.
-    UnregisterNode,
-    /// Placement: list brokers.
-    ListNodes,
-    /// Placement: update a broker.
-    UpdateNode,
-    /// Placement: create a shard group.
-    CreateGroup,
-    /// Placement: read a group.
-    GetGroup,
-    /// Placement: list groups.
-    ListGroups,
-    /// Placement: change a group.
-    UpdateGroup,
-    /// Placement: remove a group.
-    DeleteGroup,
-    /// Placement: read a shard.
-    GetShard,
-    /// Placement: list shards.
-    ListShards,
-    /// Placement: from a key to its shard.
-    LocateKey,
-    /// Placement: a leader proposes an in-sync set.
-    ReportIsr,
-    /// Placement: report a replica's progress.
-    ReportReplica,
-    /// Placement: transfer a shard's leadership.
-    TransferLeader,
-    /// Placement: report the log ends of leaderless shards.
-    ReportLogEnds,
-    /// Placement: approve an unclean election.
-    RecoverShard,
-    /// Placement: report a finished log recovery.
-    ReportRecovered,
-    /// Placement: list operators.
-    ListOperators,
-    /// Placement: cancel an operator.
-    CancelOperator,
-    /// Placement: read the broker configuration.
-    GetConfig,
-    /// Placement: change the broker configuration.
-    SetConfig,
-    /// Placement: heartbeats of a broker.
-    Heartbeat,
-    /// Placement: watch a cluster.
-    WatchCluster,
-    /// Placement: set the balance mode.
-    SetBalance,
-    /// Placement: delete a cluster.
-    DeleteCluster,
-    /// Placement: which unassigned replicas may be deleted.
-    ReportStrayReplicas,
-    /// Placement: explain a shard's placement.
-    ExplainShard,
-    /// Placement: simulate a scenario.
-    Simulate,
-    /// Placement: compute a move plan.
-    MakePlan,
-    /// Placement: list plans.
-    ListPlans,
-    /// Placement: read a plan.
-    GetPlan,
-    /// Placement: approve a plan.
-    ApprovePlan,
-    /// Placement: cancel a plan.
-    CancelPlan,
-    /// Placement: plan the reverse of a plan.
-    RevertPlan,
-    /// Placement: from a key without a shard to its owners.
-    LocateOwner,
-    /// Placement: move a replica.
-    MoveReplica,
-    /// Coordination: acquire a name, a lock or leadership.
-    Acquire,
-    /// Coordination: release a name, a lock or leadership.
-    Release,
-    /// Coordination: add an instance to a service.
-    RegisterInstance,
-    /// Coordination: remove an instance.
-    UnregisterInstance,
-    /// Coordination: configure a service's health check.
-    SetService,
-    /// Coordination: add to a counter.
-    AddCounter,
-    /// Coordination: broadcast to all brokers.
-    Publish,
-    /// Coordination: acknowledge a broadcast.
-    Acknowledge,
-    /// Coordination: start a rolling restart.
-    StartRestart,
-    /// Coordination: stop a rolling restart.
-    StopRestart,
-    /// Coordination: list a registry.
-    ListRegistry,
-    /// Coordination: watch a registry.
-    WatchRegistry,
+pub(crate) enum Kind {
+    Unary,
+    /// Unary, for `root`, and read-only. A denied call is not audited, so that a polling client cannot fill the log.
+    Query,
+    /// Unary, but may wait for another client. It does not count against the limit of requests per connection.
+    Waiting,
+    ServerStream,
+    BidiStream,
 }
 
-/// The number of RPCs.
-pub(super) const RPC_COUNT: usize = 108;
+macro_rules! rpcs {
+    ($($service:literal { $($method:ident: $rule:ident, $kind:ident;)* })*) => {
+        /// An RPC, named as in its .proto file.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Rpc {
+            $($($method,)*)*
+        }
+
+        /// Service, method, rule and kind, in the order of [`Rpc`].
+        const TABLE: &[(&str, &str, Rule, Kind)] = &[$($(($service, stringify!($method), Rule::$rule, Kind::$kind),)*)*];
+
+        impl Rpc {
+            pub(crate) const ALL: [Rpc; TABLE.len()] = [$($(Rpc::$method,)*)*];
+
+            pub(crate) fn from_path(path: &str) -> Option<Rpc> {
+                match path {
+                    $($(concat!("/", $service, "/", stringify!($method)) => Some(Rpc::$method),)*)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+rpcs! {
+    "etcdserverpb.KV" {
+        Range: User, Unary;
+        Put: User, Unary;
+        Txn: User, Unary;
+        DeleteRange: User, Unary;
+        RangeStream: User, ServerStream;
+        Compact: Root, Unary;
+    }
+    "placement.v1.KvService" {
+        Get: User, Unary;
+        Set: User, Unary;
+        Delete: User, Unary;
+        Exists: User, Unary;
+        ListPrefix: User, Unary;
+        Pipeline: User, BidiStream;
+    }
+    "etcdserverpb.Watch" {
+        Watch: User, BidiStream;
+    }
+    "etcdserverpb.Lease" {
+        LeaseGrant: User, Unary;
+        LeaseRevoke: User, Unary;
+        LeaseKeepAlive: User, BidiStream;
+        LeaseTimeToLive: User, Unary;
+        LeaseLeases: User, Unary;
+    }
+    "v3lockpb.Lock" {
+        Lock: User, Waiting;
+        Unlock: User, Unary;
+    }
+    "v3electionpb.Election" {
+        Campaign: User, Waiting;
+        Proclaim: User, Unary;
+        Leader: User, Unary;
+        Observe: User, ServerStream;
+        Resign: User, Unary;
+    }
+    "placement.v1.PlacementService" {
+        RegisterNode: Broker, Unary;
+        Heartbeat: Broker, BidiStream;
+        RequestShutdown: Broker, Unary;
+        WatchCluster: User, ServerStream;
+        ReportIsr: Broker, Unary;
+        ReportReplica: Broker, Unary;
+        ReportLogEnds: Broker, Unary;
+        ReportStrayReplicas: Broker, Unary;
+        ReportRecovered: Broker, Unary;
+        GetConfig: User, Unary;
+        ListClusters: User, Unary;
+        ListNodes: User, Unary;
+        GetGroup: User, Unary;
+        ListGroups: User, Unary;
+        GetShard: User, Unary;
+        ListShards: User, Unary;
+        LocateKey: User, Unary;
+        LocateOwner: User, Unary;
+        ListOperators: User, Unary;
+        ExplainShard: User, Unary;
+        ListPlans: User, Unary;
+        GetPlan: User, Unary;
+        CreateCluster: Root, Unary;
+        SetLimits: Root, Unary;
+        UnregisterNode: Root, Unary;
+        UpdateNode: Root, Unary;
+        CreateGroup: Root, Unary;
+        UpdateGroup: Root, Unary;
+        DeleteGroup: Root, Unary;
+        TransferLeader: Root, Unary;
+        RecoverShard: Root, Unary;
+        MoveReplica: Root, Unary;
+        CancelOperator: Root, Unary;
+        SetConfig: Root, Unary;
+        DeleteCluster: Root, Unary;
+        SetBalance: Root, Unary;
+        Simulate: Root, Query;
+        MakePlan: Root, Unary;
+        ApprovePlan: Root, Unary;
+        CancelPlan: Root, Unary;
+        RevertPlan: Root, Unary;
+    }
+    "placement.v1.CoordinationService" {
+        Acquire: User, Waiting;
+        Release: User, Unary;
+        RegisterInstance: User, Unary;
+        UnregisterInstance: User, Unary;
+        AddCounter: User, Unary;
+        Acknowledge: User, Unary;
+        ListRegistry: User, Unary;
+        WatchRegistry: User, ServerStream;
+        SetService: Root, Unary;
+        Publish: Root, Unary;
+        StartRestart: Root, Unary;
+        StopRestart: Root, Unary;
+    }
+    "etcdserverpb.Cluster" {
+        MemberList: User, Unary;
+        MemberAdd: Root, Unary;
+        MemberRemove: Root, Unary;
+        MemberUpdate: Root, Unary;
+        MemberPromote: Root, Unary;
+    }
+    "etcdserverpb.Maintenance" {
+        Alarm: User, Unary;
+        Status: User, Unary;
+        Defragment: Root, Unary;
+        Hash: Root, Query;
+        HashKV: Root, Query;
+        Snapshot: Root, ServerStream;
+        MoveLeader: Root, Unary;
+        Downgrade: Root, Unary;
+    }
+    "etcdserverpb.Auth" {
+        Authenticate: Public, Unary;
+        AuthStatus: Public, Unary;
+        AuthEnable: Root, Unary;
+        AuthDisable: Root, Unary;
+        UserGet: User, Unary;
+        RoleGet: User, Unary;
+        UserAdd: Root, Unary;
+        UserList: Root, Query;
+        UserDelete: Root, Unary;
+        UserChangePassword: Root, Unary;
+        UserGrantRole: Root, Unary;
+        UserRevokeRole: Root, Unary;
+        RoleAdd: Root, Unary;
+        RoleList: Root, Query;
+        RoleDelete: Root, Unary;
+        RoleGrantPermission: Root, Unary;
+        RoleRevokePermission: Root, Unary;
+    }
+}
+
+/// The standard gRPC services, which need no user and have no metrics.
+const PUBLIC: [&str; 4] = [
+    "/grpc.health.v1.Health/Check",
+    "/grpc.health.v1.Health/Watch",
+    "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+];
 
 impl Rpc {
-    /// Every RPC, in the order of the enum.
-    pub const ALL: [Rpc; RPC_COUNT] = [
-        Rpc::Range,
-        Rpc::RangeStream,
-        Rpc::Put,
-        Rpc::DeleteRange,
-        Rpc::Txn,
-        Rpc::Compact,
-        Rpc::MemberAdd,
-        Rpc::MemberRemove,
-        Rpc::MemberUpdate,
-        Rpc::MemberPromote,
-        Rpc::Watch,
-        Rpc::LeaseGrant,
-        Rpc::LeaseRevoke,
-        Rpc::LeaseKeepAlive,
-        Rpc::LeaseTimeToLive,
-        Rpc::LeaseLeases,
-        Rpc::MemberList,
-        Rpc::Alarm,
-        Rpc::Status,
-        Rpc::Defragment,
-        Rpc::Hash,
-        Rpc::HashKV,
-        Rpc::Snapshot,
-        Rpc::MoveLeader,
-        Rpc::Downgrade,
-        Rpc::Lock,
-        Rpc::Unlock,
-        Rpc::Campaign,
-        Rpc::Proclaim,
-        Rpc::Leader,
-        Rpc::Observe,
-        Rpc::Resign,
-        Rpc::AuthEnable,
-        Rpc::AuthDisable,
-        Rpc::AuthStatus,
-        Rpc::Authenticate,
-        Rpc::UserAdd,
-        Rpc::UserGet,
-        Rpc::UserList,
-        Rpc::UserDelete,
-        Rpc::UserChangePassword,
-        Rpc::UserGrantRole,
-        Rpc::UserRevokeRole,
-        Rpc::RoleAdd,
-        Rpc::RoleGet,
-        Rpc::RoleList,
-        Rpc::RoleDelete,
-        Rpc::RoleGrantPermission,
-        Rpc::RoleRevokePermission,
-        Rpc::Set,
-        Rpc::Get,
-        Rpc::Delete,
-        Rpc::Exists,
-        Rpc::ListPrefix,
-        Rpc::Pipeline,
-        Rpc::CreateCluster,
-        Rpc::ListClusters,
-        Rpc::SetLimits,
-        Rpc::RegisterNode,
-        Rpc::RequestShutdown,
-        Rpc::UnregisterNode,
-        Rpc::ListNodes,
-        Rpc::UpdateNode,
-        Rpc::CreateGroup,
-        Rpc::GetGroup,
-        Rpc::ListGroups,
-        Rpc::UpdateGroup,
-        Rpc::DeleteGroup,
-        Rpc::GetShard,
-        Rpc::ListShards,
-        Rpc::LocateKey,
-        Rpc::ReportIsr,
-        Rpc::ReportReplica,
-        Rpc::TransferLeader,
-        Rpc::ReportLogEnds,
-        Rpc::RecoverShard,
-        Rpc::ReportRecovered,
-        Rpc::ListOperators,
-        Rpc::CancelOperator,
-        Rpc::GetConfig,
-        Rpc::SetConfig,
-        Rpc::Heartbeat,
-        Rpc::WatchCluster,
-        Rpc::SetBalance,
-        Rpc::DeleteCluster,
-        Rpc::ReportStrayReplicas,
-        Rpc::ExplainShard,
-        Rpc::Simulate,
-        Rpc::MakePlan,
-        Rpc::ListPlans,
-        Rpc::GetPlan,
-        Rpc::ApprovePlan,
-        Rpc::CancelPlan,
-        Rpc::RevertPlan,
-        Rpc::LocateOwner,
-        Rpc::MoveReplica,
-        Rpc::Acquire,
-        Rpc::Release,
-        Rpc::RegisterInstance,
-        Rpc::UnregisterInstance,
-        Rpc::SetService,
-        Rpc::AddCounter,
-        Rpc::Publish,
-        Rpc::Acknowledge,
-        Rpc::StartRestart,
-        Rpc::StopRestart,
-        Rpc::ListRegistry,
-        Rpc::WatchRegistry,
-    ];
-
-    /// Looks up an RPC by its gRPC path.
-    pub(crate) fn from_path(path: &str) -> Option<Rpc> {
-        let (service, method) = path.strip_prefix('/')?.split_once('/')?;
-        let mut all = Rpc::ALL.into_iter();
-        all.find(|rpc| rpc.service() == service && rpc.method() == method)
+    pub(crate) fn service(self) -> &'static str {
+        TABLE[self as usize].0
     }
 
-    /// Full name of the service.
-    pub fn service(self) -> &'static str {
-        match self {
-            Rpc::Range
-            | Rpc::RangeStream
-            | Rpc::Put
-            | Rpc::DeleteRange
-            | Rpc::Txn
-            | Rpc::Compact => "etcdserverpb.KV",
-            Rpc::MemberAdd
-            | Rpc::MemberRemove
-            | Rpc::MemberUpdate
-            | Rpc::MemberPromote
-            | Rpc::MemberList => "etcdserverpb.Cluster",
-            Rpc::Watch => "etcdserverpb.Watch",
-            Rpc::LeaseGrant
-            | Rpc::LeaseRevoke
-            | Rpc::LeaseKeepAlive
-            | Rpc::LeaseTimeToLive
-            | Rpc::LeaseLeases => "etcdserverpb.Lease",
-            Rpc::Alarm
-            | Rpc::Status
-            | Rpc::Defragment
-            | Rpc::Hash
-            | Rpc::HashKV
-            | Rpc::Snapshot
-            | Rpc::MoveLeader
-            | Rpc::Downgrade => "etcdserverpb.Maintenance",
-            Rpc::Lock | Rpc::Unlock => "v3lockpb.Lock",
-            Rpc::Campaign | Rpc::Proclaim | Rpc::Leader | Rpc::Observe | Rpc::Resign => {
-                "v3electionpb.Election"
-            }
-            Rpc::AuthEnable
-            | Rpc::AuthDisable
-            | Rpc::AuthStatus
-            | Rpc::Authenticate
-            | Rpc::UserAdd
-            | Rpc::UserGet
-            | Rpc::UserList
-            | Rpc::UserDelete
-            | Rpc::UserChangePassword
-            | Rpc::UserGrantRole
-            | Rpc::UserRevokeRole
-            | Rpc::RoleAdd
-            | Rpc::RoleGet
-            | Rpc::RoleList
-            | Rpc::RoleDelete
-            | Rpc::RoleGrantPermission
-            | Rpc::RoleRevokePermission => "etcdserverpb.Auth",
-            Rpc::Set | Rpc::Get | Rpc::Delete | Rpc::Exists | Rpc::ListPrefix | Rpc::Pipeline => {
-                "placement.v1.KvService"
-            }
-            Rpc::Acquire
-            | Rpc::Release
-            | Rpc::RegisterInstance
-            | Rpc::UnregisterInstance
-            | Rpc::SetService
-            | Rpc::AddCounter
-            | Rpc::Publish
-            | Rpc::Acknowledge
-            | Rpc::StartRestart
-            | Rpc::StopRestart
-            | Rpc::ListRegistry
-            | Rpc::WatchRegistry => "placement.v1.CoordinationService",
-            // All others are placement RPCs.
-            _ => "placement.v1.PlacementService",
+    pub(crate) fn method(self) -> &'static str {
+        TABLE[self as usize].1
+    }
+
+    pub(crate) fn kind(self) -> Kind {
+        TABLE[self as usize].3
+    }
+
+    /// The value of the metric label `grpc_type`.
+    pub(crate) fn type_label(self) -> &'static str {
+        match self.kind() {
+            Kind::Unary | Kind::Query | Kind::Waiting => "unary",
+            Kind::ServerStream => "server_stream",
+            Kind::BidiStream => "bidi_stream",
         }
     }
+}
 
-    /// Name of the method; the enum uses the names of the .proto files.
-    pub fn method(self) -> String {
-        format!("{self:?}")
+/// The access rule of the RPC at `path`.
+pub(super) fn rule(path: &str) -> Rule {
+    match Rpc::from_path(path) {
+        Some(rpc) => TABLE[rpc as usize].2,
+        None if PUBLIC.contains(&path) => Rule::Public,
+        None => Rule::Root,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prost_reflect::DescriptorPool;
+
+    #[test]
+    fn every_rpc_has_a_row() {
+        let mut count = 0;
+        for set in [
+            protocol::FILE_DESCRIPTOR_SET,
+            tonic_health::pb::FILE_DESCRIPTOR_SET,
+            tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+            tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+        ] {
+            let pool = DescriptorPool::decode(set).expect("descriptors of this program");
+            for service in pool.services() {
+                for method in service.methods() {
+                    let path = format!("/{}/{}", service.full_name(), method.name());
+                    let is_listed = Rpc::from_path(&path).is_some() || PUBLIC.contains(&&*path);
+                    assert!(is_listed, "{path}: add it to the table");
+                    count += 1;
+                }
+            }
+        }
+        assert_eq!(count, TABLE.len() + PUBLIC.len());
     }
 
-    /// `unary`, `server_stream` or `bidi_stream`, as Prometheus labels of gRPC servers have it.
-    pub fn kind(self) -> &'static str {
-        match self {
-            Rpc::RangeStream
-            | Rpc::Observe
-            | Rpc::Snapshot
-            | Rpc::WatchCluster
-            | Rpc::WatchRegistry => "server_stream",
-            Rpc::LeaseKeepAlive | Rpc::Pipeline | Rpc::Watch | Rpc::Heartbeat => "bidi_stream",
-            _ => "unary",
+    #[test]
+    fn unlisted_paths_require_root() {
+        for path in ["", "/", "/etcdserverpb.KV/range", "/etcdserverpb.KV/Range/"] {
+            assert_eq!(rule(path), Rule::Root, "{path}");
         }
     }
 }

@@ -3,7 +3,6 @@
 //! by frame to the general path.
 
 use super::connection::own_task;
-use crate::kv::grpc::KvService;
 use bytes::{Buf, BufMut, Bytes};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body_util::BodyExt;
@@ -13,6 +12,7 @@ use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_server::{Kv, KvServer};
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::Status;
 use tonic::body::Body;
@@ -33,25 +33,30 @@ type BoxedResponse = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallib
 type Received = Option<Result<Frame<Bytes>, Status>>;
 
 /// `etcdserverpb.KV` with the fast path for `Put` and `Range`.
-#[derive(Clone)]
-pub(super) struct FastKv {
-    service: KvService,
-    general: KvServer<KvService>,
+pub(crate) struct FastKv<K> {
+    service: Arc<K>,
+    general: KvServer<K>,
 }
 
-impl FastKv {
+impl<K> FastKv<K> {
     /// `general` must serve `service`.
-    pub(super) fn new(service: KvService, general: KvServer<KvService>) -> FastKv {
+    pub(crate) fn new(service: Arc<K>, general: KvServer<K>) -> FastKv<K> {
         FastKv { service, general }
     }
+}
 
-    /// Whether a method is usually cheap. An expensive call moves to its own task by itself.
-    pub(super) fn has_fast_path(path: &str) -> bool {
-        matches!(path, PUT_PATH | RANGE_PATH)
+impl<K> Clone for FastKv<K> {
+    fn clone(&self) -> Self {
+        FastKv::new(Arc::clone(&self.service), self.general.clone())
     }
 }
 
-impl Service<Request<Body>> for FastKv {
+/// Whether a method is usually cheap. An expensive call moves to its own task by itself.
+pub(crate) fn has_fast_path(path: &str) -> bool {
+    matches!(path, PUT_PATH | RANGE_PATH)
+}
+
+impl<K: Kv> Service<Request<Body>> for FastKv<K> {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = BoxedResponse;
@@ -81,8 +86,8 @@ fn is_multi_key(request: &tonic::Request<RangeRequest>) -> bool {
     !request.get_ref().range_end.is_empty()
 }
 
-async fn call_unary<Q, A, F>(
-    mut general: KvServer<KvService>,
+async fn call_unary<K: Kv, Q, A, F>(
+    mut general: KvServer<K>,
     request: Request<Body>,
     call: F,
 ) -> Result<Response<Body>, Infallible>

@@ -2,15 +2,15 @@
 //! written, as for gRPC.
 
 use super::error::ApiError;
-use crate::raft::caller::Client;
-use state::auth::Rejection;
-use state::auth::Rule::{self, Public, Root, User};
-use crate::raft::Context;
 use crate::error::ServiceError;
+use crate::raft::Client;
+use crate::server::Frontend;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
+use state::auth::Rejection;
+use state::auth::Rule::{self, Public, Root, User};
 use std::sync::Arc;
 
 /// Each route with its rule for reads and its rule for other methods. Unlisted routes require `root`.
@@ -105,24 +105,24 @@ pub(super) fn rule(method: &Method, route: Option<&str>) -> Rule {
 
 /// Authorizes a request again once its body has arrived, which may be long after its headers.
 #[derive(Clone)]
-pub(super) struct Reauthorizer(Arc<Context>);
+pub(super) struct Reauthorizer(Arc<Frontend>);
 
 impl Reauthorizer {
     pub(super) fn reauthorize(&self) -> Result<(), ApiError> {
-        Ok(self.0.reauthorize().map_err(ServiceError::from)?)
+        Ok(self.0.raft.reauthorize().map_err(ServiceError::from)?)
     }
 }
 
 /// Middleware that authorizes the request and serves it as its user.
-pub async fn admit(
-    State(context): State<Arc<Context>>,
+pub(super) async fn admit(
+    State(frontend): State<Arc<Frontend>>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let extensions = request.extensions();
     let route = extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let rule = rule(request.method(), route);
-    if let Err(failure) = context.check_integrity()
+    if let Err(failure) = frontend.raft.check_integrity()
         && route.is_some_and(|route| DATA_ROUTES.iter().any(|data| route.starts_with(data)))
     {
         return ApiError::from(failure).into_response();
@@ -131,10 +131,13 @@ pub async fn admit(
     let reads = [Method::GET, Method::HEAD].contains(request.method());
     let what = (!reads).then(|| format!("{} {}", request.method(), request.uri().path()));
     let is_script = request.headers().contains_key(SCRIPT_HEADER);
-    let admitted = context.authenticate((rule, what.as_deref()), request.headers(), &client);
+    let admitted =
+        frontend
+            .authenticator
+            .authenticate(rule, what.as_deref(), request.headers(), &client);
     match admitted.await {
         Ok(caller) => {
-            request.extensions_mut().insert(Reauthorizer(context));
+            request.extensions_mut().insert(Reauthorizer(frontend));
             caller.serve(next.run(request)).await
         }
         Err(failure) => rejection(failure, is_script),

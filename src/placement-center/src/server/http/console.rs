@@ -1,7 +1,6 @@
 //! Serves the web console from the embedded files of `console/`. The console only calls the HTTP API, as the signed-in
 //! user.
 
-use super::Shared;
 use super::error::ApiError;
 use axum::Router;
 use axum::extract::Path;
@@ -18,144 +17,72 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'sha256-MDI1FhfwcPyU
 
 const INDEX: &str = "index.html";
 
+macro_rules! embed {
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_bytes!(concat!("../../../console/", $name)))),*]
+    };
+}
+
 /// Every file. A test compares this list with the directory.
-const FILES: &[(&str, &[u8])] = &[
-    (INDEX, include_bytes!("../../../console/index.html")),
-    ("api.js", include_bytes!("../../../console/api.js")),
-    ("base.css", include_bytes!("../../../console/base.css")),
-    ("brokers.css", include_bytes!("../../../console/brokers.css")),
-    ("bytes.js", include_bytes!("../../../console/bytes.js")),
-    ("chart.css", include_bytes!("../../../console/chart.css")),
-    ("chart.js", include_bytes!("../../../console/chart.js")),
-    ("detail.js", include_bytes!("../../../console/detail.js")),
-    ("dialog.js", include_bytes!("../../../console/dialog.js")),
-    ("dom.js", include_bytes!("../../../console/dom.js")),
-    ("form.css", include_bytes!("../../../console/form.css")),
-    ("form.js", include_bytes!("../../../console/form.js")),
-    ("frame.js", include_bytes!("../../../console/frame.js")),
-    ("icon.svg", include_bytes!("../../../console/icon.svg")),
-    ("links.js", include_bytes!("../../../console/links.js")),
-    ("main.js", include_bytes!("../../../console/main.js")),
-    ("pager.js", include_bytes!("../../../console/pager.js")),
-    (
-        "pages/audit.js",
-        include_bytes!("../../../console/pages/audit.js"),
-    ),
-    (
-        "pages/broadcasts.js",
-        include_bytes!("../../../console/pages/broadcasts.js"),
-    ),
-    (
-        "pages/broker.js",
-        include_bytes!("../../../console/pages/broker.js"),
-    ),
-    (
-        "pages/brokers.js",
-        include_bytes!("../../../console/pages/brokers.js"),
-    ),
-    (
-        "pages/checks.js",
-        include_bytes!("../../../console/pages/checks.js"),
-    ),
-    (
-        "pages/claims.js",
-        include_bytes!("../../../console/pages/claims.js"),
-    ),
-    (
-        "pages/counters.js",
-        include_bytes!("../../../console/pages/counters.js"),
-    ),
-    (
-        "pages/events.js",
-        include_bytes!("../../../console/pages/events.js"),
-    ),
-    (
-        "pages/folders.js",
-        include_bytes!("../../../console/pages/folders.js"),
-    ),
-    (
-        "pages/forecast.js",
-        include_bytes!("../../../console/pages/forecast.js"),
-    ),
-    (
-        "pages/groups.js",
-        include_bytes!("../../../console/pages/groups.js"),
-    ),
-    ("pages/key.js", include_bytes!("../../../console/pages/key.js")),
-    (
-        "pages/keys.js",
-        include_bytes!("../../../console/pages/keys.js"),
-    ),
-    (
-        "pages/leases.js",
-        include_bytes!("../../../console/pages/leases.js"),
-    ),
-    (
-        "pages/moves.js",
-        include_bytes!("../../../console/pages/moves.js"),
-    ),
-    (
-        "pages/operators.js",
-        include_bytes!("../../../console/pages/operators.js"),
-    ),
-    (
-        "pages/overview.js",
-        include_bytes!("../../../console/pages/overview.js"),
-    ),
-    (
-        "pages/plans.js",
-        include_bytes!("../../../console/pages/plans.js"),
-    ),
-    (
-        "pages/policy.js",
-        include_bytes!("../../../console/pages/policy.js"),
-    ),
-    (
-        "pages/restarts.js",
-        include_bytes!("../../../console/pages/restarts.js"),
-    ),
-    (
-        "pages/roles.js",
-        include_bytes!("../../../console/pages/roles.js"),
-    ),
-    (
-        "pages/routes.js",
-        include_bytes!("../../../console/pages/routes.js"),
-    ),
-    (
-        "pages/services.js",
-        include_bytes!("../../../console/pages/services.js"),
-    ),
-    (
-        "pages/settings.js",
-        include_bytes!("../../../console/pages/settings.js"),
-    ),
-    (
-        "pages/shard.js",
-        include_bytes!("../../../console/pages/shard.js"),
-    ),
-    (
-        "pages/shards.js",
-        include_bytes!("../../../console/pages/shards.js"),
-    ),
-    (
-        "pages/users.js",
-        include_bytes!("../../../console/pages/users.js"),
-    ),
-    ("parts.css", include_bytes!("../../../console/parts.css")),
-    ("parts.js", include_bytes!("../../../console/parts.js")),
-    ("pulse.js", include_bytes!("../../../console/pulse.js")),
-    ("stream.js", include_bytes!("../../../console/stream.js")),
-    ("table.css", include_bytes!("../../../console/table.css")),
-    ("table.js", include_bytes!("../../../console/table.js")),
-    ("trends.js", include_bytes!("../../../console/trends.js")),
-    ("visit.js", include_bytes!("../../../console/visit.js")),
-    ("who.js", include_bytes!("../../../console/who.js")),
-    ("words.js", include_bytes!("../../../console/words.js")),
+const FILES: &[(&str, &[u8])] = embed![
+    "index.html",
+    "api.js",
+    "base.css",
+    "brokers.css",
+    "bytes.js",
+    "chart.css",
+    "chart.js",
+    "detail.js",
+    "dialog.js",
+    "dom.js",
+    "form.css",
+    "form.js",
+    "frame.js",
+    "icon.svg",
+    "links.js",
+    "main.js",
+    "pager.js",
+    "pages/audit.js",
+    "pages/broadcasts.js",
+    "pages/broker.js",
+    "pages/brokers.js",
+    "pages/checks.js",
+    "pages/claims.js",
+    "pages/counters.js",
+    "pages/events.js",
+    "pages/folders.js",
+    "pages/forecast.js",
+    "pages/groups.js",
+    "pages/key.js",
+    "pages/keys.js",
+    "pages/leases.js",
+    "pages/moves.js",
+    "pages/operators.js",
+    "pages/overview.js",
+    "pages/plans.js",
+    "pages/policy.js",
+    "pages/restarts.js",
+    "pages/roles.js",
+    "pages/routes.js",
+    "pages/services.js",
+    "pages/settings.js",
+    "pages/shard.js",
+    "pages/shards.js",
+    "pages/users.js",
+    "parts.css",
+    "parts.js",
+    "pulse.js",
+    "stream.js",
+    "table.css",
+    "table.js",
+    "trends.js",
+    "visit.js",
+    "who.js",
+    "words.js",
 ];
 
 /// The routes.
-pub(super) fn routes() -> Router<Shared> {
+pub(super) fn routes() -> Router {
     Router::new()
         .route("/", get(index))
         .route("/console/{*file}", get(file))

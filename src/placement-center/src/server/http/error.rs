@@ -97,11 +97,6 @@ impl ApiError {
         }
     }
 
-    /// The HTTP status.
-    pub fn status(&self) -> StatusCode {
-        self.status
-    }
-
     /// The human-readable message.
     pub fn message(&self) -> &str {
         &self.message

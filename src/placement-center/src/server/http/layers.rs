@@ -3,8 +3,9 @@
 
 use super::error::ApiError;
 use super::timeout_extension::TimeoutExtension;
-use crate::error::Outcome;
 use crate::error::OUTCOME_METADATA;
+use crate::error::Outcome;
+use crate::raft::Raft;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
@@ -36,6 +37,17 @@ pub struct Limits {
     pub cut: CancellationToken,
     /// Counts of responses and panics.
     pub counters: Arc<Counters>,
+}
+
+impl Limits {
+    pub(crate) fn of(raft: &Raft) -> Limits {
+        Limits {
+            body_bytes_max: raft.limits.request_bytes_max,
+            timeout: raft.limits.request_timeout,
+            cut: raft.abort.clone(),
+            counters: Arc::default(),
+        }
+    }
 }
 
 /// Counts of responses and panics.
@@ -79,7 +91,7 @@ pub async fn guard(State(limits): State<Limits>, mut request: Request, next: Nex
     let timeout = overtime.over(limits.timeout * WHOLE_REQUEST_FACTOR);
     let mut response = match declared_too_large(&request, limits.body_bytes_max) {
         true => ApiError::body_too_large(limits.body_bytes_max).into_response(),
-        false => bounded(&limits, (writes, &route), next.run(request), timeout).await,
+        false => bounded(&limits, writes, &route, next.run(request), timeout).await,
     };
     if writes && response.status().is_client_error() {
         // A handler that started a write has already set the outcome.
@@ -93,7 +105,8 @@ pub async fn guard(State(limits): State<Limits>, mut request: Request, next: Nex
 
 async fn bounded(
     limits: &Limits,
-    (writes, route): (bool, &str),
+    writes: bool,
+    route: &str,
     handler: impl Future<Output = Response>,
     timeout: impl Future<Output = ()>,
 ) -> Response {

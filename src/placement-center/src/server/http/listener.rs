@@ -6,8 +6,7 @@
 
 use super::error::ApiError;
 use super::write_deadline::WriteDeadline;
-use crate::raft::caller::Client;
-use replica::guests::{ConnectionLimiter, ConnectionPermit, Full};
+use crate::raft::Client;
 use crate::tls::{AcceptedClient, ClientAcceptor};
 use axum::Router;
 use axum::response::IntoResponse;
@@ -18,6 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use replica::guests::{ConnectionLimiter, ConnectionPermit, Full};
 use replica::{accept_failed, prepare};
 use std::io::Write;
 use std::net::SocketAddr;
@@ -104,7 +104,7 @@ pub async fn serve(
                         bounds,
                         shutdown: shutdown.clone(),
                     };
-                    connections.spawn(connection((stream, address), guest, door.clone(), serving));
+                    connections.spawn(connection(stream, address, guest, door.clone(), serving));
                 }
                 // With TLS, a 503 would need a handshake, for which there is no capacity.
                 Err(_) if !door.is_open() => drop(stream),
@@ -146,7 +146,8 @@ fn builder(bounds: &Bounds) -> http1::Builder {
 }
 
 async fn connection(
-    (stream, address): (TcpStream, SocketAddr),
+    stream: TcpStream,
+    address: SocketAddr,
     guest: ConnectionPermit,
     door: ClientAcceptor,
     serving: Serving,

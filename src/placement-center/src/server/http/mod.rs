@@ -1,8 +1,5 @@
-//! The HTTP API (health, version, metrics, status, members, users, configuration, log level, keys and placement) and
-//! the web console.
-//!
-//! This module defines routes, request syntax and response types. The semantics are in `service`, shared with gRPC, and
-//! the shutdown order is in `node`.
+//! The HTTP listener, its middleware, request syntax and error format, the OpenAPI document and the web console. The
+//! routes are in the features.
 
 mod access;
 pub(crate) mod condition;
@@ -10,76 +7,44 @@ mod console;
 pub(crate) mod decode;
 pub(crate) mod error;
 pub(crate) mod json_body;
+pub(crate) mod key;
 pub(crate) mod layers;
+mod listener;
 mod origin;
 pub(crate) mod path;
 mod proxy;
 pub(crate) mod reference;
 pub(crate) mod shared;
+pub(crate) mod sse;
 pub(crate) mod timeout_extension;
 mod write_deadline;
-mod listener;
 
 pub use error::ApiError;
-pub use layers::{Counters, Limits, panic_text};
+pub use layers::{Limits, panic_text};
 pub use listener::{Bounds, serve};
-pub use shared::{Parts, Shared};
+pub(crate) use shared::Http;
 pub(crate) use write_deadline::WriteDeadline;
 
+use super::Frontend;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use axum::routing::any;
-use crate::members::http::Administration;
 use reference::Api;
 use std::sync::Arc;
 
-/// All routes.
-pub fn router(shared: Shared) -> Router {
-    let limits = shared.limits.clone();
-    let context = Arc::clone(&shared.parts.context);
-    let administration = Administration {
-        admin: Arc::clone(&shared.parts.admin),
-        limits: limits.clone(),
-    };
-    let routes = api()
-        .with_state(shared.clone())
-        .merge(crate::members::http::routes().with_state(administration))
+/// Serves the documented routes of `api`, the undocumented `pages` and the console, behind the access checks.
+pub(crate) fn router(frontend: &Arc<Frontend>, limits: Limits, api: Api, pages: Router) -> Router {
+    let routes = api
         .into_router()
-        .merge(pages().with_state(shared))
-        .layer(from_fn_with_state(Arc::clone(&context), access::admit))
+        .merge(pages)
+        .merge(console::routes())
+        .layer(from_fn_with_state(Arc::clone(frontend), access::admit))
         // Must be inside the next layer, which handles CORS preflights: no route has an OPTIONS method.
         .method_not_allowed_fallback(layers::method_not_allowed)
-        .layer(from_fn_with_state(context, origin::check_origin));
+        .layer(from_fn_with_state(
+            Arc::clone(frontend),
+            origin::check_origin,
+        ));
     proxy::decoding_paths(guarded(routes, limits))
-}
-
-/// Health and metrics, which need no user, and nothing else.
-pub(crate) fn probe_router(shared: Shared) -> Router {
-    let limits = shared.limits.clone();
-    let routes = crate::monitoring::health::routes().merge(crate::monitoring::metrics::routes());
-    guarded(routes.with_state(shared).into_bare_router(), limits)
-}
-
-/// The API without member administration.
-fn api() -> Api<Shared> {
-    crate::monitoring::health::routes()
-        .merge(crate::monitoring::status::routes())
-        .merge(crate::monitoring::configuration::routes())
-        .merge(crate::monitoring::log_level::routes())
-        .merge(crate::monitoring::metrics::routes())
-        .merge(crate::kv::http::routes())
-        .merge(crate::watch::http::routes())
-        .merge(crate::lease::http::routes())
-        .merge(crate::auth::http::users::routes())
-        .merge(crate::auth::http::roles::routes())
-        .merge(crate::monitoring::audit::routes())
-        .merge(crate::monitoring::events::routes())
-        .merge(crate::placement::http::routes())
-}
-
-/// Routes outside the OpenAPI document: the console, and the error for a missing key.
-fn pages() -> Router<Shared> {
-    console::routes().route("/v1/kv/", any(crate::kv::http::no_key))
 }
 
 /// Adds the fallbacks and the middleware for every path.
@@ -89,4 +54,3 @@ pub(crate) fn guarded(routes: Router, limits: Limits) -> Router {
         .method_not_allowed_fallback(layers::method_not_allowed)
         .layer(from_fn_with_state(limits, layers::guard))
 }
-

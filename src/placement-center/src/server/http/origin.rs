@@ -1,8 +1,8 @@
 //! Rejects cross-origin browser requests to the HTTP API; see [`crate::server::origin`].
 
 use super::error::ApiError;
-use crate::raft::Context;
 use crate::error::Outcome;
+use crate::server::Frontend;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 /// Middleware that checks the origin and answers CORS preflights.
 pub(super) async fn check_origin(
-    State(context): State<Arc<Context>>,
+    State(frontend): State<Arc<Frontend>>,
     request: Request,
     next: Next,
 ) -> Response {
     let (method, uri) = (request.method(), request.uri());
-    let visit = match context
-        .origins()
+    let visit = match frontend
+        .origins
         .check_request(method, uri, request.headers())
     {
         Ok(visit) => visit,

@@ -1,9 +1,9 @@
 //! Tests what the console relies on: its files, origin checks and the event stream.
 
-use crate::testing::http_client::{PATIENCE, TestResponse, send};
-use crate::testing::node::TestNode;
 use crate::config::Config;
-use crate::monitoring::log_level::FacadeLevel;
+use crate::testing::http_client::{PATIENCE, TestResponse, send};
+use crate::testing::log_level::FacadeLevel;
+use crate::testing::node::TestNode;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;

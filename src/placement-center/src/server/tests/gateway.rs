@@ -1,8 +1,8 @@
 //! The JSON gateway on the gRPC port: responses, errors, limits and both HTTP versions.
 
 use crate::config::LimitsConfig;
-use crate::testing::http_client::{TestResponse, get, send, send_raw};
 use crate::server::grpc::rpc::Rpc;
+use crate::testing::http_client::{TestResponse, get, send, send_raw};
 use crate::testing::*;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
@@ -79,7 +79,14 @@ async fn keys_are_written_read_compared_and_deleted() {
     );
     let members = call(&node, "/v3/cluster/member/list", json!({})).await;
     assert_eq!(members["members"][0]["clientURLs"], json!(["http://c:1"]));
-    assert_eq!(node.context.metrics().rpc(Rpc::Put).handled(Code::Ok), 1);
+    assert_eq!(
+        node.services
+            .frontend
+            .metrics
+            .rpc(Rpc::Put)
+            .handled(Code::Ok),
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +135,7 @@ async fn only_the_gateways_own_rejections_are_counted() {
         let response = send(node.address, "POST", path, &[header], body.as_bytes()).await;
         assert_eq!(response.status, status, "{path} {header} {body}");
     }
-    let refused = node.context.metrics().refused_by_gateway();
+    let refused = node.services.frontend.metrics.refused_by_gateway();
     assert_eq!(refused, [(400, 2), (403, 1), (404, 1)].into());
 }
 
@@ -246,7 +253,7 @@ async fn server_survives_malformed_http() {
         call(&node, "/v3/kv/range", json!({"key": "YQ=="})).await["count"],
         Value::Null
     );
-    assert_eq!(node.context.metrics().panics.load(Relaxed), 0);
+    assert_eq!(node.services.frontend.metrics.panics.load(Relaxed), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -277,7 +284,7 @@ async fn an_idle_client_does_not_keep_the_listener_from_stopping() {
         200
     );
     let silent = TcpStream::connect(node.address).await.unwrap();
-    until(|| node.context.metrics().connections.load(Relaxed) == 2).await;
+    until(|| node.services.frontend.metrics.connections.load(Relaxed) == 2).await;
     let started = tokio::time::Instant::now();
     node.stop.cancel();
     node.stopped().await;

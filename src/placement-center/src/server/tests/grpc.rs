@@ -101,7 +101,7 @@ async fn min_revision_timeout_is_counted() {
     let metadata = request.metadata_mut();
     metadata.insert("min-revision", "99".parse().unwrap());
     let (code, _, _) = error_of(bounded(node.kv().await.range(request)).await);
-    let calls = node.context.metrics().rpc(Rpc::Range);
+    let calls = node.services.frontend.metrics.rpc(Rpc::Range);
     assert_eq!((calls.started(), calls.handled(code)), (1, 1), "{code:?}");
 }
 
@@ -175,7 +175,7 @@ async fn connections_beyond_the_limit_wait() {
             .is_err(),
         "the limit is reached"
     );
-    assert_eq!(node.context.metrics().connections.load(Relaxed), 1);
+    assert_eq!(node.services.frontend.metrics.connections.load(Relaxed), 1);
     drop(first);
     bounded(waiting).await.unwrap();
 }
@@ -196,7 +196,14 @@ async fn per_address_limit_does_not_affect_other_addresses() {
     let mut second = TcpStream::connect(node.address).await.unwrap();
     // Either a close or a reset is fine.
     let _ = bounded(second.read_to_end(&mut Vec::new())).await;
-    assert_eq!(node.context.metrics().connections_refused.load(Relaxed), 1);
+    assert_eq!(
+        node.services
+            .frontend
+            .metrics
+            .connections_refused
+            .load(Relaxed),
+        1
+    );
     let neighbour = Endpoint::from_shared(format!("http://{}", node.address))
         .unwrap()
         .local_address(Some("127.0.0.2".parse().unwrap()));
@@ -247,10 +254,25 @@ async fn incomplete_handshake_times_out() {
     // The server sends its settings first, so there may be bytes before the end.
     bounded(silent.read_to_end(&mut buffer)).await.unwrap();
     bounded(half.read_to_end(&mut buffer)).await.unwrap();
-    until(|| node.context.metrics().handshakes_timed_out.load(Relaxed) == 2).await;
+    until(|| {
+        node.services
+            .frontend
+            .metrics
+            .handshakes_timed_out
+            .load(Relaxed)
+            == 2
+    })
+    .await;
     // A client that completed its handshake may stay idle for as long.
     idle.range(range("a", "")).await.unwrap();
-    assert_eq!(node.context.metrics().connections_accepted.load(Relaxed), 3);
+    assert_eq!(
+        node.services
+            .frontend
+            .metrics
+            .connections_accepted
+            .load(Relaxed),
+        3
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,8 +303,8 @@ async fn malformed_bytes_close_only_their_connection() {
         let _ = bounded(stream.read_to_end(&mut response)).await;
     }
     node.kv().await.range(range("a", "")).await.unwrap();
-    until(|| node.context.metrics().connections.load(Relaxed) <= 1).await;
-    assert_eq!(node.context.metrics().panics.load(Relaxed), 0);
+    until(|| node.services.frontend.metrics.connections.load(Relaxed) <= 1).await;
+    assert_eq!(node.services.frontend.metrics.panics.load(Relaxed), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -308,7 +330,7 @@ async fn stopping_refuses_new_connections_and_closes_the_others() {
         matches!(code, Code::Unavailable | Code::Cancelled),
         "{code:?}"
     );
-    assert_eq!(node.context.metrics().connections.load(Relaxed), 0);
+    assert_eq!(node.services.frontend.metrics.connections.load(Relaxed), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -340,15 +362,15 @@ async fn a_request_in_flight_is_answered_while_the_listener_stops() {
     let mut node = Fixture::start().await;
     node.fill("k", 3, 8).await;
     let permits = u32::try_from(LONG_READS_MAX).unwrap();
-    let line = Arc::clone(&node.context.long_reads);
+    let line = Arc::clone(&node.raft.long_reads);
     let occupied = bounded(line.acquire_many_owned(permits)).await.unwrap();
     let mut kv = node.kv().await;
-    let context = Arc::clone(&node.context);
+    let frontend = Arc::clone(&node.services.frontend);
     let stop = node.stop.clone();
     let stopping = async {
-        until(|| context.metrics().rpc(Rpc::Range).in_flight() == 1).await;
+        until(|| frontend.metrics.rpc(Rpc::Range).in_flight() == 1).await;
         stop.cancel();
-        bounded(context.draining.cancelled()).await;
+        bounded(frontend.raft.draining.cancelled()).await;
         drop(occupied);
     };
     let waiting = kv.range(range("k", "l"));

@@ -1,10 +1,13 @@
 //! Tests every limit of the listener and the middleware, without a store.
+#![allow(clippy::disallowed_methods, reason = "tests spawn what they wait for")]
 
-use crate::testing::http_client::{PATIENCE, TestResponse, get, parse, read_answer, send, send_raw};
 use crate::config::{TlsConfig, TlsFiles};
 use crate::server::http::layers::{Counters, read_body};
 use crate::server::http::timeout_extension::TimeoutExtension;
 use crate::server::http::{ApiError, Bounds, Limits, guarded, serve};
+use crate::testing::http_client::{
+    PATIENCE, TestResponse, get, parse, read_answer, send, send_raw,
+};
 use crate::tls::testing::{Authority, connect, write};
 use crate::tls::{ClientAcceptor, Tls};
 use axum::Router;

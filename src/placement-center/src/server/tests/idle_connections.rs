@@ -76,7 +76,7 @@ async fn dead_client_is_disconnected_and_a_quiet_one_is_not() {
     let mut network = JoinSet::new();
     network.spawn(proxy(listener, node.address, cut.clone()));
     let _vanished = watching(carried).await;
-    let connections = &node.context.metrics().connections;
+    let connections = &node.services.frontend.metrics.connections;
     assert_eq!(connections.load(Relaxed), 2);
     cut.cancel();
     until(|| connections.load(Relaxed) == 1).await;
@@ -97,7 +97,7 @@ async fn idle_connection_is_closed_and_a_watching_one_is_not() {
     let (mut responses, _channel) = watching(node.address).await;
     let mut kv = node.kv().await;
     bounded(kv.put(put("other", "v"))).await.unwrap();
-    let metrics = node.context.metrics();
+    let metrics = &node.services.frontend.metrics;
     assert_eq!(metrics.connections.load(Relaxed), 2);
     until(|| metrics.connections.load(Relaxed) == 1).await;
     // The client reconnects transparently.

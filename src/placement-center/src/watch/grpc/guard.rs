@@ -1,25 +1,25 @@
 //! Authorizes watchers, on creation and again for every batch of events, because a watcher can outlive its user's
 //! permission.
 
-use state::auth::{self, AccessRequest};
-use crate::raft::Context;
 use crate::error::ServiceError;
+use crate::raft::Raft;
+use state::auth::{self, AccessRequest};
 use state::watch::{Batch, Rejection, Spec};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// Tracks the watchers of one stream that are being cancelled for lack of permission.
 pub(super) struct Guard {
-    context: Arc<Context>,
+    raft: Arc<Raft>,
     denied: BTreeMap<i64, auth::Rejection>,
     /// Denied watchers whose cancellation has not been sent to the hub.
     unsent: VecDeque<i64>,
 }
 
 impl Guard {
-    pub(super) fn new(context: Arc<Context>) -> Guard {
+    pub(super) fn new(raft: Arc<Raft>) -> Guard {
         Guard {
-            context,
+            raft,
             denied: BTreeMap::new(),
             unsent: VecDeque::new(),
         }
@@ -34,7 +34,7 @@ impl Guard {
     }
 
     fn authorize(&self, spec: &Spec) -> Result<(), auth::Rejection> {
-        let authorized = self.context.authorize(AccessRequest::Watch(&spec.keys));
+        let authorized = self.raft.authorize(AccessRequest::Watch(&spec.keys));
         authorized.map_err(|failure| match failure {
             ServiceError::Auth(refusal) => refusal,
             _ => auth::Rejection::PermissionDenied,
@@ -43,7 +43,7 @@ impl Guard {
 
     /// Whether users and roles are being reloaded, so that nothing can be authorized.
     pub(super) fn must_wait(&self) -> bool {
-        let auth = self.context.auth();
+        let auth = self.raft.auth();
         auth.is_enforced() && auth.state().is_none()
     }
 

@@ -5,15 +5,13 @@
 
 mod guard;
 mod response;
-mod unauthenticated;
+pub(crate) mod unauthenticated;
 
-pub(crate) use unauthenticated::UnauthenticatedWatch;
-
+use super::WatchService;
+use crate::error::{Outcome, ServiceError};
+use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
-use crate::raft::Context;
-use crate::error::{Outcome, ServiceError};
-use state::watch::{End, Keys, Notice, Spec, Subscription};
 use futures::Stream;
 use guard::Guard;
 use protocol::WatchResponse;
@@ -22,6 +20,7 @@ use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::watch_server::Watch;
 use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use response::Responses;
+use state::watch::{End, Keys, Notice, Spec, Subscription};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
@@ -34,21 +33,8 @@ const REQUESTS_PER_POLL: usize = 64;
 /// the watcher that floods it.
 const RESPONSES_PER_POLL: usize = 64;
 
-/// The service.
-#[derive(Clone)]
-pub struct WatchService {
-    context: Arc<Context>,
-}
-
-impl WatchService {
-    /// Serves `context`'s store.
-    pub fn new(context: Arc<Context>) -> WatchService {
-        WatchService { context }
-    }
-}
-
 #[tonic::async_trait]
-impl Watch for WatchService {
+impl Watch for Grpc<WatchService> {
     type WatchStream = WatchStream;
 
     async fn watch(
@@ -56,12 +42,12 @@ impl Watch for WatchService {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<WatchStream>, Status> {
         let needs_leader = Call::requires_leader(&request);
-        let (call, requests) = Call::etcd(&self.context, Rpc::Watch, request)?;
-        let subscription = self.context.watches.open(needs_leader);
+        let (call, requests) = Call::etcd(&self.frontend, Rpc::Watch, request)?;
+        let subscription = self.service.watches.open(needs_leader);
         Ok(Response::new(WatchStream {
-            draining: Box::pin(self.context.draining.clone().cancelled_owned()),
-            responses: Responses::new(Arc::clone(&self.context)),
-            guard: Guard::new(Arc::clone(&self.context)),
+            draining: Box::pin(self.raft.draining.clone().cancelled_owned()),
+            responses: Responses::new(Arc::clone(&self.raft)),
+            guard: Guard::new(Arc::clone(&self.raft)),
             call,
             requests: Some(requests),
             subscription,

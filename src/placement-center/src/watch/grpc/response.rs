@@ -1,10 +1,10 @@
 //! Converts hub notices into etcd watch responses, including the details that individual clients depend on.
 
-use crate::raft::Context;
-use state::watch::{Batch, Cause, Notice, Rejection};
+use crate::raft::Raft;
 use bytes::Bytes;
 use protocol::WatchResponse;
 use protocol::etcdserverpb::ResponseHeader;
+use state::watch::{Batch, Cause, Notice, Rejection};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ const EVENT_FRAME_BYTES: usize = 6;
 /// The queue of responses to send. A notice becomes one response, or several if it is too large and fragmenting is
 /// enabled.
 pub(super) struct Responses {
-    context: Arc<Context>,
+    raft: Arc<Raft>,
     ready: VecDeque<WatchResponse>,
 }
 
 impl Responses {
-    pub(super) fn new(context: Arc<Context>) -> Responses {
+    pub(super) fn new(raft: Arc<Raft>) -> Responses {
         Responses {
-            context,
+            raft,
             ready: VecDeque::new(),
         }
     }
@@ -97,7 +97,7 @@ impl Responses {
     }
 
     fn header(&self, revision: i64) -> ResponseHeader {
-        self.context.header(revision)
+        self.raft.header(revision)
     }
 
     fn add_events(&mut self, batch: &Batch) -> usize {
@@ -115,7 +115,7 @@ impl Responses {
             self.ready.push_back(WatchResponse { events, ..response });
             return count;
         }
-        let parts = split(events, self.context.limits.request_bytes_max);
+        let parts = split(events, self.raft.limits.request_bytes_max);
         let last = parts.len() - 1;
         for (place, events) in parts.into_iter().enumerate() {
             self.ready.push_back(WatchResponse {

@@ -4,10 +4,8 @@
 //! but give up for good when the stream itself fails.
 
 use super::response::Responses;
-use state::auth;
-use crate::raft::Context;
 use crate::error::ServiceError;
-use state::watch::{End, Notice, Rejection};
+use crate::raft::Raft;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use http::{HeaderMap, header};
@@ -15,32 +13,36 @@ use protocol::WatchResponse;
 use protocol::etcdserverpb::WatchRequest;
 use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::watch_server::Watch;
+use protocol::etcdserverpb::watch_server::WatchServer;
+use state::auth;
+use state::watch::{End, Notice, Rejection};
 use std::sync::Arc;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Refuses every watcher for one reason. It has no access to the watch hub.
 pub(crate) struct UnauthenticatedWatch {
-    context: Arc<Context>,
+    raft: Arc<Raft>,
     refusal: auth::Rejection,
 }
 
-impl UnauthenticatedWatch {
-    /// The service for a Watch request that was not admitted; `None` if the stream itself is to fail.
-    pub(crate) fn new(
-        context: &Arc<Context>,
-        refusal: auth::Rejection,
-        headers: &HeaderMap,
-    ) -> Option<UnauthenticatedWatch> {
-        use state::auth::Rejection::{InvalidToken, OldRevision, PermissionDenied, UserEmpty};
-        let is_in_stream = matches!(
-            refusal,
-            InvalidToken | OldRevision | PermissionDenied | UserEmpty
-        );
-        (is_in_stream && !is_placement_client(headers)).then(|| UnauthenticatedWatch {
-            context: Arc::clone(context),
-            refusal,
-        })
-    }
+/// The service for a Watch request that was not admitted; `None` if the stream itself is to fail.
+pub(crate) fn refused_watch(
+    raft: &Arc<Raft>,
+    refusal: auth::Rejection,
+    headers: &HeaderMap,
+) -> Option<Routes> {
+    use state::auth::Rejection::{InvalidToken, OldRevision, PermissionDenied, UserEmpty};
+    let is_in_stream = matches!(
+        refusal,
+        InvalidToken | OldRevision | PermissionDenied | UserEmpty
+    );
+    (is_in_stream && !is_placement_client(headers)).then(|| {
+        let bytes_max = raft.limits.message_bytes_max();
+        let raft = Arc::clone(raft);
+        let watch = WatchServer::new(UnauthenticatedWatch { raft, refusal });
+        Routes::new(watch.max_decoding_message_size(bytes_max))
+    })
 }
 
 /// `placement-client` 0.1.0 logs in again only when the stream fails, and would retry a refused watcher for ever with
@@ -59,13 +61,13 @@ impl Watch for UnauthenticatedWatch {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let (context, refusal) = (Arc::clone(&self.context), self.refusal);
+        let (raft, refusal) = (Arc::clone(&self.raft), self.refusal);
         let responses = stream::unfold(
             (request.into_inner(), true),
             move |(mut requests, is_first)| {
-                let context = Arc::clone(&context);
+                let raft = Arc::clone(&raft);
                 async move {
-                    let response = refuse_next(context, &mut requests, refusal).await;
+                    let response = refuse_next(raft, &mut requests, refusal).await;
                     // A stream that ends without asking for a watcher must not look like a success.
                     let failure =
                         || is_first.then(|| Err(ServiceError::from(refusal).into_etcd_status()));
@@ -79,19 +81,19 @@ impl Watch for UnauthenticatedWatch {
 
 /// The response to the next request for a watcher; `None` when the client has closed its side.
 async fn refuse_next(
-    context: Arc<Context>,
+    raft: Arc<Raft>,
     requests: &mut Streaming<WatchRequest>,
     refusal: auth::Rejection,
 ) -> Result<Option<WatchResponse>, Status> {
     loop {
-        let request = context.draining.run_until_cancelled(requests.message());
+        let request = raft.draining.run_until_cancelled(requests.message());
         let request = request.await.ok_or_else(|| super::status(End::Stopping))?;
         let Some(request) = request? else {
             return Ok(None);
         };
         if let Some(RequestUnion::CreateRequest(_)) = request.request_union {
-            let revision = context.published().revision();
-            let mut responses = Responses::new(context);
+            let revision = raft.published.kv.revision();
+            let mut responses = Responses::new(raft);
             responses.add(Notice::Refused {
                 revision,
                 refusal: Rejection::Denied(refusal),

@@ -1,9 +1,9 @@
 //! `/v1/watch` against a real store.
 
-use crate::testing::http_client::send;
-use crate::server::tests::console::Reader;
-use crate::testing::node::TestNode;
 use crate::auth::tests::http::{ANN, ROOT, ask, restricted};
+use crate::server::tests::console::Reader;
+use crate::testing::http_client::send;
+use crate::testing::node::TestNode;
 
 /// The next event as `kind key #id`.
 async fn next(reader: &mut Reader) -> String {

@@ -134,10 +134,7 @@ impl Fixture {
         }
     }
 
-    pub(crate) fn compact(
-        &mut self,
-        revision: i64,
-    ) -> Result<CompactionResponse, Rejection> {
+    pub(crate) fn compact(&mut self, revision: i64) -> Result<CompactionResponse, Rejection> {
         match self.apply(&[Command::Compact(revision)]).pop() {
             Some(Outcome::Compact(result)) => result,
             other => panic!("compact returned {other:?}"),

@@ -169,12 +169,7 @@ impl Draft {
     }
 
     /// Completes the entry, or returns `None` if the command changed nothing. `state` is the state after the command.
-    pub(crate) fn finish(
-        self,
-        state: &State,
-        time_ms: u64,
-        outcome: &Outcome,
-    ) -> Option<Entry> {
+    pub(crate) fn finish(self, state: &State, time_ms: u64, outcome: &Outcome) -> Option<Entry> {
         if outcome.changes.is_empty() {
             return None;
         }

@@ -77,7 +77,7 @@ impl Core {
                 self.newest = self.newest.max(read.newest);
                 let bytes = read.revisions.iter().map(|revision| revision.bytes()).sum();
                 for (lagging, is_hit) in result.group {
-                    self.advance(&lagging, is_hit, (&read, bytes));
+                    self.advance(&lagging, is_hit, &read, bytes);
                 }
             }
             Err(error) => {
@@ -94,7 +94,8 @@ impl Core {
         &mut self,
         lagging: &LaggingWatcher,
         is_hit: bool,
-        (read, bytes): (&RevisionSpan, usize),
+        read: &RevisionSpan,
+        bytes: usize,
     ) {
         let id = lagging.id;
         let Some(watcher) = self.watchers.get_mut(&id) else {

@@ -222,7 +222,7 @@ async fn full_store_still_authorizes_requests() {
     let mut kv = guarded.node.kv().await;
     let fill = bounded(kv.put(by(&guarded.root, put("bob/k", "his")))).await;
     fill.expect("the store is empty");
-    assert!(guarded.node.context.is_over_quota());
+    assert!(guarded.node.raft.is_over_quota());
     let disable = || AuthDisableRequest {};
     let auth = &mut guarded.auth;
     assert_eq!(

@@ -3,19 +3,19 @@
 //! current leader.
 
 use super::oldest;
-use state::auth::AccessRequest;
-use state::kv::Rejection;
-use crate::server::grpc::call::Call;
+use crate::concurrency::service::ConcurrencyService;
 use crate::concurrency::service::{prefix_range, watch_failure};
-use crate::raft::Context;
-use crate::raft::deadline::Deadline;
 use crate::error::{Outcome, ServiceError};
-use state::watch::{Keys, Spec, Watch, WatchError};
+use crate::raft::Deadline;
+use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use futures::stream::{self, Stream};
 use protocol::etcdserverpb::RangeRequest;
 use protocol::mvccpb::KeyValue;
 use protocol::v3electionpb::LeaderResponse;
+use state::auth::AccessRequest;
+use state::kv::Rejection;
+use state::watch::{Keys, Spec, Watch, WatchError};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ enum ObserveState {
 }
 
 struct Observer {
-    context: Arc<Context>,
+    service: Arc<ConcurrencyService>,
     call: Call,
     name: Bytes,
     state: ObserveState,
@@ -45,9 +45,9 @@ struct Observer {
 
 /// Opens the stream, starting with the current leader, if any. It ends on shutdown or when this member loses its Raft
 /// leader.
-pub(super) fn open(context: Arc<Context>, call: Call, name: Bytes) -> Observed {
+pub(super) fn open(service: Arc<ConcurrencyService>, call: Call, name: Bytes) -> Observed {
     let observer = Observer {
-        context,
+        service,
         call,
         name,
         state: ObserveState::Lookup { at: 0 },
@@ -63,7 +63,7 @@ async fn next(
     match observer.leader().await {
         Ok((revision, kv)) => {
             let response = LeaderResponse {
-                header: Some(observer.context.header(revision)),
+                header: Some(observer.service.raft.header(revision)),
                 kv: Some(kv),
             };
             Some((Ok(response), Some(observer)))
@@ -82,15 +82,16 @@ impl Observer {
         loop {
             if let Some(pending) = self.pending.pop_front() {
                 // The user may have lost the permission since the stream began.
-                self.context
+                self.service
+                    .raft
                     .authorize(AccessRequest::Range(&pending.1.key, &[]))?;
                 return Ok(pending);
             }
-            let context = Arc::clone(&self.context);
+            let service = Arc::clone(&self.service);
             tokio::select! {
                 state = self.follow() => self.state = state?,
-                () = context.draining.cancelled() => return Err(ServiceError::Stopping(Outcome::NotApplied)),
-                () = context.leader_lost() => return Err(ServiceError::NoLeader),
+                () = service.raft.draining.cancelled() => return Err(ServiceError::Stopping(Outcome::NotApplied)),
+                () = service.raft.leader_lost() => return Err(ServiceError::NoLeader),
             }
         }
     }
@@ -118,14 +119,14 @@ impl Observer {
     }
 
     async fn find(&mut self, at: i64) -> Result<ObserveState, ServiceError> {
-        let deadline = Deadline::after(self.context.limits().request_timeout);
+        let deadline = Deadline::after(self.service.raft.limits.request_timeout);
         let request = RangeRequest {
             revision: at,
             // This member already has a given revision; only the latest needs a read barrier.
             serializable: at > 0,
             ..oldest(&self.name)
         };
-        let reply = match self.context.range(request, deadline).await {
+        let reply = match self.service.kv.range(request, deadline).await {
             Err(ServiceError::Refused(Rejection::Compacted)) => {
                 return Ok(ObserveState::Lookup { at: 0 });
             }
@@ -161,8 +162,8 @@ impl Observer {
     }
 
     async fn watch(&self, spec: Spec) -> Result<Watch, ServiceError> {
-        self.context
-            .watches()
+        self.service
+            .watches
             .watch(spec)
             .await
             .map_err(watch_failure)

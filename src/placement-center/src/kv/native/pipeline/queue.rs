@@ -2,16 +2,16 @@
 
 use super::reads::{Read, Reads};
 use super::timer::Timer;
-use state::auth::AccessRequest;
-use state::kv;
-use state::machine::Reply;
-use crate::kv::native::translate;
-use crate::raft::write::{PendingWrite, permitted};
-use crate::raft::Context;
 use crate::error::{Outcome, ServiceError};
+use crate::kv::native::translate;
+use crate::raft::Raft;
+use crate::raft::{PendingWrite, permitted};
 use protocol::placement::v1 as pb;
 use protocol::placement::v1::operation_result::Result as Answer;
 use protocol::placement::v1::{OperationError, OperationResult};
+use state::auth::AccessRequest;
+use state::kv;
+use state::machine::Reply;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
@@ -98,7 +98,7 @@ impl Queue {
     /// Takes the results that are ready, from the front on.
     pub(super) fn drain(
         &mut self,
-        context: &Context,
+        raft: &Raft,
         reads: &mut Reads,
         timer: &Timer,
         task: &mut TaskContext<'_>,
@@ -122,11 +122,7 @@ impl Queue {
                 },
                 Slot::Read(read) if reads.may_run(read) => {
                     reads.done(&read.range.key);
-                    read_result(
-                        context,
-                        read,
-                        view.get_or_insert_with(|| context.state.view()),
-                    )
+                    read_result(raft, read, view.get_or_insert_with(|| raft.state.view()))
                 }
                 Slot::Read(read) if timer.has_passed(*deadline) => {
                     reads.done(&read.range.key);
@@ -154,12 +150,12 @@ fn write_result(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) 
     result(outcome)
 }
 
-fn read_result(context: &Context, read: &Read, view: &View) -> OperationResult {
+fn read_result(raft: &Raft, read: &Read, view: &View) -> OperationResult {
     let range = &read.range;
-    let claim = context.claim(AccessRequest::Range(&range.key, &range.range_end));
-    let authorized = context
+    let claim = raft.claim(AccessRequest::Range(&range.key, &range.range_end));
+    let authorized = raft
         .check_integrity()
-        .and_then(|()| context.authorize_read(&claim, view));
+        .and_then(|()| raft.authorize_read(&claim, view));
     let outcome = authorized.and_then(|()| Ok(kv::range(view, range, usize::MAX)?));
     result(outcome.map(|range| match read.kind {
         ReadKind::Get => Answer::Get(translate::get_response(range)),

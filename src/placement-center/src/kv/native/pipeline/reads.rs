@@ -4,11 +4,11 @@
 //! flight; a read executes when both are done.
 
 use super::queue::{Queue, ReadKind};
-use state::machine::Reply;
 use crate::error::ServiceError;
 use bytes::Bytes;
 use consensus::{Handle, ReadError};
 use protocol::etcdserverpb::RangeRequest;
+use state::machine::Reply;
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -1,10 +1,10 @@
 //! A restored cluster's tokens and epochs exceed all that the old cluster issued after the backup.
 
 use super::*;
-use state::machine::{StateReaders, encode_placement, encode_registry};
-use state::placement::Interest;
 use scheduler::entity::{Caps, ClusterId, ConfigScope, GroupId, Labels, NodeId, NodeKey, Policy};
 use scheduler::{Command, ConfigChange, NewGroup, Registration, Session};
+use state::machine::{StateReaders, encode_placement, encode_registry};
+use state::placement::Interest;
 
 const CLUSTER: ClusterId = ClusterId(1);
 const SCOPE: ConfigScope = ConfigScope {
@@ -77,7 +77,7 @@ fn counters(published: &StateReaders) -> (u64, u64) {
     assert_eq!(counters.len(), 5);
     counters.extend([
         published.placement.revision(),
-        published.coordination.revision(),
+        published.registry.revision(),
     ]);
     counters.sort_unstable();
     (counters[0], counters[6])
@@ -103,7 +103,7 @@ fn restore_never_reissues_tokens_or_epochs() {
     let (least, greatest) = counters(&first);
     assert!(least > MANY, "{least}");
     // Watchers of the old cluster restart from a snapshot.
-    assert_eq!(first.coordination.since(MANY, CLUSTER, 1), None);
+    assert_eq!(first.registry.since(MANY, CLUSTER, 1), None);
     let interest = Interest {
         cluster: CLUSTER,
         only: None,
@@ -114,7 +114,7 @@ fn restore_never_reissues_tokens_or_epochs() {
     let (same, other) = restored(3, 1);
     assert_eq!(same, cluster);
     let clusters = |published: &StateReaders| published.placement.read(scheduler::State::clone);
-    let registry = |published: &StateReaders| published.coordination.read(registry::State::clone);
+    let registry = |published: &StateReaders| published.registry.read(registry::State::clone);
     assert_eq!(clusters(&first), clusters(&other));
     assert_eq!(registry(&first), registry(&other));
     // A second attempt with the same backup.

@@ -132,8 +132,8 @@ fn delimited(field: u32, bytes: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
 
 #[cfg(test)]
 mod tests {
-    use crate::placement::service::translate;
     use super::*;
+    use crate::placement::service::translate;
     use proptest::prelude::*;
     use proptest::sample::select;
     use scheduler::entity::GroupId;

@@ -96,7 +96,8 @@ pub(super) struct NodeView {
 impl NodeView {
     pub(super) fn of(
         state: &scheduler::State,
-        (key, node): (NodeKey, &Node),
+        key: NodeKey,
+        node: &Node,
         contact: Option<&LastHeartbeat>,
         lapses: &ExpiredLeases,
         intents: &[Intent],

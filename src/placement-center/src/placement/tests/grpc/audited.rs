@@ -1,8 +1,8 @@
 //! Administrative changes over gRPC are audited, like those over HTTP.
 
-use crate::testing::bounded;
 use super::rig::Rig;
 use crate::audit::testing::{is_recorded, record};
+use crate::testing::bounded;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
 use tonic::transport::Channel;

@@ -71,7 +71,7 @@ async fn write_flood_does_not_starve_control_traffic() {
         };
         bounded(auth.role_add(add)).await.expect("an administrator");
         let compaction = CompactionRequest {
-            revision: node.context.published().revision(),
+            revision: node.raft.published.kv.revision(),
             physical: false,
         };
         bounded(kv.compact(compaction))
@@ -87,7 +87,7 @@ async fn write_flood_does_not_starve_control_traffic() {
         assert_eq!(renewed.expect("an answer").ttl, 60);
     }
     // The unrenewed lease expires, and the heartbeating broker still serves.
-    until(|| node.context.lease_ids() == [2]).await;
+    until(|| node.services.lease.lease_ids() == [2]).await;
     let mut heartbeats = rig.heartbeats(1, rig.sessions[&1].epoch).await;
     heartbeats.beat(0).await.expect("it serves");
     writers.shutdown().await;

@@ -1,7 +1,7 @@
 //! Invalid, oversized and empty input is rejected with a specific error and changes nothing.
 
-use crate::testing::{error_of, not_applied};
 use super::rig::{Rig, cluster, group, registration};
+use crate::testing::{error_of, not_applied};
 use protocol::placement::v1::*;
 use tonic::Code;
 

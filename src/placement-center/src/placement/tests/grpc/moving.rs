@@ -1,7 +1,7 @@
 //! Manual replica moves.
 
-use crate::testing::{error_of, not_applied};
 use super::rig::{Rig, cluster, group};
+use crate::testing::{error_of, not_applied};
 use protocol::placement::v1::*;
 use tonic::Code;
 

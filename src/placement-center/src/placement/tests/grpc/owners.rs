@@ -1,7 +1,7 @@
 //! Ownership of keys without shards.
 
-use crate::testing::{error_of, not_applied};
 use super::rig::{Rig, cluster};
+use crate::testing::{error_of, not_applied};
 use protocol::placement::v1::*;
 use tonic::Code;
 

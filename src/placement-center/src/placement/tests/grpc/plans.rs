@@ -1,7 +1,7 @@
 //! The lifecycle of plans, from creation to revert, with brokers that replicate nothing.
 
-use crate::testing::{bounded, error_of, not_applied};
 use super::rig::{Rig, cluster, group};
+use crate::testing::{bounded, error_of, not_applied};
 use protocol::placement::v1::*;
 use tonic::Code;
 

@@ -1,7 +1,7 @@
 //! Forced removal of live brokers.
 
-use crate::testing::bounded;
 use super::rig::{self, Rig, cluster};
+use crate::testing::bounded;
 use protocol::placement::v1::*;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Fake brokers that only register, watch their cluster and send heartbeats.
 
-use crate::testing::{Fixture, Options, bounded};
 use crate::config::PlacementConfig;
+use crate::testing::{Fixture, Options, bounded};
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
 use std::collections::BTreeMap;
@@ -186,10 +186,7 @@ impl Heartbeats {
         }
     }
 
-    pub(crate) async fn beat(
-        &mut self,
-        applied: u64,
-    ) -> Result<HeartbeatResponse, Status> {
+    pub(crate) async fn beat(&mut self, applied: u64) -> Result<HeartbeatResponse, Status> {
         self.sequence += 1;
         let request = HeartbeatRequest {
             session: (self.sequence == 1).then(|| self.session.clone()),

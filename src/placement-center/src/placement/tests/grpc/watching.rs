@@ -1,7 +1,7 @@
 //! Cluster watches: a snapshot, then the changes, limited to what concerns the watcher.
 
-use crate::testing::bounded;
 use super::rig::{Rig, cluster, group};
+use crate::testing::bounded;
 use protocol::placement::v1::change::Change as Wire;
 use protocol::placement::v1::*;
 use std::collections::BTreeMap;

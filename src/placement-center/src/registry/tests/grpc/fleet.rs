@@ -52,8 +52,7 @@ async fn restart_proceeds_one_broker_at_a_time() {
         node_timeout_ms: 0,
     };
     client.start_restart(start).await.unwrap();
-    let context = Arc::clone(&rig.fixture.context);
-    let registry = context.coordination();
+    let registry = Arc::clone(&rig.fixture.raft.published.registry);
     let turn = || registry.read(|state| state.all_running().next()?.2.turn());
     for node in [2, 1] {
         let expected = Some((NodeId(node), rig.sessions[&node].epoch));

@@ -4,8 +4,8 @@
 //! request is read completely first. Unread, it would use up the flow-control window that running requests need.
 
 use crate::error::ServiceError;
-use crate::server::grpc::rpc::Rpc;
-use crate::server::grpc::unary::{FastKv, Replayed};
+use crate::server::grpc::rpc::{Kind, Rpc};
+use crate::server::grpc::unary::{Replayed, has_fast_path};
 use consensus::ProposeError;
 use http::Request;
 use http_body_util::BodyExt;
@@ -38,10 +38,9 @@ impl Slots {
 
     /// Whether the RPC at `path` takes a slot: it is unary and does not wait for other clients.
     pub(crate) fn are_needed_by(path: &str) -> bool {
-        FastKv::has_fast_path(path)
-            || Rpc::from_path(path).is_some_and(|rpc| {
-                rpc.kind() == "unary" && !matches!(rpc, Rpc::Lock | Rpc::Campaign | Rpc::Acquire)
-            })
+        has_fast_path(path)
+            || Rpc::from_path(path)
+                .is_some_and(|rpc| matches!(rpc.kind(), Kind::Unary | Kind::Query))
     }
 
     /// A slot, if one is free and no request is waiting for it.

@@ -65,10 +65,7 @@ pub(crate) struct RequestExecutor {
 
 impl RequestExecutor {
     /// Creates an executor that spawns on `tracker`, and the set of requests that the connection's task must poll.
-    pub(crate) fn new(
-        tracker: TaskTracker,
-        limits: &LimitsConfig,
-    ) -> (RequestExecutor, Inline) {
+    pub(crate) fn new(tracker: TaskTracker, limits: &LimitsConfig) -> (RequestExecutor, Inline) {
         let (inline, arrived_tx) = Inline::new(tracker.clone());
         let executor = RequestExecutor {
             tracker,

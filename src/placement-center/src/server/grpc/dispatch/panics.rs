@@ -1,10 +1,10 @@
 //! Catches handler panics. A panic is counted, logged, and fails only its own call.
 
 use super::super::metrics::Metrics;
-use crate::server::grpc::LOG_TARGET;
-use crate::raft::Context;
-use crate::error::ServiceError;
 use super::{status_text, translate_size_error};
+use crate::error::ServiceError;
+use crate::server::Frontend;
+use crate::server::grpc::LOG_TARGET;
 use crate::server::http::panic_text;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -37,15 +37,15 @@ fn record_panic(metrics: &Metrics, panic: &(dyn Any + Send)) {
 pub(super) struct PanicGuardBody {
     /// `None` once it has panicked.
     body: Option<Body>,
-    context: Arc<Context>,
+    frontend: Arc<Frontend>,
 }
 
 impl PanicGuardBody {
     /// Wraps the body of `response`.
-    pub(super) fn wrap(context: Arc<Context>, response: Response<Body>) -> Response<Body> {
+    pub(super) fn wrap(frontend: Arc<Frontend>, response: Response<Body>) -> Response<Body> {
         response.map(|body| {
             let body = Some(body);
-            Body::new(PanicGuardBody { body, context })
+            Body::new(PanicGuardBody { body, frontend })
         })
     }
 }
@@ -72,7 +72,7 @@ impl hyper::body::Body for PanicGuardBody {
                 polled
             }
             Err(panic) => {
-                record_panic(self.context.metrics(), panic.as_ref());
+                record_panic(&self.frontend.metrics, panic.as_ref());
                 Poll::Ready(Some(internal_error_trailers()))
             }
         };
@@ -119,33 +119,35 @@ mod tests {
     #[tokio::test]
     async fn panicking_call_is_counted_as_failed() {
         let node = Fixture::start().await;
-        let context = Arc::clone(&node.context);
+        let frontend = Arc::clone(&node.services.frontend);
         let handler = async move {
-            let _call = Call::native(&context, Rpc::Set, Request::new(()));
+            let _call = Call::native(&frontend, Rpc::Set, Request::new(()));
             panic!("injected panic")
         };
-        let result: Option<()> = catch_panic(node.context.metrics(), handler).await;
+        let result: Option<()> = catch_panic(&node.services.frontend.metrics, handler).await;
         assert_eq!(result, None);
-        let set = node.context.metrics().rpc(Rpc::Set);
+        let set = node.services.frontend.metrics.rpc(Rpc::Set);
         assert_eq!((set.handled(Code::Internal), set.handled_total()), (1, 1));
     }
 
     #[tokio::test]
     async fn panicking_stream_is_counted_and_ends_with_an_error() {
         let node = Fixture::start().await;
-        let (call, ()) = Call::native(&node.context, Rpc::Watch, Request::new(())).expect("a call");
+        let (call, ()) =
+            Call::native(&node.services.frontend, Rpc::Watch, Request::new(())).expect("a call");
         let panicking = stream::poll_fn(move |_| -> Polled {
             let _call = &call;
             panic!("injected panic")
         });
         let response = Response::new(Body::new(StreamBody::new(panicking)));
-        let mut body = PanicGuardBody::wrap(Arc::clone(&node.context), response).into_body();
+        let mut body =
+            PanicGuardBody::wrap(Arc::clone(&node.services.frontend), response).into_body();
         let end = body.frame().await.expect("an end").expect("no reset");
         let trailers = end.into_trailers().expect("trailers");
         assert_eq!(trailers["grpc-status"], "13");
         assert_eq!(trailers["placement-outcome"], "unknown");
         assert!(body.frame().await.is_none());
-        let metrics = node.context.metrics();
+        let metrics = &node.services.frontend.metrics;
         assert_eq!(metrics.panics.load(Relaxed), 1);
         let watch = metrics.rpc(Rpc::Watch);
         assert_eq!(

@@ -1,6 +1,7 @@
 //! The fast path responds exactly like the general one, however a request is split into frames.
 
 use super::*;
+use crate::server::grpc::Grpc;
 use crate::testing::Fixture;
 use http::HeaderMap;
 use http_body_util::StreamBody;
@@ -39,9 +40,9 @@ async fn collect_response(handler: BoxedResponse) -> (HeaderMap, Bytes, Option<H
 #[tokio::test(flavor = "multi_thread")]
 async fn fast_path_matches_the_general_path_for_every_framing() {
     let node = Fixture::start().await;
-    let service = KvService::new(std::sync::Arc::clone(&node.context));
-    let mut general = KvServer::new(service.clone())
-        .max_decoding_message_size(node.context.limits().message_bytes_max());
+    let service = Arc::new(Grpc::new(&node.services.frontend, &node.services.kv));
+    let mut general = KvServer::from_arc(service.clone())
+        .max_decoding_message_size(node.raft.limits.message_bytes_max());
     let mut fast = FastKv::new(service, general.clone());
     let range = RangeRequest {
         key: Bytes::from_static(b"key"),
@@ -51,7 +52,7 @@ async fn fast_path_matches_the_general_path_for_every_framing() {
     let (malformed, long) = ([0, 0, 0, 0, 3, 0xff, 0xff, 0xff], [0, 0, 1, 0, 0, 7]);
     let refused = framed(&RangeRequest::default(), 0);
     let too_long = RangeRequest {
-        key: vec![7; node.context.limits().message_bytes_max()].into(),
+        key: vec![7; node.raft.limits.message_bytes_max()].into(),
         ..RangeRequest::default()
     };
     let too_long = framed(&too_long, 0);
@@ -83,9 +84,9 @@ async fn fast_path_matches_the_general_path_for_every_framing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn put_and_range_take_the_fast_path() {
     let node = Fixture::start().await;
-    let service = KvService::new(std::sync::Arc::clone(&node.context));
+    let service = Arc::new(Grpc::new(&node.services.frontend, &node.services.kv));
     // The general path rejects everything, so a success proves that the fast path was taken.
-    let general = KvServer::new(service.clone()).max_decoding_message_size(0);
+    let general = KvServer::from_arc(service.clone()).max_decoding_message_size(0);
     let mut fast = FastKv::new(service, general);
     let put = PutRequest {
         key: Bytes::from_static(b"key"),

@@ -129,10 +129,7 @@ impl RouteDoc {
     }
 
     /// A response of one `T`, or a page of them in the field `list`.
-    pub(crate) fn returns_one_or_page<T: ToSchema>(
-        mut self,
-        list: Option<&str>,
-    ) -> RouteDoc {
+    pub(crate) fn returns_one_or_page<T: ToSchema>(mut self, list: Option<&str>) -> RouteDoc {
         let Some(name) = list else {
             return self.returns::<T>(200);
         };
@@ -151,11 +148,7 @@ impl RouteDoc {
     }
 
     /// A response described only by its media type.
-    pub(crate) fn returns_any(
-        mut self,
-        status: u16,
-        media_type: &'static str,
-    ) -> RouteDoc {
+    pub(crate) fn returns_any(mut self, status: u16, media_type: &'static str) -> RouteDoc {
         let schema = match media_type.starts_with("text/") {
             true => json!({ "type": "string" }),
             false => json!({}),

@@ -3,12 +3,12 @@
 use super::about::{RouteDoc, Schemas, refer, register};
 use super::parameter::PATH_PARAMETERS;
 use super::{Operation, Parameter, Values};
+use crate::VERSION;
 use crate::server::http::access;
 use crate::server::http::error;
-use crate::monitoring::status::VERSION;
-use state::auth::Rule;
 use http::Method;
 use serde_json::{Map, Value, json};
+use state::auth::Rule;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ABOUT: &str = "The REST API of a placement center: keys and values, shard placement and administration. \

@@ -28,11 +28,7 @@ pub(crate) enum Values {
 }
 
 impl Parameter {
-    pub(crate) const fn new(
-        name: &'static str,
-        values: Values,
-        text: &'static str,
-    ) -> Parameter {
+    pub(crate) const fn new(name: &'static str, values: Values, text: &'static str) -> Parameter {
         Parameter { name, values, text }
     }
 }

@@ -2,10 +2,11 @@
 
 use super::Api;
 use super::document::write;
+use crate::monitoring;
+use crate::server::http::{Limits, console};
+use crate::testing::Fixture;
 use crate::testing::http_client::send;
 use crate::testing::node::TestNode;
-use crate::server::http::{api, pages};
-use crate::members::http as members;
 use axum::Router;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -24,13 +25,19 @@ fn described<S>(api: &Api<S>) -> BTreeSet<String> {
     paths.cloned().collect()
 }
 
-#[test]
-fn document_and_router_have_the_same_routes() {
-    let (api, administration) = (api(), members::routes());
-    assert_eq!(paths(&api.router), described(&api));
-    assert_eq!(paths(&administration.router), described(&administration));
-    let others = ["/", "/console/{*file}", "/v1/kv/"].map(str::to_owned);
-    assert_eq!(paths(&pages()), BTreeSet::from(others));
+/// The routes of all features but monitoring.
+async fn features() -> Api {
+    let node = Fixture::start().await;
+    node.services.http(&Limits::of(&node.raft))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn document_and_router_have_the_same_routes() {
+    let (features, monitoring) = (features().await, monitoring::routes());
+    assert_eq!(paths(&features.router), described(&features));
+    assert_eq!(paths(&monitoring.router), described(&monitoring));
+    let others = ["/", "/console/{*file}"].map(str::to_owned);
+    assert_eq!(paths(&console::routes()), BTreeSet::from(others));
 }
 
 /// Every operation of the document with its path and its method.
@@ -43,10 +50,10 @@ fn operations(document: &Value) -> Vec<(&str, &str, &Value)> {
     operations.collect()
 }
 
-#[test]
-fn every_route_is_fully_described() {
-    let mut operations = api().operations;
-    operations.extend(members::routes().operations);
+#[tokio::test(flavor = "multi_thread")]
+async fn every_route_is_fully_described() {
+    let mut operations = features().await.operations;
+    operations.extend(monitoring::routes().operations);
     let document = write(&operations);
     let sections = document["tags"].as_array().expect("sections");
     let sections: BTreeSet<_> = sections

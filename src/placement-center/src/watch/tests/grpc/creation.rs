@@ -103,7 +103,7 @@ async fn rejections_have_etcd_shape_and_texts() {
     );
     // The watchers of a stream that is gone make room for others.
     drop(stream);
-    let figures = node.context.watches().metrics();
+    let figures = node.services.watch.watches.metrics();
     until(|| figures.watchers.load(std::sync::atomic::Ordering::Relaxed) == 1).await;
     other.create(key("a")).await;
 }

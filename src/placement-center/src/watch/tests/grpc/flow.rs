@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::config::LimitsConfig;
-use state::watch::{Keys, Spec, WatchError};
 use protocol::etcdserverpb::request_op::Request as Op;
+use state::watch::{Keys, Spec, WatchError};
 use std::time::Duration;
 use tonic::Code;
 
@@ -223,7 +223,7 @@ async fn slow_reader_delays_no_others_and_misses_nothing() {
         let received = quick.events(0).await;
         assert_eq!(brief(&received[0]).3, number as i64 + 2, "at once");
     }
-    let figures = node.context.watches().metrics();
+    let figures = node.services.watch.watches.metrics();
     let load =
         |counter: &std::sync::atomic::AtomicU64| counter.load(std::sync::atomic::Ordering::Relaxed);
     assert!(load(&figures.fell_behind) > 0, "the outbox was full");
@@ -241,7 +241,7 @@ async fn slow_reader_delays_no_others_and_misses_nothing() {
 async fn internal_watches_work_without_a_client() {
     let node = Fixture::start().await;
     write(&node, "a", "1").await;
-    let hub = node.context.watches();
+    let hub = &node.services.watch.watches;
     let keys = Keys::new("a".into(), Bytes::new()).unwrap();
     let mut watch = bounded(hub.watch(Spec::new(keys.clone(), 2)))
         .await

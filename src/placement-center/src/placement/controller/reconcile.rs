@@ -3,14 +3,14 @@
 //!
 //! Every pass starts from the current state, so a new leader continues where the old one stopped.
 
-use super::throttle::ElectionThrottle;
-use super::{Brokers, probe};
-use state::machine::{self, Reply};
 use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::log_ends::LogEnds;
+use super::throttle::ElectionThrottle;
+use super::{Brokers, probe};
 use consensus::Role;
 use scheduler::entity::{ClusterId, Liveness};
 use scheduler::{Command, Observations, Recovery, Session, State};
+use state::machine::{self, Reply};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,0 +1,103 @@
+//! The server's top-level modules import each other in one direction only. Tests may import anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::finding::Finding;
+use crate::masked::Masked;
+use crate::source::is_test_file;
+use crate::tree::Tree;
+
+const SERVER: &str = "src/placement-center/src/";
+
+/// For each module, the modules that it imports and one file that does so.
+type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
+
+/// The imports that are part of a cycle.
+pub fn cycles(tree: &Tree) -> Vec<Finding> {
+    let imports = imports(tree.sources().map(|file| (&*file.path, &*file.text)));
+    assert!(imports.len() > 10, "the server's modules were not found");
+    cyclic(&imports)
+}
+
+fn imports<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Imports<'a> {
+    let mut imports = Imports::new();
+    for (path, text) in files.filter(|(path, _)| !is_test_file(path)) {
+        let Some(relative) = path.strip_prefix(SERVER) else {
+            continue;
+        };
+        let module = relative.split(['/', '.']).next().unwrap_or_default();
+        let source = Masked::new(text);
+        // In a top-level file, `super` is the crate.
+        let is_top = relative.trim_end_matches("/mod.rs").trim_end_matches(".rs") == module;
+        let roots = ["crate::", "super::"];
+        for root in &roots[..1 + usize::from(is_top)] {
+            for (at, _) in source.code.match_indices(root) {
+                let names = first_segments(&source.code[at + root.len()..]);
+                let others = names.into_iter().filter(|name| name != module);
+                for name in others.filter(|_| !source.in_tests(at)) {
+                    imports.entry(module).or_default().insert(name, path);
+                }
+            }
+        }
+    }
+    // The fuzz targets are not part of the product.
+    imports.remove("fuzzing");
+    imports
+}
+
+/// The first segment of the path at the start of `code`, or of each path if it starts with a group.
+fn first_segments(code: &str) -> Vec<String> {
+    let word = |text: &str| {
+        let is_word = |letter: &char| letter.is_alphanumeric() || *letter == '_';
+        text.trim_start().chars().take_while(is_word).collect()
+    };
+    match code.strip_prefix('{') {
+        Some(group) => {
+            let group = group.split(';').next().unwrap_or_default();
+            group.split(',').map(word).collect()
+        }
+        None => vec![word(code)],
+    }
+}
+
+fn cyclic(imports: &Imports<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (module, imported) in imports {
+        for (other, path) in imported {
+            if reaches(imports, other, module) {
+                let message = format!("`{module}` imports `{other}`, which depends on `{module}`");
+                findings.push(Finding::file(path, message));
+            }
+        }
+    }
+    findings
+}
+
+fn reaches(imports: &Imports<'_>, from: &str, to: &str) -> bool {
+    let (mut seen, mut pending) = (BTreeSet::new(), vec![from]);
+    while let Some(module) = pending.pop() {
+        if seen.insert(module) {
+            let next = imports.get(module).into_iter().flat_map(BTreeMap::keys);
+            pending.extend(next.map(String::as_str));
+        }
+    }
+    seen.contains(to)
+}
+
+#[test]
+fn indirect_cycles_are_found() {
+    let count = |last: &str| {
+        let files = [
+            ("src/placement-center/src/a/x.rs", "use crate::{d, b::B};"),
+            (
+                "src/placement-center/src/b/mod.rs",
+                "fn f() { super::c::g() }",
+            ),
+            ("src/placement-center/src/c.rs", last),
+            ("src/placement-center/src/d/tests.rs", "use crate::a::A;"),
+        ];
+        cyclic(&imports(files.into_iter())).len()
+    };
+    assert_eq!(count("use crate::a::A;"), 3);
+    assert_eq!(count("use crate::d::D; // crate::a"), 0);
+}
