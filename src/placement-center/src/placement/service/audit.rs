@@ -5,19 +5,76 @@ use super::translate::{caps_from, labels_from, limits_from};
 use crate::audit::wording;
 use protocol::placement::v1::*;
 
-pub(crate) fn limits(request: &SetLimitsRequest) -> String {
+pub(crate) fn create_cluster(request: &CreateClusterRequest) -> String {
+    format!("create cluster {:?}", cluster(&request.cluster))
+}
+
+pub(crate) fn delete_cluster(request: &DeleteClusterRequest) -> String {
+    format!("delete cluster {:?}", cluster(&request.cluster))
+}
+
+pub(crate) fn unregister_node(request: &UnregisterNodeRequest) -> String {
+    let of = cluster(&request.cluster);
+    format!("remove node {} of cluster {of:?}", request.node)
+}
+
+pub(crate) fn create_group(request: &CreateGroupRequest) -> String {
+    let of = cluster(&request.cluster);
+    format!("create group {:?} of cluster {of:?}", request.name)
+}
+
+pub(crate) fn update_group(request: &UpdateGroupRequest) -> String {
+    let of = cluster(&request.cluster);
+    format!("change group {:?} of cluster {of:?}", request.name)
+}
+
+pub(crate) fn delete_group(request: &DeleteGroupRequest) -> String {
+    let of = cluster(&request.cluster);
+    format!("delete group {:?} of cluster {of:?}", request.name)
+}
+
+pub(crate) fn cancel_operator(request: &CancelOperatorRequest) -> String {
+    format!("cancel operator {}", request.id)
+}
+
+pub(crate) fn make_plan(request: &MakePlanRequest) -> String {
+    format!("plan for cluster {:?}", cluster(&request.cluster))
+}
+
+pub(crate) fn approve_plan(request: &ApprovePlanRequest) -> String {
+    let of = cluster(&request.cluster);
+    format!("approve plan {} of cluster {of:?}", request.id)
+}
+
+pub(crate) fn cancel_plan(request: &CancelPlanRequest) -> String {
+    let of = cluster(&request.cluster);
+    format!("cancel plan {} of cluster {of:?}", request.id)
+}
+
+pub(crate) fn revert_plan(request: &RevertPlanRequest) -> String {
+    let of = cluster(&request.cluster);
+    format!("revert plan {} of cluster {of:?}", request.id)
+}
+
+pub(crate) fn move_replica(request: &MoveReplicaRequest) -> String {
+    let (group, number) = (&request.group, request.number);
+    let (of, from, to) = (cluster(&request.cluster), request.from, request.to);
+    format!("move shard {group}/{number} of cluster {of:?} from node {from} to node {to}")
+}
+
+pub(crate) fn set_limits(request: &SetLimitsRequest) -> String {
     let of = cluster(&request.cluster);
     let limits = wording::value(&request.limits.as_ref().map(limits_from));
     format!("set the limits of cluster {of:?} to {limits}")
 }
 
-pub(crate) fn balance(request: &SetBalanceRequest) -> String {
+pub(crate) fn set_balance(request: &SetBalanceRequest) -> String {
     let of = cluster(&request.cluster);
     let balance = request.balance().as_str_name().to_lowercase();
     format!("make the balance of cluster {of:?} {balance:?}")
 }
 
-pub(crate) fn node(request: &UpdateNodeRequest) -> String {
+pub(crate) fn update_node(request: &UpdateNodeRequest) -> String {
     let mut changes = Vec::new();
     changes.extend(request.weight.map(|weight| format!("weight {weight}")));
     let labels = request.labels.clone().map(labels_from);
@@ -41,7 +98,7 @@ pub(crate) fn node(request: &UpdateNodeRequest) -> String {
 }
 
 /// Lists only the names, because values may be secrets.
-pub(crate) fn settings(request: &SetConfigRequest) -> String {
+pub(crate) fn set_config(request: &SetConfigRequest) -> String {
     let mut names: Vec<&String> = request.set.keys().chain(&request.remove).collect();
     names.sort_unstable();
     let scope = match request.node {
@@ -53,7 +110,7 @@ pub(crate) fn settings(request: &SetConfigRequest) -> String {
     format!("change settings {names} for {scope} of cluster {of:?}")
 }
 
-pub(crate) fn transfer(request: &TransferLeaderRequest) -> String {
+pub(crate) fn transfer_leader(request: &TransferLeaderRequest) -> String {
     let target = match request.to {
         0 => "its preferred node".to_owned(),
         node => format!("node {node}"),
@@ -63,7 +120,7 @@ pub(crate) fn transfer(request: &TransferLeaderRequest) -> String {
     format!("transfer leadership of shard {group}/{number} of cluster {of:?} to {target}")
 }
 
-pub(crate) fn recovery(request: &RecoverShardRequest) -> String {
+pub(crate) fn recover_shard(request: &RecoverShardRequest) -> String {
     let logs = request.ends.iter();
     let nodes: Vec<u32> = logs.filter_map(|log| Some(log.node?.node)).collect();
     let shard = (cluster(&request.cluster), &*request.group, request.number);

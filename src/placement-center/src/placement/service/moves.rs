@@ -1,19 +1,12 @@
 //! Manual replica moves.
 
 use super::PlacementService;
-use super::names::{cluster, node_id};
+use super::names::node_id;
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use protocol::placement::v1::{MoveReplicaRequest, MoveReplicaResponse};
 use scheduler::entity::{Kind, NodeId, OperatorId, ShardId};
 use scheduler::{Command, Missing, MoveRequest, Rejection, Reply, State};
-
-/// Describes the request for the audit log.
-pub(crate) fn audit_text(request: &MoveReplicaRequest) -> String {
-    let (group, number) = (&request.group, request.number);
-    let (of, from, to) = (cluster(&request.cluster), request.from, request.to);
-    format!("move shard {group}/{number} of cluster {of:?} from node {from} to node {to}")
-}
 
 impl PlacementService {
     pub(crate) async fn move_replica(

@@ -1,86 +1,52 @@
 //! Audit log descriptions of coordination requests. Names, services and fleet-wide operations are audited; locks,
-//! elections and counters change too often.
+//! elections and counters change too often. A description must not contain secrets.
 
 use crate::audit::wording;
 use crate::placement::service::names::cluster;
 use protocol::placement::v1::*;
 
-/// A request that may need an audit log entry.
-pub(crate) trait Audited {
-    /// Describes the change; `None` if it is not audited. Must not contain secrets.
-    fn audit_text(&self) -> Option<String> {
-        None
-    }
+pub(crate) fn acquire(request: &AcquireRequest) -> Option<String> {
+    let cluster = cluster(&request.cluster);
+    let is_name = request.kind() == Kind::Name;
+    is_name.then(|| format!("take name {:?} of cluster {cluster:?}", request.name))
 }
 
-impl Audited for AcquireRequest {
-    fn audit_text(&self) -> Option<String> {
-        let cluster = cluster(&self.cluster);
-        let is_name = self.kind() == Kind::Name;
-        is_name.then(|| format!("take name {:?} of cluster {cluster:?}", self.name))
-    }
+pub(crate) fn release(request: &ReleaseRequest) -> Option<String> {
+    let cluster = cluster(&request.cluster);
+    let is_name = request.kind() == Kind::Name;
+    is_name.then(|| format!("give name {:?} of cluster {cluster:?} back", request.name))
 }
 
-impl Audited for ReleaseRequest {
-    fn audit_text(&self) -> Option<String> {
-        let cluster = cluster(&self.cluster);
-        let is_name = self.kind() == Kind::Name;
-        is_name.then(|| format!("give name {:?} of cluster {cluster:?} back", self.name))
-    }
+pub(crate) fn register_instance(request: &RegisterInstanceRequest) -> Option<String> {
+    let Instance { id, service, .. } = request.instance.as_ref()?;
+    let cluster = cluster(&request.cluster);
+    Some(format!(
+        "register instance {id:?} of service {service:?} of cluster {cluster:?}"
+    ))
 }
 
-impl Audited for RegisterInstanceRequest {
-    fn audit_text(&self) -> Option<String> {
-        let Instance { id, service, .. } = self.instance.as_ref()?;
-        let cluster = cluster(&self.cluster);
-        Some(format!(
-            "register instance {id:?} of service {service:?} of cluster {cluster:?}"
-        ))
-    }
+pub(crate) fn unregister_instance(request: &UnregisterInstanceRequest) -> String {
+    let (id, service, cluster) = (&request.id, &request.service, cluster(&request.cluster));
+    format!("take instance {id:?} out of service {service:?} of cluster {cluster:?}")
 }
 
-impl Audited for UnregisterInstanceRequest {
-    fn audit_text(&self) -> Option<String> {
-        let (id, service, cluster) = (&self.id, &self.service, cluster(&self.cluster));
-        Some(format!(
-            "take instance {id:?} out of service {service:?} of cluster {cluster:?}"
-        ))
-    }
+pub(crate) fn set_service(request: &SetServiceRequest) -> String {
+    let (name, cluster) = (&request.name, cluster(&request.cluster));
+    format!("set the checks of service {name:?} of cluster {cluster:?}")
 }
 
-impl Audited for SetServiceRequest {
-    fn audit_text(&self) -> Option<String> {
-        let (name, cluster) = (&self.name, cluster(&self.cluster));
-        Some(format!(
-            "set the checks of service {name:?} of cluster {cluster:?}"
-        ))
-    }
+pub(crate) fn publish(request: &PublishRequest) -> String {
+    // The payload may contain secrets.
+    let (subject, cluster) = (&request.subject, cluster(&request.cluster));
+    format!("publish {subject:?} to cluster {cluster:?}")
 }
 
-impl Audited for PublishRequest {
-    fn audit_text(&self) -> Option<String> {
-        // The payload may contain secrets.
-        let (subject, cluster) = (&self.subject, cluster(&self.cluster));
-        Some(format!("publish {subject:?} to cluster {cluster:?}"))
-    }
+pub(crate) fn start_restart(request: &StartRestartRequest) -> String {
+    let (nodes, cluster) = (wording::nodes(&request.nodes), cluster(&request.cluster));
+    format!("restart {nodes} of cluster {cluster:?}, one after the other")
 }
 
-impl Audited for StartRestartRequest {
-    fn audit_text(&self) -> Option<String> {
-        let (nodes, cluster) = (wording::nodes(&self.nodes), cluster(&self.cluster));
-        Some(format!(
-            "restart {nodes} of cluster {cluster:?}, one after the other"
-        ))
-    }
+pub(crate) fn stop_restart(request: &StopRestartRequest) -> String {
+    let (id, cluster) = (request.id, cluster(&request.cluster));
+    format!("stop restart {id} of cluster {cluster:?}")
 }
-
-impl Audited for StopRestartRequest {
-    fn audit_text(&self) -> Option<String> {
-        let (id, cluster) = (self.id, cluster(&self.cluster));
-        Some(format!("stop restart {id} of cluster {cluster:?}"))
-    }
-}
-
-impl Audited for AddCounterRequest {}
-impl Audited for AcknowledgeRequest {}
-impl Audited for ListRegistryRequest {}

@@ -6,6 +6,7 @@ pub(crate) mod dispatch;
 pub(crate) mod feed;
 mod health;
 pub mod metrics;
+pub(crate) mod native;
 pub(crate) mod rpc;
 pub(crate) mod unary;
 
