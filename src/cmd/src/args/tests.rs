@@ -176,7 +176,10 @@ fn other_value(key: &Key) -> (String, String) {
 #[test]
 fn both_ends_of_every_range_fit_their_field() {
     for key in KEYS {
-        if let Kind::Whole { min, max, get, set } = key.kind {
+        if let Kind::Whole {
+            min, max, get, set, ..
+        } = key.kind
+        {
             for end in [min, max] {
                 let mut settings = Settings::default();
                 set(&mut settings, end);

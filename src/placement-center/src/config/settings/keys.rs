@@ -1,5 +1,5 @@
 //! Configuration keys. One row defines a key's name, type, range, help and field; its flag, environment variable,
-//! `--help` entry and `--check-config` line are derived from that.
+//! `--help` entry, `--check-config` line and field in `GET /v1/config` are derived from that.
 
 mod table;
 
@@ -44,6 +44,8 @@ pub enum Kind {
     Whole {
         min: u64,
         max: u64,
+        /// The integer type that the OpenAPI document declares.
+        type_name: &'static str,
         get: fn(&Settings) -> u64,
         set: fn(&mut Settings, u64),
     },

@@ -124,8 +124,19 @@ impl RouteDoc {
     /// A JSON response.
     pub(crate) fn returns<T: ToSchema>(mut self, status: u16) -> RouteDoc {
         let schema = self.schema::<T>();
+        self.returns_schema(status, schema)
+    }
+
+    /// A JSON response with this schema.
+    pub(crate) fn returns_schema(mut self, status: u16, schema: Value) -> RouteDoc {
         self.responses.push((status, "application/json", schema));
         self
+    }
+
+    /// Registers a schema that no type describes, and returns a `$ref` to it.
+    pub(crate) fn define(&mut self, name: &str, schema: Value) -> Value {
+        register(&mut self.schemas, name.to_owned(), schema);
+        json!({ "$ref": format!("#/components/schemas/{name}") })
     }
 
     /// A response of one `T`, or a page of them in the field `list`.
