@@ -6,11 +6,8 @@ use crate::raft::Raft;
 /// Whether this member is corrupt or out of space, and how far its state was verified.
 pub fn alarms(page: &mut Page, raft: &Raft) {
     let name = "placement_alarm";
-    page.family(
-        Kind::Gauge,
-        name,
-        "1 while this member refuses requests because of this alarm.",
-    );
+    let help = "1 while this member refuses requests because of this alarm.";
+    page.family(Kind::Gauge, name, help);
     page.sample(
         name,
         &[("alarm", "CORRUPT")],
@@ -22,10 +19,7 @@ pub fn alarms(page: &mut Page, raft: &Raft) {
         u8::from(raft.is_out_of_space()),
     );
     let report = raft.integrity().report(raft.identity.node_id);
-    page.value(
-        Kind::Gauge,
-        "placement_verified_index",
-        "Applied index at which this member last read and hashed its whole state.",
-        report.state_hash.map_or(0, |hash| hash.index),
-    );
+    let name = "placement_verified_index";
+    let help = "Applied index at which this member last read and hashed its whole state.";
+    page.gauge(name, help, report.state_hash.map_or(0, |hash| hash.index));
 }

@@ -35,9 +35,15 @@ pub struct Page {
 }
 
 impl Page {
-    /// One metric without labels.
-    pub fn value(&mut self, kind: Kind, name: &str, help: &str, value: impl Display) {
-        self.family(kind, name, help);
+    /// One counter without labels.
+    pub fn counter(&mut self, name: &str, help: &str, value: impl Display) {
+        self.family(Kind::Counter, name, help);
+        self.sample(name, &[], value);
+    }
+
+    /// One gauge without labels.
+    pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
+        self.family(Kind::Gauge, name, help);
         self.sample(name, &[], value);
     }
 
@@ -131,7 +137,7 @@ mod tests {
     #[test]
     fn page_uses_prometheus_text_format() {
         let mut page = Page::default();
-        page.value(Kind::Gauge, "a", "What\n\"a\" is.", 1.5);
+        page.gauge("a", "What\n\"a\" is.", 1.5);
         page.family(Kind::Counter, "b_total", "Counts.");
         page.sample("b_total", &[("code", "OK"), ("path", "x\"\\\n")], 7);
         let expected = "# HELP a What\\n\"a\" is.\n# TYPE a gauge\na 1.5\n# HELP b_total Counts.\n# TYPE b_total counter\nb_total{code=\"OK\",path=\"x\\\"\\\\\\n\"} 7\n";

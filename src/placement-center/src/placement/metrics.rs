@@ -27,15 +27,13 @@ pub fn brokers(page: &mut Page, published: &PlacementReader, brokers: &Brokers) 
         clusters.collect::<Vec<_>>()
     });
     let frozen = brokers.frozen();
-    page.family(
-        Kind::Gauge,
-        "placement_brokers",
-        "Brokers, by cluster and state.",
-    );
+    let name = "placement_brokers";
+    let help = "Brokers, by cluster and state.";
+    page.family(Kind::Gauge, name, help);
     for (cluster, counts) in &clusters {
         for (state, count) in counts {
             let labels = [&labels(cluster)[..], &[("state", *state)]].concat();
-            page.sample("placement_brokers", &labels, count);
+            page.sample(name, &labels, count);
         }
     }
     let name = "placement_brokers_frozen";
@@ -86,44 +84,25 @@ fn availability(
 }
 
 fn counters(page: &mut Page, published: &PlacementReader, brokers: &Brokers) {
-    page.value(
-        Kind::Gauge,
-        "placement_revision",
-        "Latest revision of the placement state.",
-        published.revision(),
-    );
+    let name = "placement_revision";
+    let help = "Latest revision of the placement state.";
+    page.gauge(name, help, published.revision());
     let counters = &brokers.counters;
-    let counted = [
-        (
-            "placement_heartbeats_total",
-            "Broker heartbeats handled; counted on the leader.",
-            &counters.heartbeats,
-        ),
-        (
-            "placement_fenced_total",
-            "Brokers fenced for missed heartbeats; counted on the leader.",
-            &counters.fenced,
-        ),
-        (
-            "placement_steps_total",
-            "Commands issued by the placement controller; counted on the leader.",
-            &counters.commands,
-        ),
-        (
-            "placement_looks_total",
-            "Reconcile passes of the placement controller.",
-            &counters.passes,
-        ),
-    ];
-    for (name, help, counter) in counted {
-        page.value(Kind::Counter, name, help, count(counter));
-    }
-    page.value(
-        Kind::Counter,
-        "placement_look_seconds_total",
-        "Time spent in reconcile passes, during which no placement command can be applied.",
-        count(&counters.pass_micros) as f64 / 1e6,
-    );
+    let name = "placement_heartbeats_total";
+    let help = "Broker heartbeats handled; counted on the leader.";
+    page.counter(name, help, count(&counters.heartbeats));
+    let name = "placement_fenced_total";
+    let help = "Brokers fenced for missed heartbeats; counted on the leader.";
+    page.counter(name, help, count(&counters.fenced));
+    let name = "placement_steps_total";
+    let help = "Commands issued by the placement controller; counted on the leader.";
+    page.counter(name, help, count(&counters.commands));
+    let name = "placement_looks_total";
+    let help = "Reconcile passes of the placement controller.";
+    page.counter(name, help, count(&counters.passes));
+    let name = "placement_look_seconds_total";
+    let help = "Time spent in reconcile passes, during which no placement command can be applied.";
+    page.counter(name, help, count(&counters.pass_micros) as f64 / 1e6);
 }
 
 fn labels(cluster: &Cluster) -> [(&str, &str); 2] {

@@ -16,52 +16,38 @@ const STATES: [(ReplicationState, &str); 3] = [
 
 /// Writes the member counts.
 pub fn members(page: &mut Page, voters: usize, learners: usize, change_pending: bool) {
-    use Kind::Gauge;
     let name = "placement_members";
-    page.family(Gauge, name, "Members by Raft role.");
+    page.family(Kind::Gauge, name, "Members by Raft role.");
     page.sample(name, &[("role", "voter")], voters);
     page.sample(name, &[("role", "learner")], learners);
-    page.value(
-        Gauge,
-        "placement_membership_change_pending",
-        "Whether a joint membership change is in progress.",
-        u8::from(change_pending),
-    );
+    let name = "placement_membership_change_pending";
+    let help = "Whether a joint membership change is in progress.";
+    page.gauge(name, help, u8::from(change_pending));
 }
 
 /// Writes the replication progress of the other members; only the leader has samples.
 pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
-    use Kind::Gauge;
     let peers: Vec<(String, &ProgressView)> = peers
         .iter()
         .map(|(id, progress)| (id.to_string(), progress))
         .collect();
     let name = "placement_peer_lag_entries";
-    page.family(
-        Gauge,
-        name,
-        "Log entries by which a member lags; reported by the leader.",
-    );
+    let help = "Log entries by which a member lags; reported by the leader.";
+    page.family(Kind::Gauge, name, help);
     for (id, progress) in &peers {
         page.sample(name, &[("peer", id)], progress.lag_entries);
     }
     let name = "placement_peer_silent_seconds";
-    page.family(
-        Gauge,
-        name,
-        "Seconds since a member's last message; reported by the leader.",
-    );
+    let help = "Seconds since a member's last message; reported by the leader.";
+    page.family(Kind::Gauge, name, help);
     for (id, progress) in &peers {
         if let Some(ms) = progress.last_contact_ms {
             page.sample(name, &[("peer", id)], ms as f64 / 1000.0);
         }
     }
     let name = "placement_peer_state";
-    page.family(
-        Gauge,
-        name,
-        "1 for a member's current replication state; reported by the leader.",
-    );
+    let help = "1 for a member's current replication state; reported by the leader.";
+    page.family(Kind::Gauge, name, help);
     for (id, progress) in &peers {
         for (state, label) in STATES {
             let value = u8::from(progress.state == state);
@@ -73,21 +59,15 @@ pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
 /// Writes the state of the peer connections.
 pub fn links(page: &mut Page, links: &[LinkStatus]) {
     let name = "placement_peer_link_up";
-    page.family(
-        Kind::Gauge,
-        name,
-        "Whether this member is connected to a peer.",
-    );
+    let help = "Whether this member is connected to a peer.";
+    page.family(Kind::Gauge, name, help);
     for link in links {
         let up = u8::from(link.state == LinkState::Connected);
         page.sample(name, &[("peer", &link.node_id.to_string())], up);
     }
     let name = "placement_peer_messages_dropped_total";
-    page.family(
-        Kind::Counter,
-        name,
-        "Messages to a member that were dropped: no connection, or a full queue.",
-    );
+    let help = "Messages to a member that were dropped: no connection, or a full queue.";
+    page.family(Kind::Counter, name, help);
     for link in links {
         page.sample(name, &[("peer", &link.node_id.to_string())], link.dropped);
     }

@@ -7,7 +7,6 @@ use replica::peer::LinkStatus;
 
 /// Writes the outcomes of snapshots and the progress of current transfers.
 pub fn snapshots(page: &mut Page, status: &Status, counters: &Counters, links: &[LinkStatus]) {
-    use Kind::{Counter, Gauge};
     type Getter = fn(&SnapshotCounters) -> f64;
     let families: [(&str, &str, Getter); 4] = [
         (
@@ -32,7 +31,7 @@ pub fn snapshots(page: &mut Page, status: &Status, counters: &Counters, links: &
         ),
     ];
     for (name, help, value) in families {
-        page.family(Counter, name, help);
+        page.family(Kind::Counter, name, help);
         for (direction, counters) in [
             ("sent", &counters.snapshots_sent),
             ("received", &counters.snapshots_received),
@@ -41,17 +40,14 @@ pub fn snapshots(page: &mut Page, status: &Status, counters: &Counters, links: &
         }
     }
     let name = "placement_snapshots_in_progress";
-    page.family(
-        Gauge,
-        name,
-        "Snapshots being sent, or being installed here.",
-    );
+    let help = "Snapshots being sent, or being installed here.";
+    page.family(Kind::Gauge, name, help);
     page.sample(name, &[("direction", "sent")], status.snapshots_to.len());
     let installing = u8::from(status.installing_snapshot);
     page.sample(name, &[("direction", "received")], installing);
     let name = "placement_snapshot_failures";
     let help = "Consecutive failed snapshots to a member; each increases the backoff, up to 32 election timeouts.";
-    page.family(Gauge, name, help);
+    page.family(Kind::Gauge, name, help);
     for (peer, failures) in &status.snapshots_failing {
         page.sample(name, &[("peer", &peer.to_string())], *failures);
     }

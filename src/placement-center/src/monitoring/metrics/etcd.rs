@@ -10,40 +10,33 @@ use replica::peer::{LinkState, LinkStatus};
 
 /// Writes them for the member `node_id`.
 pub fn etcd(page: &mut Page, node_id: u64, metrics: &Metrics, links: &[LinkStatus]) {
-    use Kind::{Counter, Gauge};
     let local = format!("{node_id:x}");
     let name = "etcd_server_id";
-    page.family(Gauge, name, "Always 1; the label is this member's id.");
+    let help = "Always 1; the label is this member's id.";
+    page.family(Kind::Gauge, name, help);
     page.sample(name, &[("server_id", &local)], 1);
     let name = "etcd_server_version";
-    page.family(Gauge, name, "Always 1; the label is the etcd API version.");
+    let help = "Always 1; the label is the etcd API version.";
+    page.family(Kind::Gauge, name, help);
     page.sample(name, &[("server_version", ETCD_API_VERSION)], 1);
-    page.value(
-        Counter,
-        "etcd_network_client_grpc_received_bytes_total",
-        "Bytes received on the gRPC port, HTTP framing included.",
-        count(&metrics.received_bytes),
-    );
-    page.value(
-        Counter,
-        "etcd_network_client_grpc_sent_bytes_total",
-        "Bytes sent on the gRPC port, HTTP framing included.",
-        count(&metrics.sent_bytes),
-    );
+    let name = "etcd_network_client_grpc_received_bytes_total";
+    let help = "Bytes received on the gRPC port, HTTP framing included.";
+    page.counter(name, help, count(&metrics.received_bytes));
+    let name = "etcd_network_client_grpc_sent_bytes_total";
+    let help = "Bytes sent on the gRPC port, HTTP framing included.";
+    page.counter(name, help, count(&metrics.sent_bytes));
 
     let id = |link: &LinkStatus| format!("{:x}", link.node_id);
     let name = "etcd_network_active_peers";
-    page.family(Gauge, name, "Whether this member is connected to another.");
+    let help = "Whether this member is connected to another.";
+    page.family(Kind::Gauge, name, help);
     for link in links {
         let up = u8::from(link.state == LinkState::Connected);
         page.sample(name, &[("Local", &local), ("Remote", &id(link))], up);
     }
     let name = "etcd_network_peer_sent_failures_total";
-    page.family(
-        Counter,
-        name,
-        "Messages that could not be sent to a member.",
-    );
+    let help = "Messages that could not be sent to a member.";
+    page.family(Kind::Counter, name, help);
     for link in links {
         page.sample(name, &[("To", &id(link))], link.dropped);
     }

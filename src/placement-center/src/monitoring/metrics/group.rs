@@ -1,7 +1,7 @@
 //! Raft metrics.
 
 use crate::metrics::count;
-use crate::metrics::text::{Kind, Observed, Page};
+use crate::metrics::text::{Observed, Page};
 use consensus::{Counters, Role, Status, SyncHistogramSnapshot};
 
 /// Writes the metrics of leadership, proposals and log indexes.
@@ -12,114 +12,63 @@ pub fn group(page: &mut Page, status: &Status, counters: &Counters) {
 }
 
 fn leadership(page: &mut Page, status: &Status, counters: &Counters) {
-    use Kind::{Counter, Gauge};
     let leads = u8::from(status.role == Role::Leader);
     let learner = u8::from(status.learners.contains(&status.node_id));
-    page.value(
-        Gauge,
-        "etcd_server_has_leader",
-        "Whether a leader is known.",
-        u8::from(status.leader.is_some()),
-    );
-    page.value(
-        Gauge,
-        "etcd_server_is_leader",
-        "Whether this member is the leader.",
-        leads,
-    );
-    page.value(
-        Gauge,
-        "etcd_server_is_learner",
-        "Whether this member is a learner.",
-        learner,
-    );
-    page.value(
-        Counter,
-        "etcd_server_leader_changes_seen_total",
-        "Leader changes seen by this member.",
-        count(&counters.leader_changes),
-    );
-    page.value(Gauge, "placement_raft_term", "Current term.", status.term);
-    page.value(
-        Gauge,
-        "placement_log_first_index",
-        "Index of the first retained log entry.",
-        status.first_index,
-    );
-    page.value(
-        Counter,
-        "etcd_server_read_indexes_failed_total",
-        "Linearizable reads that failed.",
-        count(&counters.reads_failed),
-    );
+    let name = "etcd_server_has_leader";
+    let help = "Whether a leader is known.";
+    page.gauge(name, help, u8::from(status.leader.is_some()));
+    let name = "etcd_server_is_leader";
+    let help = "Whether this member is the leader.";
+    page.gauge(name, help, leads);
+    let name = "etcd_server_is_learner";
+    let help = "Whether this member is a learner.";
+    page.gauge(name, help, learner);
+    let name = "etcd_server_leader_changes_seen_total";
+    let help = "Leader changes seen by this member.";
+    page.counter(name, help, count(&counters.leader_changes));
+    page.gauge("placement_raft_term", "Current term.", status.term);
+    let name = "placement_log_first_index";
+    let help = "Index of the first retained log entry.";
+    page.gauge(name, help, status.first_index);
+    let name = "etcd_server_read_indexes_failed_total";
+    let help = "Linearizable reads that failed.";
+    page.counter(name, help, count(&counters.reads_failed));
 }
 
 fn commands(page: &mut Page, status: &Status, counters: &Counters) {
-    use Kind::{Counter, Gauge};
-    page.value(
-        Gauge,
-        "etcd_server_proposals_committed_total",
-        "Index of the last committed log entry.",
-        status.committed_index,
-    );
-    page.value(
-        Gauge,
-        "etcd_server_proposals_applied_total",
-        "Index of the last applied log entry.",
-        status.applied_index,
-    );
-    page.value(
-        Gauge,
-        "etcd_server_proposals_pending",
-        "Proposals admitted and not yet completed.",
-        status.proposals_pending,
-    );
-    page.value(
-        Counter,
-        "etcd_server_proposals_failed_total",
-        "Proposals that failed after admission.",
-        count(&counters.proposals_failed),
-    );
-    page.value(
-        Counter,
-        "etcd_server_slow_apply_total",
-        "Batches whose application took longer than 100 ms.",
-        count(&counters.slow_applies),
-    );
-    page.value(
-        Counter,
-        "placement_commands_committed_total",
-        "Commands in log entries committed since start.",
-        count(&counters.proposals_committed),
-    );
-    page.value(
-        Counter,
-        "placement_commands_applied_total",
-        "Commands applied since start, replay included.",
-        count(&counters.proposals_applied),
-    );
+    let name = "etcd_server_proposals_committed_total";
+    let help = "Index of the last committed log entry.";
+    page.gauge(name, help, status.committed_index);
+    let name = "etcd_server_proposals_applied_total";
+    let help = "Index of the last applied log entry.";
+    page.gauge(name, help, status.applied_index);
+    let name = "etcd_server_proposals_pending";
+    let help = "Proposals admitted and not yet completed.";
+    page.gauge(name, help, status.proposals_pending);
+    let name = "etcd_server_proposals_failed_total";
+    let help = "Proposals that failed after admission.";
+    page.counter(name, help, count(&counters.proposals_failed));
+    let name = "etcd_server_slow_apply_total";
+    let help = "Batches whose application took longer than 100 ms.";
+    page.counter(name, help, count(&counters.slow_applies));
+    let name = "placement_commands_committed_total";
+    let help = "Commands in log entries committed since start.";
+    page.counter(name, help, count(&counters.proposals_committed));
+    let name = "placement_commands_applied_total";
+    let help = "Commands applied since start, replay included.";
+    page.counter(name, help, count(&counters.proposals_applied));
 }
 
 fn log_indexes(page: &mut Page, status: &Status) {
-    use Kind::Gauge;
-    page.value(
-        Gauge,
-        "placement_log_last_index",
-        "Index of the last log entry written.",
-        status.last_index,
-    );
-    page.value(
-        Gauge,
-        "placement_log_persisted_index",
-        "Index of the last log entry that is durable on this member.",
-        status.persisted_index,
-    );
-    page.value(
-        Gauge,
-        "placement_state_flushed_index",
-        "Index up to which the state is flushed; a restart replays the log from there.",
-        status.flushed_index,
-    );
+    let name = "placement_log_last_index";
+    let help = "Index of the last log entry written.";
+    page.gauge(name, help, status.last_index);
+    let name = "placement_log_persisted_index";
+    let help = "Index of the last log entry that is durable on this member.";
+    page.gauge(name, help, status.persisted_index);
+    let name = "placement_state_flushed_index";
+    let help = "Index up to which the state is flushed; a restart replays the log from there.";
+    page.gauge(name, help, status.flushed_index);
 }
 
 /// Writes the latency histograms of log syncs and state writes.

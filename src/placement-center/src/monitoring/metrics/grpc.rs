@@ -97,52 +97,30 @@ fn cumulative<const N: usize>(buckets: [u64; N]) -> Vec<(f64, u64)> {
 
 /// Writes the metrics of pipelines, connections and the JSON gateway.
 pub fn grpc_listener(page: &mut Page, metrics: &Metrics) {
-    use Kind::{Counter, Gauge};
-    page.value(
-        Counter,
-        "placement_pipeline_operations_total",
-        "Operations of Pipeline streams that succeeded.",
-        count(&metrics.pipeline_operations),
-    );
-    page.value(
-        Counter,
-        "placement_pipeline_errors_total",
-        "Operations of Pipeline streams that failed.",
-        count(&metrics.pipeline_errors),
-    );
-    page.value(
-        Gauge,
-        "placement_grpc_connections",
-        "Open gRPC connections.",
-        count(&metrics.connections),
-    );
-    page.value(
-        Counter,
-        "placement_grpc_connections_accepted_total",
-        "gRPC connections accepted.",
-        count(&metrics.connections_accepted),
-    );
-    page.value(
-        Counter,
-        "placement_grpc_connections_refused_total",
-        "Connections rejected by the per-address limit.",
-        count(&metrics.connections_refused),
-    );
-    page.value(
-        Counter,
-        "placement_grpc_handshakes_timed_out_total",
-        "Connections closed because the HTTP/2 handshake timed out.",
-        count(&metrics.handshakes_timed_out),
-    );
-    page.value(
-        Counter,
-        "placement_grpc_panics_total",
-        "gRPC handlers that panicked.",
-        count(&metrics.panics),
-    );
+    let name = "placement_pipeline_operations_total";
+    let help = "Operations of Pipeline streams that succeeded.";
+    page.counter(name, help, count(&metrics.pipeline_operations));
+    let name = "placement_pipeline_errors_total";
+    let help = "Operations of Pipeline streams that failed.";
+    page.counter(name, help, count(&metrics.pipeline_errors));
+    let name = "placement_grpc_connections";
+    let help = "Open gRPC connections.";
+    page.gauge(name, help, count(&metrics.connections));
+    let name = "placement_grpc_connections_accepted_total";
+    let help = "gRPC connections accepted.";
+    page.counter(name, help, count(&metrics.connections_accepted));
+    let name = "placement_grpc_connections_refused_total";
+    let help = "Connections rejected by the per-address limit.";
+    page.counter(name, help, count(&metrics.connections_refused));
+    let name = "placement_grpc_handshakes_timed_out_total";
+    let help = "Connections closed because the HTTP/2 handshake timed out.";
+    page.counter(name, help, count(&metrics.handshakes_timed_out));
+    let name = "placement_grpc_panics_total";
+    let help = "gRPC handlers that panicked.";
+    page.counter(name, help, count(&metrics.panics));
     let name = "placement_gateway_refused_total";
     let help = "Requests that the JSON gateway rejected itself, by status.";
-    page.family(Counter, name, help);
+    page.family(Kind::Counter, name, help);
     for (status, refused) in metrics.refused_by_gateway() {
         page.sample(name, &[("code", &status.to_string())], refused);
     }

@@ -86,11 +86,8 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
 fn requests(page: &mut Page, shared: &Shared) {
     let counters = &shared.limits.counters;
     let name = "placement_http_requests_total";
-    page.family(
-        Kind::Counter,
-        name,
-        "HTTP requests handled, by route and status.",
-    );
+    let help = "HTTP requests handled, by route and status.";
+    page.family(Kind::Counter, name, help);
     for ((route, status), count) in counters.handled() {
         page.sample(
             name,
@@ -98,23 +95,15 @@ fn requests(page: &mut Page, shared: &Shared) {
             count,
         );
     }
-    page.value(
-        Kind::Counter,
-        "placement_http_panics_total",
-        "HTTP handlers that panicked.",
-        counters.panics(),
-    );
-    page.family(
-        Kind::Gauge,
-        "placement_build_info",
-        "Always 1; the label holds the version.",
-    );
-    page.sample("placement_build_info", &[("version", VERSION)], 1);
+    let name = "placement_http_panics_total";
+    let help = "HTTP handlers that panicked.";
+    page.counter(name, help, counters.panics());
+    let name = "placement_build_info";
+    let help = "Always 1; the label holds the version.";
+    page.family(Kind::Gauge, name, help);
+    page.sample(name, &[("version", VERSION)], 1);
     let uptime = shared.service.started.elapsed().as_secs_f64();
-    page.value(
-        Kind::Gauge,
-        "placement_uptime_seconds",
-        "Seconds since the member started.",
-        uptime,
-    );
+    let name = "placement_uptime_seconds";
+    let help = "Seconds since the member started.";
+    page.gauge(name, help, uptime);
 }

@@ -1,7 +1,6 @@
 //! Memory, CPU time and open files of this process, read from `/proc/self` on each scrape. Linux only; values that
 //! cannot be read are omitted.
 
-use crate::metrics::text::Kind;
 use crate::metrics::text::Page;
 use std::fs;
 
@@ -72,42 +71,25 @@ fn open_files_limit(limits: &str) -> Option<u64> {
 
 /// Writes the process metrics.
 pub fn process(page: &mut Page) {
-    use Kind::{Counter, Gauge};
     let usage = usage();
     if let Some(bytes) = usage.resident_bytes {
-        page.value(
-            Gauge,
-            "process_resident_memory_bytes",
-            "Resident memory.",
-            bytes,
-        );
+        page.gauge("process_resident_memory_bytes", "Resident memory.", bytes);
     }
     if let Some(seconds) = usage.cpu_seconds {
-        page.value(
-            Counter,
-            "process_cpu_seconds_total",
-            "User and system CPU time.",
-            seconds,
-        );
+        let name = "process_cpu_seconds_total";
+        let help = "User and system CPU time.";
+        page.counter(name, help, seconds);
     }
     if let Some(seconds) = usage.start_seconds {
-        page.value(
-            Gauge,
-            "process_start_time_seconds",
-            "Start of the process, in seconds since the Unix epoch.",
-            seconds,
-        );
+        let name = "process_start_time_seconds";
+        let help = "Start of the process, in seconds since the Unix epoch.";
+        page.gauge(name, help, seconds);
     }
     if let Some(files) = usage.open_files {
-        page.value(Gauge, "process_open_fds", "Open file descriptors.", files);
+        page.gauge("process_open_fds", "Open file descriptors.", files);
     }
     if let Some(files) = usage.open_files_max {
-        page.value(
-            Gauge,
-            "process_max_fds",
-            "Limit of open file descriptors.",
-            files,
-        );
+        page.gauge("process_max_fds", "Limit of open file descriptors.", files);
     }
 }
 
