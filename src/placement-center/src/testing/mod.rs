@@ -97,6 +97,16 @@ impl Fixture {
         Fixture::start_with(Options::default()).await
     }
 
+    pub(crate) async fn with_limits(limits: LimitsConfig) -> Fixture {
+        let options = Options { limits, ..Options::default() };
+        Fixture::start_with(options).await
+    }
+
+    pub(crate) async fn with_quota(quota_bytes: u64) -> Fixture {
+        let options = Options { quota_bytes, ..Options::default() };
+        Fixture::start_with(options).await
+    }
+
     pub(crate) async fn start_with(options: Options) -> Fixture {
         let directory = TempDir::new().unwrap();
         let open = OpenOptions {

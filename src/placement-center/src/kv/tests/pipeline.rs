@@ -245,10 +245,7 @@ async fn operations_wait_when_the_proposal_queue_is_full() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
+    let node = Fixture::with_limits(limits)
     .await;
     let responses = run(
         &node,
@@ -275,10 +272,7 @@ async fn window_limits_read_ahead() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
+    let node = Fixture::with_limits(limits)
     .await;
     node.fill("large", 1, 1024 * 1024).await;
     // Unread responses fill the connection's windows; the server must then stop reading.
@@ -414,11 +408,7 @@ async fn timed_out_operation_does_not_end_the_stream() {
         request_timeout: std::time::Duration::ZERO,
         ..LimitsConfig::default()
     };
-    let options = Options {
-        limits,
-        ..Options::default()
-    };
-    let node = Fixture::start_with(options).await;
+    let node = Fixture::with_limits(limits).await;
     let messages = (0..20).map(|number| vec![set("k", format!("{number}")), get("k")]);
     let responses = run(&node, messages.collect()).await;
     assert_eq!(responses.len(), 40);

@@ -1,5 +1,6 @@
 //! Tests a member that cannot reach the others, because it has just started or they are down.
 
+use crate::placement::tests::grpc::rig::cluster;
 use super::cluster::{Member, leader, member_config, read, three, three_with, until, write};
 use super::*;
 use protocol::etcdserverpb::auth_client::AuthClient;
@@ -8,8 +9,7 @@ use protocol::etcdserverpb::*;
 use protocol::placement::v1::coordination_service_client::CoordinationServiceClient;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::{
-    ClusterName, CreateClusterRequest, RegisterNodeRequest, WatchClusterRequest,
-    WatchRegistryRequest,
+    CreateClusterRequest, RegisterNodeRequest, WatchClusterRequest, WatchRegistryRequest,
 };
 use tonic::{Code, Status, Streaming};
 
@@ -118,12 +118,6 @@ async fn lone_member_serves_serializable_reads() {
     member.stop().await;
 }
 
-fn cluster() -> Option<ClusterName> {
-    Some(ClusterName {
-        kind: "log".to_owned(),
-        name: "main".to_owned(),
-    })
-}
 
 /// The error with which a watch ends.
 async fn end<T>(mut stream: Streaming<T>) -> Status {

@@ -39,10 +39,7 @@ async fn a_broker_serves_once_it_has_seen_its_registration() {
 
 #[tokio::test]
 async fn shards_fail_over_when_a_broker_stops_heartbeating() {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let mut rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;
     let created = client.create_group(rig::group("orders", 30)).await.unwrap();
     assert_eq!(created.into_inner().group.unwrap().shards, 30);
@@ -116,10 +113,7 @@ async fn earlier_incarnation_is_rejected() {
 
 #[tokio::test]
 async fn leader_reports_isr_and_leadership_can_be_transferred() {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;
     client.create_group(rig::group("orders", 1)).await.unwrap();
     let shard = rig.shards("orders").await.remove(0);
@@ -177,10 +171,7 @@ async fn leader_reports_isr_and_leadership_can_be_transferred() {
 
 #[tokio::test]
 async fn broker_may_stop_once_it_has_left_every_isr() {
-    let mut rig = Rig::start().await;
-    for node in 1..=4 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(4).await;
     let mut client = rig.client().await;
     client.create_group(rig::group("orders", 20)).await.unwrap();
     let session = rig.sessions[&1].clone();

@@ -92,10 +92,7 @@ async fn min_revision_timeout_is_counted() {
         request_timeout: Duration::from_millis(50),
         ..LimitsConfig::default()
     };
-    let node = Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
+    let node = Fixture::with_limits(limits)
     .await;
     let mut request = Request::new(range("a", ""));
     let metadata = request.metadata_mut();
@@ -159,10 +156,7 @@ async fn connections_beyond_the_limit_wait() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
+    let node = Fixture::with_limits(limits)
     .await;
     let mut first = node.kv().await;
     first.range(range("a", "")).await.unwrap();
@@ -186,10 +180,7 @@ async fn per_address_limit_does_not_affect_other_addresses() {
         connections_per_address_max: 1,
         ..LimitsConfig::default()
     };
-    let node = Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
+    let node = Fixture::with_limits(limits)
     .await;
     let mut first = node.kv().await;
     first.range(range("a", "")).await.unwrap();
@@ -220,10 +211,7 @@ async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
+    let node = Fixture::with_limits(limits)
     .await;
     let channel = node.channel().await;
     let mut health_client = HealthClient::new(channel.clone());
@@ -314,11 +302,7 @@ async fn stopping_refuses_new_connections_and_closes_the_others() {
         shutdown_timeout: 2 * TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let options = Options {
-        limits,
-        ..Options::default()
-    };
-    let mut node = Fixture::start_with(options).await;
+    let mut node = Fixture::with_limits(limits).await;
     let mut kv = node.kv().await;
     kv.put(put("a", "1")).await.unwrap();
     node.stop.cancel();
@@ -339,10 +323,7 @@ async fn stalled_client_does_not_block_shutdown() {
         shutdown_timeout: Duration::from_millis(200),
         ..LimitsConfig::default()
     };
-    let mut node = Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
+    let mut node = Fixture::with_limits(limits)
     .await;
     node.fill("k", 64, 300 * 1024).await;
     let mut stream = node

@@ -22,13 +22,6 @@ use tonic::transport::{Channel, Endpoint};
 /// Short enough for a test, and long enough for a busy machine to respond.
 const SILENCE: Duration = Duration::from_secs(1);
 
-async fn with(limits: LimitsConfig) -> Fixture {
-    Fixture::start_with(Options {
-        limits,
-        ..Options::default()
-    })
-    .await
-}
 
 /// Proxies one connection until `cut` is cancelled. Both ends then stay open, but nothing passes.
 async fn proxy(listener: TcpListener, to: SocketAddr, cut: CancellationToken) {
@@ -64,7 +57,7 @@ async fn watching(address: SocketAddr) -> Watching {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_client_is_disconnected_and_a_quiet_one_is_not() {
-    let node = with(LimitsConfig {
+    let node = Fixture::with_limits(LimitsConfig {
         keepalive: SILENCE,
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
@@ -88,7 +81,7 @@ async fn dead_client_is_disconnected_and_a_quiet_one_is_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connection_is_closed_and_a_watching_one_is_not() {
-    let node = with(LimitsConfig {
+    let node = Fixture::with_limits(LimitsConfig {
         idle_timeout: SILENCE,
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
@@ -109,7 +102,7 @@ async fn idle_connection_is_closed_and_a_watching_one_is_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn active_http1_connection_is_not_idle() {
-    let node = with(LimitsConfig {
+    let node = Fixture::with_limits(LimitsConfig {
         idle_timeout: SILENCE,
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()

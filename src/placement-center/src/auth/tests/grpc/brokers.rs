@@ -1,15 +1,10 @@
 //! Authorization of broker RPCs.
 
+use crate::placement::tests::grpc::rig::cluster;
 use super::*;
 use protocol::placement::v1::*;
 use tokio_stream::wrappers::ReceiverStream;
 
-fn cluster() -> Option<ClusterName> {
-    Some(ClusterName {
-        kind: "log".to_owned(),
-        name: "main".to_owned(),
-    })
-}
 
 fn registration(node: u32) -> RegisterNodeRequest {
     RegisterNodeRequest {

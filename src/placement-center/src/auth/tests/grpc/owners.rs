@@ -1,14 +1,9 @@
 //! Brokers and leases belong to the user who created them; other users cannot act for them.
 
+use crate::placement::tests::grpc::rig::cluster;
 use super::*;
 use protocol::placement::v1::*;
 
-fn cluster() -> Option<ClusterName> {
-    Some(ClusterName {
-        kind: "log".to_owned(),
-        name: "main".to_owned(),
-    })
-}
 
 fn holder() -> Option<Holder> {
     Some(Holder {

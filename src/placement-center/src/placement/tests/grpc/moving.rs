@@ -7,10 +7,7 @@ use tonic::Code;
 
 #[tokio::test]
 async fn replica_move_starts_unless_a_constraint_forbids_it() {
-    let mut rig = Rig::start().await;
-    for node in 1..=4 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(4).await;
     let mut client = rig.client().await;
     client.create_group(group("orders", 1)).await.unwrap();
     let shard = rig.shards("orders").await.remove(0);

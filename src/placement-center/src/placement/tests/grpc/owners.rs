@@ -15,10 +15,7 @@ fn locate_request(keys: u32) -> LocateOwnerRequest {
 
 #[tokio::test]
 async fn draining_a_broker_moves_only_its_keys() {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;
     let before = client
         .locate_owner(locate_request(100))

@@ -7,10 +7,7 @@ use tonic::Code;
 
 /// Three brokers with nine single-replica shards, and an empty fourth broker.
 async fn uneven() -> Rig {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let mut rig = Rig::with_brokers(3).await;
     let policy = Some(Policy {
         replicas: 1,
         ..Policy::default()

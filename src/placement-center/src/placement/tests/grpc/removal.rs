@@ -9,10 +9,7 @@ use tokio::time::Instant;
 #[tokio::test]
 async fn failover_after_forced_removal_waits_for_the_lease() {
     for returns in [false, true] {
-        let mut rig = Rig::start().await;
-        for node in 1..=3 {
-            rig.broker(node).await;
-        }
+        let rig = Rig::with_brokers(3).await;
         let mut client = rig.client().await;
         client.create_group(rig::group("orders", 3)).await.unwrap();
         let session = rig.sessions[&1].clone();

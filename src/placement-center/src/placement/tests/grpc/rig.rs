@@ -57,6 +57,15 @@ impl Rig {
         Rig::start_with(Options::default()).await
     }
 
+    /// Starts with the brokers 1 to `count`.
+    pub(crate) async fn with_brokers(count: u32) -> Rig {
+        let mut rig = Rig::start().await;
+        for node in 1..=count {
+            rig.broker(node).await;
+        }
+        rig
+    }
+
     pub(super) async fn start_with(options: Options) -> Rig {
         let placement = PlacementConfig {
             lease: Duration::from_millis(600),

@@ -65,10 +65,7 @@ async fn watch(rig: &Rig, after: u64, only: u32) -> Streaming<WatchClusterRespon
 
 #[tokio::test]
 async fn watcher_converges_to_the_current_state() {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;
     client.create_group(group("before", 2_500)).await.unwrap();
     let (mut view, mut updates) = (View::default(), watch(&rig, 0, 0).await);
@@ -100,10 +97,7 @@ async fn watcher_converges_to_the_current_state() {
 
 #[tokio::test]
 async fn large_change_is_split_into_several_messages() {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;
     let created = client.create_group(group("orders", 5_000)).await.unwrap();
     let before = created.into_inner().revision;
@@ -142,10 +136,7 @@ async fn large_change_is_split_into_several_messages() {
 
 #[tokio::test]
 async fn watcher_receives_the_configs_in_its_scope() {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;
     let mut revision = 0;
     for node in 0..=2 {
@@ -167,10 +158,7 @@ async fn watcher_receives_the_configs_in_its_scope() {
 
 #[tokio::test]
 async fn resumed_watcher_gets_only_what_it_missed() {
-    let mut rig = Rig::start().await;
-    for node in 1..=4 {
-        rig.broker(node).await;
-    }
+    let mut rig = Rig::with_brokers(4).await;
     let mut client = rig.client().await;
     let created = client
         .create_group(group("orders", 40))
@@ -224,10 +212,7 @@ async fn future_revision_restarts_with_a_snapshot() {
 
 #[tokio::test]
 async fn removed_replica_is_reported_to_live_and_resumed_watchers() {
-    let mut rig = Rig::start().await;
-    for node in 1..=4 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(4).await;
     let mut client = rig.client().await;
     client.create_group(group("orders", 1)).await.unwrap();
     let replicas = rig.shards("orders").await.remove(0).replicas;

@@ -8,10 +8,7 @@ use tonic::Code;
 
 #[tokio::test]
 async fn a_lock_passes_on_when_its_holder_is_fenced() {
-    let mut rig = Rig::start().await;
-    for node in 1..=2 {
-        rig.broker(node).await;
-    }
+    let mut rig = Rig::with_brokers(2).await;
     let mut client = rig.coordination().await;
     let first = client
         .acquire(lock(rig.owner(1), 0))
@@ -78,10 +75,7 @@ async fn revoking_a_lease_releases_its_claims() {
 
 #[tokio::test]
 async fn timed_out_waiter_leaves_the_queue() {
-    let mut rig = Rig::start().await;
-    for node in 1..=2 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(2).await;
     let mut client = rig.coordination().await;
     client.acquire(lock(rig.owner(1), 0)).await.unwrap();
     let response = bounded(client.acquire(lock(rig.owner(2), 20)))

@@ -7,10 +7,7 @@ use std::sync::Arc;
 
 #[tokio::test]
 async fn broadcast_records_each_brokers_receipt() {
-    let mut rig = Rig::start().await;
-    for node in 1..=2 {
-        rig.broker(node).await;
-    }
+    let rig = Rig::with_brokers(2).await;
     let mut client = rig.coordination().await;
     let publish = PublishRequest {
         cluster: cluster(),
@@ -41,10 +38,7 @@ async fn broadcast_records_each_brokers_receipt() {
 
 #[tokio::test]
 async fn restart_proceeds_one_broker_at_a_time() {
-    let mut rig = Rig::start().await;
-    for node in 1..=3 {
-        rig.broker(node).await;
-    }
+    let mut rig = Rig::with_brokers(3).await;
     let mut client = rig.coordination().await;
     let start = StartRestartRequest {
         cluster: cluster(),

@@ -92,10 +92,7 @@ async fn changes_arrive_once_and_in_order_also_after_resuming() {
 
 #[tokio::test]
 async fn node_filter_excludes_other_entries() {
-    let mut rig = Rig::start().await;
-    for node in 1..=2 {
-        rig.broker(node).await;
-    }
+    let mut rig = Rig::with_brokers(2).await;
     let mut client = rig.coordination().await;
     let filter = Filter {
         node: 1,
