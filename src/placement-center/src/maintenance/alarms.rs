@@ -34,7 +34,7 @@ impl MaintenanceService {
     pub(super) async fn alarm(
         &self,
         action: AlarmAction,
-        (member_id, kind): (u64, Option<AlarmKind>),
+        member_id: u64, kind: Option<AlarmKind>,
         deadline: Deadline,
     ) -> Result<Vec<Alarm>, ServiceError> {
         self.catch_up(deadline).await;

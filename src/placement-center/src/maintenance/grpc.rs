@@ -37,8 +37,8 @@ impl Grpc<MaintenanceService> {
             .map_err(|_| ServiceError::Invalid("unknown alarm action"))?;
         AlarmType::try_from(request.alarm)
             .map_err(|_| ServiceError::Invalid("unknown alarm type"))?;
-        let which = (request.member_id, AlarmKind::from_wire(request.alarm));
-        let alarms = self.service.alarm(action, which, deadline).await?;
+        let (member, kind) = (request.member_id, AlarmKind::from_wire(request.alarm));
+        let alarms = self.service.alarm(action, member, kind, deadline).await?;
         Ok(AlarmResponse {
             header: Some(self.raft.header(self.raft.published.kv.revision())),
             alarms: alarms.into_iter().map(AlarmMember::from).collect(),

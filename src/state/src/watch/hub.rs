@@ -113,8 +113,8 @@ impl Hub {
     pub fn open(&self, needs_leader: bool) -> Subscription {
         let stream = StreamId(self.shared.last_stream.fetch_add(1, Relaxed) + 1);
         let shared = &self.shared;
-        let sinks = (Arc::clone(&shared.metrics), Arc::clone(&shared.signals));
-        let outbox = Arc::new(Outbox::new(stream, &shared.tuning, sinks));
+        let (metrics, signals) = (Arc::clone(&shared.metrics), Arc::clone(&shared.signals));
+        let outbox = Arc::new(Outbox::new(stream, &shared.tuning, metrics, signals));
         let opening = Command::Open {
             stream,
             outbox: Arc::clone(&outbox),

@@ -168,7 +168,7 @@ impl Outbox {
     pub(super) fn new(
         stream: StreamId,
         tuning: &Tuning,
-        (metrics, signals): (Arc<WatchMetrics>, Arc<Signals>),
+        metrics: Arc<WatchMetrics>, signals: Arc<Signals>,
     ) -> Outbox {
         Outbox {
             stream,

@@ -233,7 +233,7 @@ async fn recover_one(shared: &Shared, cluster: &str, wanted: &Previewed) -> Resu
         waited: true,
         approved: true,
     };
-    let what = accepted_loss((cluster, group, number), &[]);
+    let what = accepted_loss(cluster, group, number, &[]);
     let electing = shared.service.elect_unclean(recovery, shared.deadline());
     audited(&what, electing).await.map(drop)
 }

@@ -63,7 +63,7 @@ async fn start_move(
     let shard = shared.read_state(read).await?;
     let MoveRequest { from, to, .. } = wanted;
     let service = &shared.service;
-    let started = service.start_replica_move(shard, (from, to), expected, shared.deadline());
+    let started = service.start_replica_move(shard, from, to, expected, shared.deadline());
     let what =
         format!("move shard {group}/{number} of cluster {cluster:?} from node {from} to node {to}");
     let started = audited(&what, started).await;

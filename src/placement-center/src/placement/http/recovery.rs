@@ -77,7 +77,9 @@ impl RecoveryRequest {
     fn recovery(
         &self,
         state: &scheduler::State,
-        (cluster, group, number): (&str, &str, u32),
+        cluster: &str,
+        group: &str,
+        number: u32,
         reported: Vec<LogReport>,
     ) -> Result<Recovery, ApiError> {
         let (id, shard) = find_shard(state, cluster, group, number)?;
@@ -124,21 +126,20 @@ async fn recover(
     let body = json_body::read(request, &shared.limits).await?;
     let decision: RecoveryRequest = json_body::parse(&body, HINT)?;
     decision.check()?;
-    let target = (cluster.as_str(), group.as_str(), number);
     let reported = match decision.copies.is_empty() {
         true => {
             let find =
-                |state: &scheduler::State| Ok(find_shard(state, target.0, target.1, target.2)?.0);
+                |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
             shared.all_log_ends(shared.read_state(find).await?).await?
         }
         false => Vec::new(),
     };
     let recovery = shared
-        .read_state(|state| decision.recovery(state, target, reported))
+        .read_state(|state| decision.recovery(state, &cluster, &group, number, reported))
         .await?;
     let copies: Vec<u32> = decision.copies.iter().map(|log| log.node.0).collect();
     let electing = shared.service.elect_unclean(recovery, shared.deadline());
-    let placed = audited(&accepted_loss(target, &copies), electing).await?;
+    let placed = audited(&accepted_loss(&cluster, &group, number, &copies), electing).await?;
     Ok(Json(Transferred::of(&placed)?))
 }
 
@@ -236,7 +237,7 @@ mod tests {
         assert_eq!(state.shard(SHARD).expect("a shard").leader, None);
         let decision = decision(r#"{"copies":[{"node":2}],"accept_loss":true}"#);
         decision.check().expect("one replica needs no log end");
-        let recovery = decision.recovery(&state, ("main", "orders", 0), Vec::new());
+        let recovery = decision.recovery(&state, "main", "orders", 0, Vec::new());
         apply_ok(
             &mut state,
             Command::ApproveUnclean(recovery.expect("valid")),
@@ -250,8 +251,7 @@ mod tests {
         let mut state = lost();
         let decision = decision(r#"{"accept_loss":true}"#);
         decision.check().expect("the brokers report the log ends");
-        let target = ("main", "orders", 0);
-        let unreported = decision.recovery(&state, target, Vec::new());
+        let unreported = decision.recovery(&state, "main", "orders", 0, Vec::new());
         assert_eq!(unreported.expect_err("none has").code(), "bad_request");
         let reported = LogReport {
             node: NodeId(2),
@@ -259,7 +259,7 @@ mod tests {
             last_epoch: 1,
             end: 7,
         };
-        let recovery = decision.recovery(&state, target, vec![reported]);
+        let recovery = decision.recovery(&state, "main", "orders", 0, vec![reported]);
         apply_ok(
             &mut state,
             Command::ApproveUnclean(recovery.expect("valid")),
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn unknown_broker_is_not_found() {
         let decision = decision(r#"{"copies":[{"node":9}],"accept_loss":true}"#);
-        let refused = decision.recovery(&lost(), ("main", "orders", 0), Vec::new());
+        let refused = decision.recovery(&lost(), "main", "orders", 0, Vec::new());
         assert_eq!(refused.expect_err("no broker 9").code(), "not_found");
     }
 }

@@ -123,12 +123,12 @@ pub(crate) fn transfer_leader(request: &TransferLeaderRequest) -> String {
 pub(crate) fn recover_shard(request: &RecoverShardRequest) -> String {
     let logs = request.ends.iter();
     let nodes: Vec<u32> = logs.filter_map(|log| Some(log.node?.node)).collect();
-    let shard = (cluster(&request.cluster), &*request.group, request.number);
-    accepted_loss(shard, &nodes)
+    let of = cluster(&request.cluster);
+    accepted_loss(of, &request.group, request.number, &nodes)
 }
 
 /// Describes an unclean election among the replicas on `nodes`; among all if empty.
-pub(crate) fn accepted_loss((of, group, number): (&str, &str, u32), nodes: &[u32]) -> String {
+pub(crate) fn accepted_loss(of: &str, group: &str, number: u32, nodes: &[u32]) -> String {
     let copy = match nodes.is_empty() {
         true => "the copy that goes furthest".to_owned(),
         false => format!("a copy on {}", wording::nodes(nodes)),

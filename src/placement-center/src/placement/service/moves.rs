@@ -14,11 +14,11 @@ impl PlacementService {
         request: MoveReplicaRequest,
         deadline: Deadline,
     ) -> Result<MoveReplicaResponse, ServiceError> {
-        let nodes = (node_id(request.from)?, node_id(request.to)?);
+        let (from, to) = (node_id(request.from)?, node_id(request.to)?);
         let cluster = self.cluster(request.cluster, deadline).await?;
         let shard = self.shard_named(cluster, &request.group, request.number, deadline);
         let expected = request.expected_shard_epoch;
-        let started = self.start_replica_move(shard.await?, nodes, expected, deadline);
+        let started = self.start_replica_move(shard.await?, from, to, expected, deadline);
         let (operator, revision) = started.await?;
         Ok(MoveReplicaResponse {
             operator: operator.0,
@@ -33,7 +33,7 @@ impl PlacementService {
     pub(crate) async fn start_replica_move(
         &self,
         shard: ShardId,
-        (from, to): (NodeId, NodeId),
+        from: NodeId, to: NodeId,
         expected: Option<u64>,
         deadline: Deadline,
     ) -> Result<(OperatorId, u64), ServiceError> {

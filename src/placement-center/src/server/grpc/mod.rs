@@ -87,7 +87,9 @@ pub(crate) async fn serve(
         while let Some(open) = &listener {
             tokio::select! {
                 () = shutdown.as_mut() => listener = None,
-                (accepted, permit) = accept(open, Arc::clone(&connections.permits)) => connections.serve(accepted, permit),
+                ((stream, address), permit) = accept(open, Arc::clone(&connections.permits)) => {
+                    connections.serve(stream, address, permit);
+                }
                 Some(ended) = connections.running.join_next() => connections.ended(ended),
             }
         }
@@ -160,7 +162,7 @@ struct Connections {
 impl Connections {
     fn serve(
         &mut self,
-        (stream, address): (TcpStream, SocketAddr),
+        stream: TcpStream, address: SocketAddr,
         permit: Option<OwnedSemaphorePermit>,
     ) {
         let frontend = Arc::clone(&self.frontend);
@@ -196,9 +198,9 @@ impl Connections {
                         certificate_name: name,
                     };
                     let dispatch = dispatch.for_client(client, executor.streams());
-                    let http = (builder, executor.streams(), inline);
+                    let streams = executor.streams();
                     tokio::select! {
-                        ended = connection::serve(socket, http, dispatch, frontend) => ended,
+                        ended = connection::serve(socket, builder, streams, inline, dispatch, frontend) => ended,
                         () = standing.revoked() => {
                             log::info!(target: LOG_TARGET, "disconnected {address}: its certificate was revoked");
                             Ended::Closed
