@@ -207,7 +207,7 @@ async fn supervise(
     }
 }
 
-/// Starts the node, announces when it serves, and runs it until it is told to stop.
+/// Starts the node, announces when it serves, and runs it until a stop is requested.
 async fn node(
     config: Config,
     listeners: Listeners,

@@ -50,17 +50,18 @@ pub enum CheckResult {
 #[derive(Debug, Serialize)]
 pub struct Finding {
     what: &'static str,
-    verdict: CheckResult,
+    #[serde(rename = "verdict")]
+    outcome: CheckResult,
     found: String,
     /// The suggested remedy; empty if none is needed.
     todo: String,
 }
 
 impl Finding {
-    fn new(what: &'static str, verdict: CheckResult, found: impl Into<String>) -> Finding {
+    fn new(what: &'static str, outcome: CheckResult, found: impl Into<String>) -> Finding {
         Finding {
             what,
-            verdict,
+            outcome,
             found: found.into(),
             todo: String::new(),
         }
@@ -91,7 +92,7 @@ pub async fn run(center: &Center, output: &Output, doctor: &Doctor) -> Result<()
     output.print(&findings, |findings| text(findings))?;
     let bad = findings
         .iter()
-        .filter(|finding| finding.verdict == CheckResult::Bad);
+        .filter(|finding| finding.outcome == CheckResult::Bad);
     match bad.count() {
         0 => Ok(()),
         count => Err(Error::ChecksFailed(count)),
@@ -100,14 +101,14 @@ pub async fn run(center: &Center, output: &Output, doctor: &Doctor) -> Result<()
 
 fn text(findings: &[Finding]) -> String {
     let rows = findings.iter().map(|finding| {
-        let verdict = match finding.verdict {
+        let outcome = match finding.outcome {
             CheckResult::Good => "good",
             CheckResult::Warning => "WARNING",
             CheckResult::Bad => "BAD",
             CheckResult::Unknown => "?",
         };
         vec![
-            verdict.to_owned(),
+            outcome.to_owned(),
             finding.what.to_owned(),
             finding.found.clone(),
         ]

@@ -118,9 +118,9 @@ pub struct LaunchOptions {
 
 /// The XDG state directory of `placement-ctl`; `None` without a home directory.
 pub fn state_dir() -> Option<PathBuf> {
-    let folder = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
-    let state = folder("XDG_STATE_HOME").map(PathBuf::from);
-    let state = state.or_else(|| Some(PathBuf::from(folder("HOME")?).join(".local/state")));
+    let variable = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
+    let state = variable("XDG_STATE_HOME").map(PathBuf::from);
+    let state = state.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
     Some(state?.join("placement-ctl"))
 }
 
@@ -167,10 +167,10 @@ pub async fn run(client: &Client, output: &Output, command: &LocalCommand) -> Re
 }
 
 /// The highest id known to the center or used locally, plus 1.
-fn next_id(client: &Client, folder: &std::path::Path) -> Result<u64, Error> {
+fn next_id(client: &Client, directory: &std::path::Path) -> Result<u64, Error> {
     let view: MembersView = client.get("/v1/members")?;
     let members = view.members.iter().map(|member| member.id);
-    let here = member::found(folder)?;
+    let here = member::found(directory)?;
     Ok(members
         .chain(here.iter().map(Member::id))
         .max()

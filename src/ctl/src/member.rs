@@ -66,8 +66,8 @@ fn changed(client: &Client, output: &Output, path: &str) -> Result<(), Error> {
 fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Error> {
     let check: RestartCheck = client.get(&path(member, "/check"))?;
     output.print(&check, |check| {
-        let verdict = if check.may_restart { "yes" } else { "no" };
-        let mut lines = vec![format!("may restart: {verdict}")];
+        let answer = if check.may_restart { "yes" } else { "no" };
+        let mut lines = vec![format!("may restart: {answer}")];
         lines.extend(check.reasons.iter().map(|reason| printable(reason)));
         lines.join("\n")
     })?;

@@ -109,7 +109,7 @@ impl Profiles {
             Error::Center(format!("{}: {}", path.display(), reason.trim_end()))
         })?;
         // Relative paths are relative to the file, not to the working directory.
-        let folder = path.parent().unwrap_or(Path::new(""));
+        let directory = path.parent().unwrap_or(Path::new(""));
         for profile in profiles.profiles.values_mut() {
             let paths = [
                 &mut profile.cacert,
@@ -118,7 +118,7 @@ impl Profiles {
                 &mut profile.password_file,
             ];
             for path in paths.into_iter().flatten() {
-                *path = folder.join(spelling::expanded(path));
+                *path = directory.join(spelling::expanded(path));
             }
         }
         Ok(profiles)
@@ -140,10 +140,10 @@ impl Profiles {
 
 /// `placement-ctl/config.toml` under `$XDG_CONFIG_HOME` or `~/.config`.
 fn default_path() -> Option<PathBuf> {
-    let folder = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
-    let configuration = folder("XDG_CONFIG_HOME").map(PathBuf::from);
+    let variable = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
+    let configuration = variable("XDG_CONFIG_HOME").map(PathBuf::from);
     let configuration =
-        configuration.or_else(|| folder("HOME").map(|home| PathBuf::from(home).join(".config")));
+        configuration.or_else(|| variable("HOME").map(|home| PathBuf::from(home).join(".config")));
     Some(configuration?.join("placement-ctl/config.toml"))
 }
 

@@ -122,6 +122,6 @@ impl Shell<'_> {
 
 /// The history file, in the XDG state directory.
 fn history_file() -> Option<PathBuf> {
-    let folder = super::local::state_dir()?;
-    Some(folder.join("history"))
+    let directory = super::local::state_dir()?;
+    Some(directory.join("history"))
 }

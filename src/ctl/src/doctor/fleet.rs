@@ -27,14 +27,14 @@ pub fn check(client: &Client) -> Vec<Finding> {
     let failed = |error: Error| {
         // Without credentials the health is unknown, not bad.
         let is_denied = matches!(&error, Error::Http { code, .. } if code == "user_missing");
-        let verdict = if is_denied {
+        let outcome = if is_denied {
             CheckResult::Unknown
         } else {
             CheckResult::Bad
         };
         vec![Finding::new(
             "brokers",
-            verdict,
+            outcome,
             format!("cannot be checked: {error}"),
         )]
     };
@@ -57,12 +57,12 @@ fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
             "blocked" => "moves",
             _ => "shards",
         };
-        let verdict = match text(&problem["severity"]) {
+        let outcome = match text(&problem["severity"]) {
             "critical" => CheckResult::Bad,
             _ => CheckResult::Warning,
         };
         let found = format!("{cluster}: {}", text(&problem["message"]));
-        Finding::new(what, verdict, found).advise(text(&problem["remedy"]))
+        Finding::new(what, outcome, found).advise(text(&problem["remedy"]))
     });
     let mut findings: Vec<Finding> = findings.collect();
     let shards = format!(
@@ -80,7 +80,7 @@ fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
 fn services(cluster: &str, services: &[Value]) -> Vec<Finding> {
     let unhealthy = services.iter().filter_map(|service| {
         let (healthy, all) = (service["healthy"].as_u64()?, service["instances"].as_u64()?);
-        let verdict = match healthy == 0 || service["protecting"] == true {
+        let outcome = match healthy == 0 || service["protecting"] == true {
             true => CheckResult::Bad,
             false => CheckResult::Warning,
         };
@@ -88,7 +88,7 @@ fn services(cluster: &str, services: &[Value]) -> Vec<Finding> {
         let found = format!("{cluster}: {healthy} of {all} instances of {name} are healthy");
         let todo =
             format!("`placement-ctl service instances {name}` shows the health check results");
-        (healthy < all).then(|| Finding::new("services", verdict, found).advise(todo))
+        (healthy < all).then(|| Finding::new("services", outcome, found).advise(todo))
     });
     let mut findings: Vec<Finding> = unhealthy.collect();
     if findings.is_empty() && !services.is_empty() {
@@ -112,18 +112,18 @@ mod tests {
 
     #[test]
     fn service_is_bad_when_protected_or_without_healthy_instance() {
-        for (healthy, protecting, verdict) in [
+        for (healthy, protecting, outcome) in [
             (3, false, CheckResult::Good),
             (2, false, CheckResult::Warning),
             (1, true, CheckResult::Bad),
             (0, false, CheckResult::Bad),
         ] {
             let service = json!({"name": "web", "instances": 3, "healthy": healthy, "protecting": protecting});
-            let verdicts: Vec<_> = services("a:b", &[service])
+            let outcomes: Vec<_> = services("a:b", &[service])
                 .iter()
-                .map(|it| it.verdict)
+                .map(|it| it.outcome)
                 .collect();
-            assert_eq!(verdicts, [verdict], "{healthy} healthy");
+            assert_eq!(outcomes, [outcome], "{healthy} healthy");
         }
     }
 }

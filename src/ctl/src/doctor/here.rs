@@ -81,11 +81,11 @@ fn configuration(effective: &Effective) -> Vec<Finding> {
         preflight::check_files(effective).and_then(|()| preflight::check_data_directory(effective));
     let refused = checked.err().map(|error| {
         // A running server has passed these checks, so the likely cause is this command's user or working directory.
-        let verdict = match is_locked(&effective.settings.node.data_path) {
+        let outcome = match is_locked(&effective.settings.node.data_path) {
             true => CheckResult::Warning,
             false => CheckResult::Bad,
         };
-        Finding::new(what, verdict, format!("{error:#}")).advise(
+        Finding::new(what, outcome, format!("{error:#}")).advise(
             "correct it, or run this command as the server's user and in the server's working directory",
         )
     });
@@ -133,12 +133,12 @@ fn check_syncs(times: &[Duration], dir: &Path) -> Finding {
         at(99).as_secs_f64() * 1000.0,
         dir.display()
     );
-    let verdict = match at(99) {
+    let outcome = match at(99) {
         time if time > SYNC_BAD => CheckResult::Bad,
         time if time > SYNC_SLOW => CheckResult::Warning,
         _ => return Finding::good("disk sync time", summary),
     };
-    Finding::new("disk sync time", verdict, summary).advise(
+    Finding::new("disk sync time", outcome, summary).advise(
         "every write waits for a sync: move data_path to a dedicated local SSD, and check that \
          raft.election_ms is far above the sync time",
     )
@@ -238,9 +238,9 @@ mod tests {
             times.extend([Duration::from_millis(slow); 2]);
             check_syncs(&times, Path::new("/data"))
         };
-        assert_eq!(checked_with(25).verdict, CheckResult::Good);
-        assert_eq!(checked_with(26).verdict, CheckResult::Warning);
-        assert_eq!(checked_with(251).verdict, CheckResult::Bad);
+        assert_eq!(checked_with(25).outcome, CheckResult::Good);
+        assert_eq!(checked_with(26).outcome, CheckResult::Warning);
+        assert_eq!(checked_with(251).outcome, CheckResult::Bad);
         assert!(
             checked_with(26)
                 .found
@@ -253,7 +253,7 @@ mod tests {
         let local = IpAddr::from([127, 0, 0, 1]);
         let taken = TcpListener::bind((local, 0)).expect("some port is free");
         let port = taken.local_addr().expect("it has an address").port();
-        let checked_with = |runs| check_port("port", local, port, runs).verdict;
+        let checked_with = |runs| check_port("port", local, port, runs).outcome;
         assert_eq!(checked_with(true), CheckResult::Good);
         assert_eq!(checked_with(false), CheckResult::Bad);
         drop(taken);
@@ -263,10 +263,10 @@ mod tests {
 
     #[test]
     fn lock_is_detected_without_taking_it() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let file = fs::File::create(dir.path().join("LOCK")).expect("a file");
         assert!(!is_locked(dir.path()));
-        file.lock().expect("nobody else has it");
+        file.lock().expect("not locked yet");
         assert!(is_locked(dir.path()));
     }
 }

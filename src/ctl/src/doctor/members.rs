@@ -43,7 +43,7 @@ pub async fn check(client: &Client) -> Vec<Finding> {
     let mut digests = digests(&cluster);
     for _ in 1..DIGEST_ATTEMPTS {
         let all_respond = cluster.members.iter().all(|it| it.status.is_some());
-        if digests.verdict != CheckResult::Unknown || !all_respond || client.is_late() {
+        if digests.outcome != CheckResult::Unknown || !all_respond || client.is_late() {
             break;
         }
         sleep(DIGEST_RETRY_DELAY).await;
@@ -230,12 +230,12 @@ fn quota(status: &Value) -> Finding {
     match percent {
         0..QUOTA_PERCENT_MAX => Finding::good("space", summary),
         _ => {
-            let verdict = if percent < 100 {
+            let outcome = if percent < 100 {
                 CheckResult::Warning
             } else {
                 CheckResult::Bad
             };
-            Finding::new("space", verdict, summary).advise(
+            Finding::new("space", outcome, summary).advise(
                 "writes are rejected above the quota: compact, delete, or raise storage.quota_mib",
             )
         }
@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn healthy_cluster_passes_all_checks() {
         for finding in all(&cluster(|_, _| {})) {
-            assert_eq!(finding.verdict, CheckResult::Good, "{finding:?}");
+            assert_eq!(finding.outcome, CheckResult::Good, "{finding:?}");
             assert!(finding.todo.is_empty());
         }
     }
@@ -382,7 +382,7 @@ mod tests {
                 member["member"]["role"] = json!("learner")
             }),
         ];
-        for (what, verdict, change) in defects {
+        for (what, outcome, change) in defects {
             let findings = all(&cluster(|id, member| {
                 if id == 3 {
                     change(member);
@@ -390,12 +390,12 @@ mod tests {
             }));
             let found: Vec<&Finding> = findings
                 .iter()
-                .filter(|finding| finding.verdict != CheckResult::Good)
+                .filter(|finding| finding.outcome != CheckResult::Good)
                 .collect();
             let [finding] = found[..] else {
                 panic!("{what}: {found:?}");
             };
-            assert_eq!((finding.what, finding.verdict), (what, verdict));
+            assert_eq!((finding.what, finding.outcome), (what, outcome));
             assert!(!finding.todo.is_empty(), "{what}");
         }
     }
@@ -407,13 +407,13 @@ mod tests {
                     etcd_disk_wal_fsync_duration_seconds_bucket{le=\"+Inf\"} 100\n";
         assert_eq!(sync_seconds(text), Some(0.032));
         assert_eq!(sync_seconds(""), None);
-        assert_eq!(disk_of("a", 0.032).verdict, CheckResult::Warning);
+        assert_eq!(disk_of("a", 0.032).outcome, CheckResult::Warning);
     }
 
     #[test]
     fn clock_check_tolerates_rounding() {
         let date = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
-        assert_eq!(clock_of("a", date, 102).verdict, CheckResult::Good);
-        assert_eq!(clock_of("a", date, 97).verdict, CheckResult::Warning);
+        assert_eq!(clock_of("a", date, 102).outcome, CheckResult::Good);
+        assert_eq!(clock_of("a", date, 97).outcome, CheckResult::Warning);
     }
 }

@@ -59,30 +59,32 @@ impl Ports {
 pub struct Member {
     id: u64,
     ports: Ports,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
-/// All members that have a subdirectory in `folder`.
-pub fn found(folder: &Path) -> Result<Vec<Member>, Error> {
-    let entries = match fs::read_dir(folder) {
+/// All members that have a subdirectory in `directory`.
+pub fn found(directory: &Path) -> Result<Vec<Member>, Error> {
+    let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(source) => return Err(file_error("read", folder, source)),
+        Err(source) => return Err(file_error("read", directory, source)),
     };
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let ids = names.filter_map(|name| name.strip_prefix("node")?.parse().ok());
     let mut ids: Vec<u64> = ids.filter(|id| *id > 0).collect();
     ids.sort_unstable();
-    ids.into_iter().map(|id| Member::new(id, folder)).collect()
+    ids.into_iter()
+        .map(|id| Member::new(id, directory))
+        .collect()
 }
 
 impl Member {
-    /// The member with this id under `folder`.
-    pub fn new(id: u64, folder: &Path) -> Result<Member, Error> {
+    /// The member with this id under `directory`.
+    pub fn new(id: u64, directory: &Path) -> Result<Member, Error> {
         Ok(Member {
             id,
             ports: Ports::of(id)?,
-            folder: folder.join(format!("node{id}")),
+            directory: directory.join(format!("node{id}")),
         })
     }
 
@@ -98,7 +100,7 @@ impl Member {
             clients: format!("127.0.0.1:{}", self.ports.grpc),
             http: format!("http://127.0.0.1:{}", self.ports.http),
             peers: self.ports.peer(),
-            folder: self.folder.display().to_string(),
+            folder: self.directory.display().to_string(),
         }
     }
 
@@ -118,8 +120,8 @@ impl Member {
 
     /// Starts the member in its own process group, so that Ctrl-C does not reach it.
     pub fn spawn(&self, flags: &[OsString]) -> Result<Child, Error> {
-        fs::create_dir_all(&self.folder)
-            .map_err(|source| file_error("create", &self.folder, source))?;
+        fs::create_dir_all(&self.directory)
+            .map_err(|source| file_error("create", &self.directory, source))?;
         let output = File::create(self.output_file())
             .and_then(|file| Ok((file.try_clone()?, file)))
             .map_err(|source| file_error("create", &self.output_file(), source))?;
@@ -130,9 +132,9 @@ impl Member {
             .args(["--http-port", &self.ports.http.to_string()])
             .args(["--peer-port", &self.ports.peer.to_string()])
             .arg("--data-path")
-            .arg(self.folder.join("data"))
+            .arg(self.directory.join("data"))
             .arg("--log-path")
-            .arg(self.folder.join("logs"))
+            .arg(self.directory.join("logs"))
             .args(flags)
             .stdin(Stdio::null())
             .stdout(output.0)
@@ -187,11 +189,11 @@ impl Member {
     }
 
     fn pid_file(&self) -> PathBuf {
-        self.folder.join("placement-center.pid")
+        self.directory.join("placement-center.pid")
     }
 
     fn output_file(&self) -> PathBuf {
-        self.folder.join("placement-center.out")
+        self.directory.join("placement-center.out")
     }
 }
 
@@ -224,12 +226,12 @@ mod tests {
 
     #[test]
     fn pid_of_another_process_is_ignored() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let member = Member::new(1, folder.path()).expect("it has ports");
+        let directory = tempfile::tempdir().expect("a directory");
+        let member = Member::new(1, directory.path()).expect("it has ports");
         assert!(member.pid().is_none());
-        fs::create_dir_all(&member.folder).expect("a folder");
+        fs::create_dir_all(&member.directory).expect("a directory");
         fs::write(member.pid_file(), std::process::id().to_string()).expect("a file");
         assert!(member.pid().is_none(), "that is this test");
-        assert_eq!(found(folder.path()).expect("it can be read").len(), 1);
+        assert_eq!(found(directory.path()).expect("it can be read").len(), 1);
     }
 }

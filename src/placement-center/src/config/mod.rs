@@ -1,5 +1,5 @@
 //! The server's effective configuration and the constraints between its values. Sources (flags, environment, file,
-//! defaults), the range of each key and logging settings are handled in `cmd`.
+//! defaults), the range of each key and logging settings are handled in [`settings`].
 
 mod address;
 mod auth;

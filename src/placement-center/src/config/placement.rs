@@ -11,7 +11,7 @@ const HEARTBEATS_PER_LEASE_MIN: u32 = 2;
 pub struct PlacementConfig {
     /// Duration of the lease that a heartbeat grants.
     pub lease: Duration,
-    /// Heartbeat interval that brokers are told to use.
+    /// Heartbeat interval that brokers must use.
     pub heartbeat: Duration,
     /// Maximum clock drift between a broker and the center during one lease.
     pub drift: Duration,

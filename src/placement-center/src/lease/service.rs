@@ -5,6 +5,7 @@ use super::controller::{self, Leases};
 use crate::error::{Outcome, ServiceError};
 use crate::raft::Caller;
 use crate::raft::Deadline;
+use crate::raft::Interrupted;
 use crate::raft::Raft;
 use crate::raft::peers::LEASES;
 use bytes::Bytes;
@@ -143,10 +144,10 @@ impl LeaseService {
             let poll_deadline = Deadline::after(EXPIRY_POLL_INTERVAL);
             match poll_deadline.within(&self.raft.abort, gone).await {
                 Ok(()) => return Ok(0),
-                Err(crate::raft::Interrupted::Stopping) => {
+                Err(Interrupted::Stopping) => {
                     return Err(ServiceError::Stopping(Outcome::Unknown));
                 }
-                Err(crate::raft::Interrupted::TimedOut) => {}
+                Err(Interrupted::TimedOut) => {}
             }
             if !self.may_renew(id)? {
                 return Ok(0);
@@ -248,10 +249,10 @@ impl LeaseService {
             match deadline.within(&self.raft.abort, attempt).await {
                 Ok(Some(lives)) => return Ok(lives),
                 Ok(None) => {}
-                Err(crate::raft::Interrupted::TimedOut) => {
+                Err(Interrupted::TimedOut) => {
                     return Err(ServiceError::TimedOut(Outcome::Unknown));
                 }
-                Err(crate::raft::Interrupted::Stopping) => {
+                Err(Interrupted::Stopping) => {
                     return Err(ServiceError::Stopping(Outcome::Unknown));
                 }
             }

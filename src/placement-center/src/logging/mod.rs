@@ -11,6 +11,7 @@ mod pattern;
 mod shared;
 mod trigger;
 
+use crate::config::settings::LogSettings;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
@@ -59,7 +60,7 @@ impl LogOptions {
             file: log.config.clone(),
             // The shipped configuration lists the default path, which does not count as explicit.
             is_file_explicit: *effective.origin("log.log_config") != Origin::Default
-                && log.config != crate::config::settings::LogSettings::default().config,
+                && log.config != LogSettings::default().config,
             path: log.path.clone(),
             level: log.level,
             is_level_explicit: *effective.origin("log.level") != Origin::Default,

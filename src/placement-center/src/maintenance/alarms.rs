@@ -34,7 +34,8 @@ impl MaintenanceService {
     pub(super) async fn alarm(
         &self,
         action: AlarmAction,
-        member_id: u64, kind: Option<AlarmKind>,
+        member_id: u64,
+        kind: Option<AlarmKind>,
         deadline: Deadline,
     ) -> Result<Vec<Alarm>, ServiceError> {
         self.catch_up(deadline).await;

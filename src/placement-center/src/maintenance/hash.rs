@@ -1,6 +1,7 @@
 //! Hashes for comparing the state of members.
 
 use super::MaintenanceService;
+use crate::error::Outcome;
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use protocol::etcdserverpb::{HashKvRequest, HashKvResponse, HashResponse};
@@ -36,7 +37,7 @@ impl MaintenanceService {
         let hashing = move |view: &View| kv::history_hash(view, request.revision, should_continue);
         let claim = self.raft.claim(AccessRequest::AllData);
         let Some(hash) = self.raft.read(claim, true, deadline, hashing).await? else {
-            return Err(ServiceError::Stopping(crate::error::Outcome::NotApplied));
+            return Err(ServiceError::Stopping(Outcome::NotApplied));
         };
         Ok(HashKvResponse {
             header: Some(self.raft.header(hash.revision)),

@@ -1,4 +1,4 @@
-//! etcd's membership RPCs. The rules are in `admin`; this module converts peer URLs to a member's single address and
+//! etcd's membership RPCs. The rules are behind [`Admin`]; this module converts peer URLs to a member's single address and
 //! maps errors to etcd's.
 
 use super::Admin;

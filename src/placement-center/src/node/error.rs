@@ -1,5 +1,6 @@
 //! Errors of starting, awaiting and running a server.
 
+use crate::auth::jwt::KeyError;
 use crate::config::Invalid;
 use consensus::core::OpenError;
 use replica::peer::Dismissal;
@@ -18,7 +19,7 @@ pub enum StartError {
     Tls(#[from] crate::tls::Error),
     /// The JWT keys are unusable.
     #[error("read the keys of [auth]")]
-    Keys(#[from] crate::auth::jwt::KeyError),
+    Keys(#[from] KeyError),
     /// No member accepted the join request.
     #[error("join the cluster")]
     Join(#[from] replica::peer::JoinError),

@@ -15,6 +15,7 @@ use crate::auth::jwt::Jwt;
 use crate::config::Addresses;
 use crate::config::{Config, PlacementConfig, TlsFiles};
 use crate::kv::compaction::compact;
+use crate::kv::http::no_key;
 use crate::lease::controller::Leases;
 use crate::maintenance::monitor::Monitor;
 use crate::members::Cluster;
@@ -263,25 +264,25 @@ fn listen(
     tasks.spawn("leader changes", recording);
     let api = monitoring::routes().with_state(shared);
     let api = api.merge(services.http(&limits));
-    let missing_key = Router::new().route("/v1/kv/", any(crate::kv::http::no_key));
+    let missing_key = Router::new().route("/v1/kv/", any(no_key));
     let (tls, pages) = (
         sockets.tls,
         http::router(frontend, limits, api, missing_key),
     );
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
     let stopping = stop.clone().cancelled_owned();
-    let door = tls.grpc_acceptor();
+    let acceptor = tls.grpc_acceptor();
     let serving = crate::server::grpc::serve(
         sockets.grpc,
-        door,
+        acceptor,
         Arc::clone(frontend),
         services.grpc(),
         pages.clone(),
         stopping,
     );
     tasks.spawn("gRPC", serving);
-    let door = tls.http_acceptor();
-    let serving = http::serve(sockets.http, door, pages, sockets.bounds, stop.clone());
+    let acceptor = tls.http_acceptor();
+    let serving = http::serve(sockets.http, acceptor, pages, sockets.bounds, stop.clone());
     tasks.spawn("HTTP", async move {
         serving.await;
         Ok::<(), Infallible>(())

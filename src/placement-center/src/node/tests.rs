@@ -3,7 +3,7 @@
 
 use super::{Listeners, Node, RunError, StartError};
 use crate::config::Config;
-use crate::testing::http_client::{PATIENCE, get, read_answer, send};
+use crate::testing::http_client::{TIMEOUT, get, read_answer, send};
 use crate::testing::log_level::FacadeLevel;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ async fn start(config: Config) -> Result<Node, StartError> {
 
 async fn start_ready(config: Config) -> Node {
     let node = start(config).await.expect("start");
-    node.ready(PATIENCE).await.expect("ready");
+    node.ready(TIMEOUT).await.expect("ready");
     node
 }
 
@@ -43,13 +43,13 @@ async fn writes_survive_restart() {
             .status,
         200
     );
-    node.shutdown(PATIENCE).await.expect("a clean stop");
+    node.shutdown(TIMEOUT).await.expect("a clean stop");
     let node = start_ready(config(directory.path())).await;
     assert_eq!(
         get(node.addresses().http, "/v1/kv/k?raw").await.body,
         b"kept"
     );
-    node.shutdown(PATIENCE).await.expect("a clean stop");
+    node.shutdown(TIMEOUT).await.expect("a clean stop");
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn a_second_node_on_the_same_directory_is_refused() {
         200,
         "the first goes on"
     );
-    node.shutdown(PATIENCE).await.expect("a clean stop");
+    node.shutdown(TIMEOUT).await.expect("a clean stop");
 }
 
 #[tokio::test]
@@ -94,7 +94,7 @@ async fn a_directory_of_another_node_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
     start_ready(config(directory.path()))
         .await
-        .shutdown(PATIENCE)
+        .shutdown(TIMEOUT)
         .await
         .expect("a clean stop");
     let other = Config {
@@ -123,7 +123,7 @@ async fn stopped_node_releases_its_ports() {
     }));
     assert_eq!(get(addresses.http, "/livez").await.status, 200);
     stop_tx.send(()).expect("the node runs");
-    timeout(PATIENCE, running)
+    timeout(TIMEOUT, running)
         .await
         .expect("stops")
         .expect("no panic")
@@ -139,7 +139,7 @@ async fn a_panic_in_a_task_stops_the_node_with_its_name() {
     let mut node = start_ready(config(directory.path())).await;
     node.tasks
         .spawn::<_, std::io::Error>("panicking", async { panic!("deliberate panic") });
-    let ended = timeout(PATIENCE, node.run_until(std::future::pending()))
+    let ended = timeout(TIMEOUT, node.run_until(std::future::pending()))
         .await
         .expect("stops");
     assert!(
@@ -153,7 +153,7 @@ async fn a_panic_in_a_task_stops_the_node_with_its_name() {
         "{ended:?}"
     );
     let node = start_ready(config(directory.path())).await;
-    node.shutdown(PATIENCE)
+    node.shutdown(TIMEOUT)
         .await
         .expect("the directory was unlocked");
 }
@@ -193,7 +193,7 @@ async fn shutdown_under_load_answers_clearly_and_loses_nothing() {
         .map(|writer| tokio::spawn(write_until_refused(address, writer)))
         .collect();
     let loaded = async { while get(address, "/v1/kv/load/0/20").await.status != 200 {} };
-    timeout(PATIENCE, loaded).await.expect("writes arrive");
+    timeout(TIMEOUT, loaded).await.expect("writes arrive");
     let start = Instant::now();
     node.shutdown(Duration::from_secs(4))
         .await
@@ -222,7 +222,7 @@ async fn shutdown_under_load_answers_clearly_and_loses_nothing() {
             );
         }
     }
-    node.shutdown(PATIENCE).await.expect("a clean stop");
+    node.shutdown(TIMEOUT).await.expect("a clean stop");
 }
 
 #[tokio::test]
@@ -240,15 +240,15 @@ async fn a_request_in_flight_is_finished_before_the_node_stops() {
         .await
         .expect("the handler waits for the body");
     assert_eq!(&invited, b"HTTP/1.1 100 Continue\r\n\r\n");
-    let stopping = tokio::spawn(node.shutdown(PATIENCE));
+    let stopping = tokio::spawn(node.shutdown(TIMEOUT));
     // The gRPC listener has nothing to wait for and ends first; that must not end this request.
     let refused = async { while TcpStream::connect(address).await.is_ok() {} };
-    timeout(PATIENCE, refused)
+    timeout(TIMEOUT, refused)
         .await
         .expect("the listener closes");
     client.write_all(b"kept").await.expect("sent");
     assert_eq!(read_answer(&mut client).await.status, 200);
-    timeout(PATIENCE, stopping)
+    timeout(TIMEOUT, stopping)
         .await
         .expect("stops")
         .expect("no panic")
@@ -258,7 +258,7 @@ async fn a_request_in_flight_is_finished_before_the_node_stops() {
         get(node.addresses().http, "/v1/kv/slow?raw").await.body,
         b"kept"
     );
-    node.shutdown(PATIENCE).await.expect("a clean stop");
+    node.shutdown(TIMEOUT).await.expect("a clean stop");
 }
 
 #[tokio::test]

@@ -70,11 +70,11 @@ fn availability(
         stalled += counts.stalled;
         under_replicated += counts.under_replicated;
     }
-    let ailing = published.read(|state| state.unhealthy_shards().len()) as u64;
+    let unhealthy = published.read(|state| state.unhealthy_shards().len()) as u64;
     let help = "Shards that differ from their policy (ailing), and among them those that accept no writes, by cause.";
     page.family(Kind::Gauge, "placement_shards", help);
     for (state, count) in [
-        ("ailing", ailing.max(under_replicated)),
+        ("ailing", unhealthy.max(under_replicated)),
         ("unavailable", unavailable),
         ("under_min_isr", under_min_isr),
         ("stalled", stalled),

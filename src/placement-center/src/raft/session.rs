@@ -4,6 +4,7 @@
 use super::Raft;
 use super::deadline::Deadline;
 use super::deadline::Interrupted;
+use crate::error::Outcome;
 use crate::error::ServiceError;
 use http::{HeaderMap, HeaderName};
 
@@ -43,9 +44,7 @@ impl Raft {
             Err(Interrupted::TimedOut) => Err(ServiceError::Behind {
                 leader: self.handle.status().leader,
             }),
-            Err(Interrupted::Stopping) => {
-                Err(ServiceError::Stopping(crate::error::Outcome::NotApplied))
-            }
+            Err(Interrupted::Stopping) => Err(ServiceError::Stopping(Outcome::NotApplied)),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::metrics::text::Page;
 use state::registry::RegistryReader;
 
 /// Writes the number of registry entries, and of services with too few healthy instances.
-pub fn coordination(page: &mut Page, published: &RegistryReader) {
+pub fn registry(page: &mut Page, published: &RegistryReader) {
     let (entries, protecting) =
         published.read(|state| (state.entries().len(), controller::protecting(state).len()));
     let name = "placement_registry_entries";

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Timeout that only a broken server reaches.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A parsed response.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ pub async fn send_raw(address: SocketAddr, bytes: &[u8]) -> (TcpStream, Vec<u8>)
     let mut stream = TcpStream::connect(address).await.expect("connect");
     let _ = stream.write_all(bytes).await;
     let mut received = Vec::new();
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut received))
+    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut received))
         .await
         .expect("the server closes");
     (stream, received)
@@ -94,7 +94,7 @@ pub async fn send_raw(address: SocketAddr, bytes: &[u8]) -> (TcpStream, Vec<u8>)
 pub async fn read_answer(stream: &mut TcpStream) -> TestResponse {
     let mut received = Vec::new();
     // A reset after the response counts as a close.
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut received))
+    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut received))
         .await
         .expect("the server answers");
     parse(&received)

@@ -72,7 +72,7 @@ pub(crate) struct Options {
     pub(crate) lease_ttl_min: i64,
     pub(crate) placement: PlacementConfig,
     pub(crate) jwt: Option<Jwt>,
-    pub(crate) door: ClientAcceptor,
+    pub(crate) acceptor: ClientAcceptor,
 }
 
 impl Default for Options {
@@ -87,7 +87,7 @@ impl Default for Options {
             lease_ttl_min: 1,
             placement: PlacementConfig::default(),
             jwt: None,
-            door: ClientAcceptor::default(),
+            acceptor: ClientAcceptor::default(),
         }
     }
 }
@@ -98,12 +98,18 @@ impl Fixture {
     }
 
     pub(crate) async fn with_limits(limits: LimitsConfig) -> Fixture {
-        let options = Options { limits, ..Options::default() };
+        let options = Options {
+            limits,
+            ..Options::default()
+        };
         Fixture::start_with(options).await
     }
 
     pub(crate) async fn with_quota(quota_bytes: u64) -> Fixture {
-        let options = Options { quota_bytes, ..Options::default() };
+        let options = Options {
+            quota_bytes,
+            ..Options::default()
+        };
         Fixture::start_with(options).await
     }
 
@@ -194,7 +200,7 @@ impl Fixture {
         });
         let serving = grpc::serve(
             listener,
-            options.door,
+            options.acceptor,
             Arc::clone(&services.frontend),
             services.grpc(),
             pages(),

@@ -1,6 +1,6 @@
 //! A complete server in a temporary directory, for route tests.
 
-use super::http_client::{PATIENCE, TestResponse, send};
+use super::http_client::{TIMEOUT, TestResponse, send};
 use crate::config::Config;
 use crate::monitoring::log_level::LogLevel;
 use crate::node::{Listeners, Node};
@@ -41,8 +41,8 @@ impl TestNode {
         let node = Node::start(config, listeners, log_level)
             .await
             .expect("start");
-        node.ready(PATIENCE).await.expect("ready");
-        tokio::time::timeout(PATIENCE, announced(&node))
+        node.ready(TIMEOUT).await.expect("ready");
+        tokio::time::timeout(TIMEOUT, announced(&node))
             .await
             .expect("announced");
         let addresses = node.addresses();
@@ -85,7 +85,7 @@ impl TestNode {
     }
 
     pub async fn stop(self) {
-        self.node.shutdown(PATIENCE).await.expect("a clean stop");
+        self.node.shutdown(TIMEOUT).await.expect("a clean stop");
     }
 }
 

@@ -98,15 +98,15 @@ impl Tls {
 
     /// The acceptor for the gRPC port, which speaks HTTP/1.1 and HTTP/2.
     pub fn grpc_acceptor(&self) -> ClientAcceptor {
-        self.door(Port::Grpc)
+        self.acceptor(Port::Grpc)
     }
 
     /// The acceptor for the HTTP port.
     pub fn http_acceptor(&self) -> ClientAcceptor {
-        self.door(Port::Http)
+        self.acceptor(Port::Http)
     }
 
-    fn door(&self, port: Port) -> ClientAcceptor {
+    fn acceptor(&self, port: Port) -> ClientAcceptor {
         let Some(clients) = &self.clients else {
             return ClientAcceptor::default();
         };

@@ -62,7 +62,7 @@ async fn pair() -> (TcpStream, TcpStream) {
 
 /// Connects a client and exchanges one byte each way. Returns the client's name as the server sees it.
 async fn visit(
-    door: &ClientAcceptor,
+    acceptor: &ClientAcceptor,
     authority: &Authority,
     client: Option<&Issued>,
 ) -> Result<Option<ClientName>, String> {
@@ -83,7 +83,7 @@ async fn visit(
     let letting_in = async {
         let AcceptedClient {
             mut socket, name, ..
-        } = door
+        } = acceptor
             .enter(far)
             .await
             .map_err(|refused| refused.to_string())?;
@@ -114,9 +114,9 @@ async fn client_needs_a_valid_certificate() {
     let foreign = Authority::new("others").issue("alice", &[]);
     fixture.revoke(&[&lost]);
     let tls = fixture.open();
-    for door in [tls.grpc_acceptor(), tls.http_acceptor()] {
+    for acceptor in [tls.grpc_acceptor(), tls.http_acceptor()] {
         let authority = &fixture.authority;
-        let entered = visit(&door, authority, Some(&alice)).await;
+        let entered = visit(&acceptor, authority, Some(&alice)).await;
         assert_eq!(entered.expect("let in").expect("a name").as_str(), "alice");
         for (bad, why) in [
             (Some(&former), "Expired"),
@@ -124,7 +124,7 @@ async fn client_needs_a_valid_certificate() {
             (Some(&foreign), "UnknownIssuer"),
             (None, "no certificates"),
         ] {
-            let refused = visit(&door, authority, bad).await.expect_err(why);
+            let refused = visit(&acceptor, authority, bad).await.expect_err(why);
             let text = refused.replace(' ', "").to_lowercase();
             assert!(
                 text.contains(&why.replace(' ', "").to_lowercase()),
@@ -141,8 +141,8 @@ async fn client_needs_a_valid_certificate() {
 async fn clients_are_anonymous_without_client_ca() {
     let mut fixture = fixture();
     fixture.config.client.ca = None;
-    let door = fixture.open().grpc_acceptor();
-    assert_eq!(visit(&door, &fixture.authority, None).await, Ok(None));
+    let acceptor = fixture.open().grpc_acceptor();
+    assert_eq!(visit(&acceptor, &fixture.authority, None).await, Ok(None));
     let (near, far) = pair().await;
     let entered = ClientAcceptor::default()
         .enter(far)
@@ -162,8 +162,8 @@ async fn idle_handshakes_are_evicted() {
     for _ in 0..50 {
         let (near, far) = pair().await;
         silent.push(near);
-        let door = tls.grpc_acceptor();
-        entering.spawn(async move { door.enter(far).await.map(drop) });
+        let acceptor = tls.grpc_acceptor();
+        entering.spawn(async move { acceptor.enter(far).await.map(drop) });
     }
     let entered = visit(&tls.grpc_acceptor(), &fixture.authority, Some(&alice)).await;
     assert!(entered.is_ok(), "{entered:?}");
@@ -186,7 +186,7 @@ async fn reload_applies_valid_files_and_ignores_broken_ones() {
     let alice = fixture.authority.issue("alice", &[]);
     fixture.revoke(&[]);
     let tls = fixture.open();
-    let door = tls.grpc_acceptor();
+    let acceptor = tls.grpc_acceptor();
     let files = fixture.config.client.clone();
     let path = |path: &Option<std::path::PathBuf>| path.clone().expect("configured");
     let (cert, crl) = (path(&files.cert), path(&files.crl));
@@ -198,7 +198,11 @@ async fn reload_applies_valid_files_and_ignores_broken_ones() {
         let renewed = tls.clients.as_ref().expect("configured").reload();
         let refused = renewed.expect("it has changed").expect_err("it is broken");
         assert!(refused.to_string().contains("server."), "{refused}");
-        assert!(visit(&door, &fixture.authority, Some(&alice)).await.is_ok());
+        assert!(
+            visit(&acceptor, &fixture.authority, Some(&alice))
+                .await
+                .is_ok()
+        );
     }
     fs::remove_file(&cert).expect("removed");
     let reload = || tls.clients.as_ref().expect("configured").reload();
@@ -208,7 +212,7 @@ async fn reload_applies_valid_files_and_ignores_broken_ones() {
     assert!(reload().expect("it is back").is_ok());
     fs::write(&crl, fixture.authority.revoke(&[&alice])).expect("written");
     assert!(reload().expect("it has changed").is_ok());
-    let refused = visit(&door, &fixture.authority, Some(&alice)).await;
+    let refused = visit(&acceptor, &fixture.authority, Some(&alice)).await;
     assert!(refused.expect_err("revoked").contains("Revoked"));
 }
 
@@ -222,13 +226,13 @@ async fn revocation_reaches_open_connections() {
     let mut standings = Vec::new();
     for client in [&alice, &mallory] {
         let (near, far) = pair().await;
-        let door = tls.grpc_acceptor();
+        let acceptor = tls.grpc_acceptor();
         let connecting = connect(near, &fixture.authority, Some(client));
-        let (_, entered) = tokio::join!(connecting, door.enter(far));
+        let (_, entered) = tokio::join!(connecting, acceptor.enter(far));
         standings.push(entered.expect("let in").standing);
     }
     // A new list that revokes neither of them.
-    let foreign = fixture.authority.issue("stranger", &[]);
+    let foreign = fixture.authority.issue("foreign", &[]);
     fixture.revoke(&[&foreign]);
     assert!(reload().expect("it has changed").is_ok());
     for standing in &mut standings {
@@ -266,7 +270,7 @@ fn error_names_the_unusable_file() {
     let endless = with(&|files| files.ca = Some("/dev/zero".into()));
     assert!(endless.contains("longer than"), "{endless}");
     let path = fixture.path().join("other.crl");
-    fs::write(&path, Authority::new("somebody else").revoke(&[])).expect("written");
+    fs::write(&path, Authority::new("another authority").revoke(&[])).expect("written");
     fixture.config.client.crl = Some(path);
     let foreign = refused(&fixture.config);
     assert!(
@@ -337,7 +341,7 @@ async fn peers_must_match_their_certificates() {
     let (refused, _) = link(&two, &one, 2).await;
     let refused = refused.expect_err("it is node 1");
     assert!(refused.contains("node-2"), "{refused}");
-    let foreign = member(&Authority::new("members"), 1, "stranger");
+    let foreign = member(&Authority::new("members"), 1, "foreign");
     for (from, to) in [
         (&foreign, &two),
         (&one, &member(&Authority::new("x"), 2, "x")),

@@ -6,7 +6,7 @@
 //! catches up from memory or the store once its stream drains. A slow stream therefore costs bounded memory and delays
 //! no other.
 //!
-//! The wire protocol is in `service`.
+//! The wire protocol is in the server's `watch` module.
 
 mod catch_up;
 mod core;

@@ -168,7 +168,8 @@ impl Outbox {
     pub(super) fn new(
         stream: StreamId,
         tuning: &Tuning,
-        metrics: Arc<WatchMetrics>, signals: Arc<Signals>,
+        metrics: Arc<WatchMetrics>,
+        signals: Arc<Signals>,
     ) -> Outbox {
         Outbox {
             stream,

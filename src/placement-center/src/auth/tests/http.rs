@@ -1,7 +1,7 @@
 //! Tests `/v1/users` and `/v1/roles`, and that the other routes enforce them.
 
 use crate::audit::testing::{is_recorded, record};
-use crate::testing::http_client::{PATIENCE, TestResponse, read_answer, send};
+use crate::testing::http_client::{TIMEOUT, TestResponse, read_answer, send};
 use crate::testing::node::TestNode;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -148,7 +148,7 @@ async fn begin(node: &TestNode, line: &str, body: &str) -> TcpStream {
     );
     stream.write_all(head.as_bytes()).await.expect("sent");
     let mut interim = [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()];
-    let read = timeout(PATIENCE, stream.read_exact(&mut interim)).await;
+    let read = timeout(TIMEOUT, stream.read_exact(&mut interim)).await;
     read.expect("in time").expect("the server goes on");
     assert!(interim.starts_with(b"HTTP/1.1 100"), "{interim:?}");
     stream

@@ -233,8 +233,7 @@ async fn large_requests_are_rejected_with_etcd_texts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_store_rejects_only_growth_and_recovers_after_compaction() {
-    let node = Fixture::with_quota(2000)
-    .await;
+    let node = Fixture::with_quota(2000).await;
     let (mut kv, mut maintenance) = (node.kv().await, node.maintenance().await);
     kv.put(put("a", vec![0; 3000])).await.unwrap();
     let full = not_applied(
@@ -342,8 +341,7 @@ async fn invalid_alarm_requests_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_version_leader_and_size() {
-    let node = Fixture::with_quota(1 << 30)
-    .await;
+    let node = Fixture::with_quota(1 << 30).await;
     let mut maintenance = node.maintenance().await;
     let empty = maintenance.status(StatusRequest {}).await.unwrap();
     assert_ne!(empty.into_inner().db_size, 0, "etcdctl divides by it");

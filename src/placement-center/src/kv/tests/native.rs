@@ -272,8 +272,7 @@ async fn invalid_requests_fail_without_the_etcd_prefix() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_store_refuses_to_set() {
-    let node = Fixture::with_quota(100)
-    .await;
+    let node = Fixture::with_quota(100).await;
     node.fill("k", 1, 200).await;
     let mut kv = node.native().await;
     let full = not_applied(Code::ResourceExhausted, "mvcc: database space exceeded");

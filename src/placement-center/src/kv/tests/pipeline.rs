@@ -245,8 +245,7 @@ async fn operations_wait_when_the_proposal_queue_is_full() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     let responses = run(
         &node,
         vec![
@@ -272,8 +271,7 @@ async fn window_limits_read_ahead() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     node.fill("large", 1, 1024 * 1024).await;
     // Unread responses fill the connection's windows; the server must then stop reading.
     let (operations_tx, operations_rx) = mpsc::channel(1);
@@ -305,7 +303,7 @@ async fn window_limits_read_ahead() {
     }
     assert!(
         before < 32,
-        "{before} answers of 1 MiB were made though nobody reads them"
+        "{before} responses of 1 MiB were produced for a client that does not read"
     );
     assert_eq!(
         node.raft.published.kv.revision(),

@@ -152,8 +152,7 @@ async fn the_number_of_leases_is_bounded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_over_its_quota_grants_nothing() {
-    let node = Fixture::with_quota(0)
-    .await;
+    let node = Fixture::with_quota(0).await;
     // The first write succeeds because the store is empty.
     node.fill("a", 1, 1).await;
     let mut leases = node.lease().await;

@@ -1,6 +1,6 @@
 //! Backups: the whole state at one revision in a single file. Any member can write one, and a new cluster can be
 //! bootstrapped from it. [`mod@file`] defines the format, [`mod@restore`] builds a data directory from it, and
-//! `service` streams it to clients.
+//! `maintenance::snapshot` streams it to clients.
 
 mod destination;
 pub mod file;

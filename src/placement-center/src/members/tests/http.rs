@@ -8,7 +8,7 @@ use crate::server::http::Http;
 use crate::server::http::layers::Counters;
 use crate::server::http::{Bounds, Limits, guarded, serve};
 use crate::testing::Fixture;
-use crate::testing::http_client::{PATIENCE, TestResponse, send};
+use crate::testing::http_client::{TIMEOUT, TestResponse, send};
 use crate::tls::ClientAcceptor;
 use parking_lot::Mutex;
 use replica::peer::LinkStatus;
@@ -141,7 +141,7 @@ impl Server {
         let fake = Arc::new(fake);
         let limits = Limits {
             body_bytes_max: 1000,
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
             cut: CancellationToken::new(),
             counters: Arc::new(Counters::default()),
         };
@@ -326,7 +326,7 @@ async fn abandoned_change_is_audited() {
             yield_now().await;
         }
     };
-    timeout(PATIENCE, logged).await.expect("a line");
+    timeout(TIMEOUT, logged).await.expect("a line");
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use crate::members::metrics::{links, members, peers};
 use crate::members::progress;
 use crate::metrics::text::{CONTENT_TYPE, Kind, Page};
 use crate::placement::metrics::brokers;
-use crate::registry::metrics::coordination;
+use crate::registry::metrics::registry;
 use crate::server::http::reference::{Api, about};
 use axum::extract::State;
 use axum::response::IntoResponse;
@@ -73,7 +73,7 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
     crate::maintenance::metrics::alarms(&mut page, &shared.raft);
     leases(&mut page, parts.leases.published());
     brokers(&mut page, &shared.raft.published.placement, &parts.brokers);
-    coordination(&mut page, &shared.raft.published.registry);
+    registry(&mut page, &shared.raft.published.registry);
     syncs(&mut page, shared.raft.handle.counters());
     rpcs(&mut page, &parts.frontend.metrics);
     grpc_listener(&mut page, &parts.frontend.metrics);

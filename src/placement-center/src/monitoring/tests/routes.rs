@@ -3,7 +3,7 @@
 use crate::VERSION;
 use crate::audit::AuditLog;
 use crate::monitoring::log_level::LogLevel;
-use crate::testing::http_client::{PATIENCE, send};
+use crate::testing::http_client::{TIMEOUT, send};
 use crate::testing::log_level::FacadeLevel;
 use crate::testing::node::TestNode;
 use log::LevelFilter;
@@ -240,9 +240,7 @@ async fn metrics_reflect_requests() {
         let pending = "etcd_server_proposals_pending";
         while samples(&node.get("/metrics").await.text()).get(pending) != Some(&0.0) {}
     };
-    timeout(PATIENCE, settled)
-        .await
-        .expect("nothing is pending");
+    timeout(TIMEOUT, settled).await.expect("nothing is pending");
     for name in PRESENT {
         assert!(after.contains_key(name), "{name}");
     }

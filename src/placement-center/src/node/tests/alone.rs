@@ -1,8 +1,8 @@
 //! Tests a member that cannot reach the others, because it has just started or they are down.
 
-use crate::placement::tests::grpc::rig::cluster;
 use super::cluster::{Member, leader, member_config, read, three, three_with, until, write};
 use super::*;
+use crate::placement::tests::grpc::rig::cluster;
 use protocol::etcdserverpb::auth_client::AuthClient;
 use protocol::etcdserverpb::kv_client::KvClient;
 use protocol::etcdserverpb::*;
@@ -48,7 +48,7 @@ async fn assert_never_open(node: &Node) {
             }
         }
     };
-    timeout(PATIENCE, knows).await.expect("in time");
+    timeout(TIMEOUT, knows).await.expect("in time");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +82,7 @@ async fn starting_member_rejects_clients_until_auth_state_is_known() {
     };
     let node = start(joining).await.expect("joined");
     assert_never_open(&node).await;
-    node.shutdown(PATIENCE).await.expect("a clean stop");
+    node.shutdown(TIMEOUT).await.expect("a clean stop");
     members.push(back);
     for member in members {
         member.stop().await;
@@ -118,7 +118,6 @@ async fn lone_member_serves_serializable_reads() {
     member.stop().await;
 }
 
-
 /// The error with which a watch ends.
 async fn end<T>(mut stream: Streaming<T>) -> Status {
     let ending = async {
@@ -129,7 +128,7 @@ async fn end<T>(mut stream: Streaming<T>) -> Status {
             }
         }
     };
-    timeout(PATIENCE, ending).await.expect("it ends in time")
+    timeout(TIMEOUT, ending).await.expect("it ends in time")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,7 +177,7 @@ async fn cluster_watch_survives_election_and_ends_without_quorum() {
             }
         }
     };
-    timeout(PATIENCE, stream).await.expect("told of the broker");
+    timeout(TIMEOUT, stream).await.expect("told of the broker");
 
     for member in members {
         member.stop().await;

@@ -31,7 +31,7 @@ impl Member {
     }
 
     pub(super) async fn stop(self) -> (Config, TempDir) {
-        self.node.shutdown(PATIENCE).await.expect("a clean stop");
+        self.node.shutdown(TIMEOUT).await.expect("a clean stop");
         (self.config, self.directory)
     }
 
@@ -100,7 +100,7 @@ pub(super) async fn three_with(change: impl Fn(Config) -> Config) -> Vec<Member>
     // Concurrently, like separate processes.
     let members = join_all(starting).await;
     for member in &members {
-        member.node.ready(PATIENCE).await.expect("ready");
+        member.node.ready(TIMEOUT).await.expect("ready");
     }
     members
 }
@@ -116,7 +116,7 @@ pub(super) async fn leader(members: &[Member]) -> usize {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, found).await.expect("a leader in time")
+    timeout(TIMEOUT, found).await.expect("a leader in time")
 }
 
 pub(super) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
@@ -125,7 +125,7 @@ pub(super) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, wait).await.expect(what);
+    timeout(TIMEOUT, wait).await.expect(what);
 }
 
 /// Waits until every member has applied every announcement.
@@ -156,8 +156,10 @@ async fn exit_error(starting: impl Future<Output = Result<Node, StartError>>) ->
         Ok(node) => node,
         Err(error) => return format!("{error:?}"),
     };
-    let ended = timeout(PATIENCE, node.run_until(std::future::pending())).await;
-    let error = ended.expect("it is told").expect_err("it is no member");
+    let ended = timeout(TIMEOUT, node.run_until(std::future::pending())).await;
+    let error = ended
+        .expect("it learns of its removal")
+        .expect_err("it is no member");
     format!("{error:?}")
 }
 
@@ -206,7 +208,7 @@ async fn cluster_survives_leader_restart() {
         Some(&b"2"[..])
     );
     let back = Member::restart(config, directory).await;
-    back.node.ready(PATIENCE).await.expect("it follows");
+    back.node.ready(TIMEOUT).await.expect("it follows");
     assert_eq!(read(&back, "meanwhile").await.as_deref(), Some(&b"2"[..]));
     members.push(back);
     for member in members {
@@ -249,7 +251,7 @@ async fn a_session_read_on_a_follower_sees_the_write() {
         .metadata_mut()
         .insert("min-revision", "1000000".parse().expect("ascii"));
     let refused = members[follower].kv().await.range(future).await;
-    let status = refused.expect_err("nobody has that revision");
+    let status = refused.expect_err("no member has that revision");
     assert_eq!(
         status
             .metadata()
@@ -280,7 +282,7 @@ async fn fourth_member_joins_is_promoted_and_removed() {
         config: joining,
         directory,
     };
-    fourth.node.ready(PATIENCE).await.expect("it follows");
+    fourth.node.ready(TIMEOUT).await.expect("it follows");
     assert_eq!(read(&fourth, "before").await.as_deref(), Some(&b"1"[..]));
     until("it votes", async || fourth.node.status().voters.len() == 4).await;
     let alias = MemberRef::Alias("node-4".to_owned());
@@ -294,7 +296,7 @@ async fn fourth_member_joins_is_promoted_and_removed() {
     let (config, directory) = fourth.stop().await;
     let back = Member::restart(config, directory).await;
     back.node
-        .ready(PATIENCE)
+        .ready(TIMEOUT)
         .await
         .expect("it is a member still");
 
@@ -306,7 +308,7 @@ async fn fourth_member_joins_is_promoted_and_removed() {
     let gone = members[0].admin().remove(alias.clone()).await;
     assert_eq!(gone, Err(AdminError::NotFound(alias)));
     let (config, directory) = (back.config.clone(), back.directory);
-    let ended = timeout(PATIENCE, back.node.run_until(std::future::pending())).await;
+    let ended = timeout(TIMEOUT, back.node.run_until(std::future::pending())).await;
     let error = ended
         .expect("it notices")
         .expect_err("it is no member any more");
@@ -327,8 +329,10 @@ async fn member_removed_while_down_exits() {
     let (config, directory) = absent.stop().await;
     members[0].admin().remove(id).await.expect("removed");
     let back = Member::restart(config, directory).await;
-    let ended = timeout(PATIENCE, back.node.run_until(std::future::pending())).await;
-    let error = ended.expect("it is told").expect_err("it is no member");
+    let ended = timeout(TIMEOUT, back.node.run_until(std::future::pending())).await;
+    let error = ended
+        .expect("it learns of its removal")
+        .expect_err("it is no member");
     assert!(format!("{error:?}").contains("Removed"), "{error:?}");
     assert!(error.is_final(), "{error:?}");
     for member in members {
@@ -425,7 +429,7 @@ async fn wiped_member_exits_when_survivor_returns() {
     }
     let (config, directory) = stopped.remove(0);
     let (second, _new) = wiped(stopped.remove(0).0);
-    let node = start(second).await.expect("nobody knows better");
+    let node = start(second).await.expect("no peer contradicts it");
     let back = Member::restart(config, directory).await;
     let end = exit_error(std::future::ready(Ok(node))).await;
     assert!(end.contains("OtherInstance"), "{end}");
@@ -483,7 +487,7 @@ async fn member_behind_compacted_log_gets_snapshot() {
     write_until_log_is_compacted(&members).await;
     write(&members[0], "meanwhile", "2").await;
     let back = Member::restart(config, directory).await;
-    back.node.ready(PATIENCE).await.expect("it catches up");
+    back.node.ready(TIMEOUT).await.expect("it catches up");
     assert!(back.node.status().first_index > 10, "by a snapshot");
     assert_eq!(read(&back, "before").await.as_deref(), Some(&b"1"[..]));
     assert_eq!(read(&back, "meanwhile").await.as_deref(), Some(&b"2"[..]));
@@ -496,14 +500,14 @@ async fn member_behind_compacted_log_gets_snapshot() {
         ..short_log(member_config(4, &directory))
     };
     let node = start(joining).await.expect("joined");
-    node.ready(PATIENCE)
+    node.ready(TIMEOUT)
         .await
         .expect("it catches up by a snapshot");
     until("it votes", async || node.status().voters.len() == 4).await;
     let (config, directory) = back.stop().await;
     let back = Member::restart(config, directory).await;
     back.node
-        .ready(PATIENCE)
+        .ready(TIMEOUT)
         .await
         .expect("what was installed serves again");
     assert_eq!(read(&back, "after").await.as_deref(), Some(&b"3"[..]));
@@ -511,5 +515,5 @@ async fn member_behind_compacted_log_gets_snapshot() {
     for member in members {
         member.stop().await;
     }
-    node.shutdown(PATIENCE).await.expect("a clean stop");
+    node.shutdown(TIMEOUT).await.expect("a clean stop");
 }

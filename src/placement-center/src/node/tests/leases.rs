@@ -16,7 +16,7 @@ async fn leases(member: &Member) -> LeaseClient<Channel> {
 async fn grant(member: &Member, id: i64, ttl: i64) {
     let mut client = leases(member).await;
     let granted = client.lease_grant(LeaseGrantRequest { ttl, id });
-    let granted = timeout(PATIENCE, granted).await.expect("in time");
+    let granted = timeout(TIMEOUT, granted).await.expect("in time");
     assert_eq!(granted.expect("granted").into_inner().ttl, ttl);
 }
 
@@ -34,13 +34,13 @@ async fn renew(member: &Member, ids: &[i64]) -> Vec<i64> {
             .map(|response| response.expect("an answer").ttl)
             .collect()
     };
-    timeout(PATIENCE, renewing).await.expect("in time")
+    timeout(TIMEOUT, renewing).await.expect("in time")
 }
 
 async fn time_to_live(member: &Member, id: i64) -> LeaseTimeToLiveResponse {
     let mut client = leases(member).await;
     let asking = client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: true });
-    let response = timeout(PATIENCE, asking).await.expect("in time");
+    let response = timeout(TIMEOUT, asking).await.expect("in time");
     response.expect("an answer").into_inner()
 }
 
@@ -109,7 +109,7 @@ async fn leases_expire_after_leader_change() {
     let gone = members.remove(leader(&members).await);
     gone.stop().await;
     assert_eq!(renew(&members[0], &[2]).await, [3600], "it has survived");
-    until("the lease that nobody renewed has ended", async || {
+    until("the unrenewed lease has expired", async || {
         cluster::read(&members[1], "short").await.is_none()
     })
     .await;
@@ -129,7 +129,7 @@ async fn a_lease_that_is_renewed_outlives_three_leader_changes() {
     for _ in 0..3 {
         let old = leader(&members).await;
         let moved = members[old].node.handle.transfer_leader(None);
-        timeout(PATIENCE, moved)
+        timeout(TIMEOUT, moved)
             .await
             .expect("in time")
             .expect("handed over");

@@ -56,7 +56,7 @@ async fn member_added_by_url_is_promoted_automatically() {
     );
     let node = Node::start(joining, listeners, Arc::new(FacadeLevel)).await;
     let node = node.expect("it is expected under this number");
-    node.ready(PATIENCE).await.expect("it follows");
+    node.ready(TIMEOUT).await.expect("it follows");
     until("it votes", async || node.status().voters.len() == 4).await;
     let removed = client.member_remove(MemberRemoveRequest { id: 4 }).await;
     assert_eq!(removed.expect("removed").into_inner().members.len(), 3);
@@ -84,7 +84,7 @@ async fn a_member_added_as_a_learner_waits_to_be_promoted() {
     let id = added.into_inner().member.expect("the member").id;
     let early = client.member_promote(MemberPromoteRequest { id }).await;
     assert_eq!(
-        early.expect_err("nobody is there").message(),
+        early.expect_err("the member has not started").message(),
         "etcdserver: can only promote a learner member which is in sync with leader"
     );
     let update = MemberUpdateRequest {
@@ -95,7 +95,7 @@ async fn a_member_added_as_a_learner_waits_to_be_promoted() {
     assert_eq!(updated.into_inner().members.len(), 4);
     let node = Node::start(joining, listeners, Arc::new(FacadeLevel)).await;
     let node = node.expect("it is expected at this address");
-    node.ready(PATIENCE).await.expect("it follows");
+    node.ready(TIMEOUT).await.expect("it follows");
     assert!(members[0].node.status().learners.contains(&id));
     let record = node.admin().members().await.expect("a leader");
     assert_eq!(record.members.len(), 4);

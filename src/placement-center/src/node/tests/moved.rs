@@ -46,7 +46,7 @@ async fn member_rejoins_on_new_port() {
     let follower = (leader(&members).await + 1) % 3;
     let (config, directory) = members.remove(follower).stop().await;
     let moved = moved(config, directory).await;
-    moved.node.ready(PATIENCE).await.expect("it follows");
+    moved.node.ready(TIMEOUT).await.expect("it follows");
     write(&members[0], "after", "1").await;
     assert_eq!(read(&moved, "after").await.as_deref(), Some(&b"1"[..]));
     members.push(moved);
@@ -84,7 +84,7 @@ async fn joiner_stopped_before_first_contact_rejoins() {
         directory,
     )
     .await;
-    back.node.ready(PATIENCE).await.expect("it follows");
+    back.node.ready(TIMEOUT).await.expect("it follows");
     members.push(back);
     stop_all(members).await;
 }
@@ -102,7 +102,7 @@ async fn joiner_recovers_from_wrong_address() {
     .await;
     let (config, directory) = new.stop().await;
     let right = moved(config, directory).await;
-    right.node.ready(PATIENCE).await.expect("it follows");
+    right.node.ready(TIMEOUT).await.expect("it follows");
     members.push(right);
     stop_all(members).await;
 }

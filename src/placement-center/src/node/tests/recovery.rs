@@ -24,11 +24,7 @@ async fn survivor_runs_alone_and_accepts_new_members() {
         ..config.clone()
     };
     let survivor = Member::restart(forced, directory).await;
-    survivor
-        .node
-        .ready(PATIENCE)
-        .await
-        .expect("alone, it leads");
+    survivor.node.ready(TIMEOUT).await.expect("alone, it leads");
     assert_eq!(
         read(&survivor, "kept").await.as_deref(),
         Some(&b"value"[..])
@@ -43,11 +39,7 @@ async fn survivor_runs_alone_and_accepts_new_members() {
 
     // Without the flag it remains the only member, and rejects the lost ones.
     let survivor = Member::restart(config.clone(), directory).await;
-    survivor
-        .node
-        .ready(PATIENCE)
-        .await
-        .expect("alone, it leads");
+    survivor.node.ready(TIMEOUT).await.expect("alone, it leads");
     assert_eq!(ids(&survivor).await, [1]);
     let (lost_config, lost_directory) = lost.pop().expect("two are lost");
     let back = Member::restart(lost_config, lost_directory).await;
@@ -60,7 +52,7 @@ async fn survivor_runs_alone_and_accepts_new_members() {
         })
     })
     .await;
-    assert_eq!(back.node.status().leader, None, "nobody listens to it");
+    assert_eq!(back.node.status().leader, None, "its peers ignore it");
     drop(back.stop().await);
 
     let directory = tempfile::tempdir().expect("a directory");
@@ -75,7 +67,7 @@ async fn survivor_runs_alone_and_accepts_new_members() {
         directory,
     };
     until("it has what the survivor had", async || {
-        joined.node.ready(PATIENCE).await.is_ok()
+        joined.node.ready(TIMEOUT).await.is_ok()
             && read(&joined, "new").await.as_deref() == Some(&b"value"[..])
     })
     .await;

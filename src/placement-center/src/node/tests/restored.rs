@@ -44,7 +44,7 @@ async fn three_members_restore_from_single_member_backup() {
     }
     let file = backup(&old).await;
     let (old_hash, revision, old_cluster) = hash(&old).await;
-    old.shutdown(PATIENCE).await.expect("a clean stop");
+    old.shutdown(TIMEOUT).await.expect("a clean stop");
 
     let members = three_with(|config| {
         let plan = Plan {
@@ -80,7 +80,7 @@ async fn three_members_restore_from_single_member_backup() {
         again.push(Member::restart(config, directory).await);
     }
     for member in &again {
-        member.node.ready(PATIENCE).await.expect("ready");
+        member.node.ready(TIMEOUT).await.expect("ready");
     }
     assert_eq!(write(&again[0], "k", "newer").await, revision + 2);
     for member in again {

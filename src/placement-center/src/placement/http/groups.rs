@@ -5,6 +5,7 @@ use super::audited;
 use super::names::{Named, find_cluster, find_group, named};
 use super::{next_page, page, revision};
 use crate::audit::audit_change;
+use crate::audit::wording;
 use crate::error::ServiceError;
 use crate::server::http::ApiError;
 use crate::server::http::condition::{self, IF_TAG, etag};
@@ -274,7 +275,7 @@ async fn update(
         ));
     }
     let changes = serde_json::json!({ "shards": shards, "policy": policy });
-    let changes = crate::audit::wording::value(&changes);
+    let changes = wording::value(&changes);
     let what = format!("change group {group:?} of cluster {cluster:?}: {changes}");
     let read = |state: &scheduler::State| {
         let found = find_group(state, find_cluster(state, &cluster)?.id, &group)?;

@@ -21,6 +21,7 @@ mod shards;
 use super::service::PlacementService;
 use super::service::expired::ExpiredLeases;
 use crate::audit::audit_change;
+use crate::audit::wording;
 use crate::error::ServiceError;
 use crate::server::http::Http;
 use crate::server::http::decode::Query;
@@ -335,7 +336,7 @@ async fn set_limits(
     let body = json_body::read(request, &shared.limits).await?;
     let limits: Limits = json_body::parse(&body, HINT_LIMITS)?;
     let cluster = shared.cluster(&name).await?;
-    let values = crate::audit::wording::value(&limits);
+    let values = wording::value(&limits);
     let what = format!("set the limits of cluster {name:?} to {values}");
     let changing = shared
         .service
@@ -359,7 +360,7 @@ async fn set_balance(
     let body = json_body::read(request, &shared.limits).await?;
     let Balancing { balance } = json_body::parse(&body, HINT_BALANCE)?;
     let cluster = shared.cluster(&name).await?;
-    let mode = crate::audit::wording::value(&balance);
+    let mode = wording::value(&balance);
     let what = format!("make the balance of cluster {name:?} {mode}");
     let changing = shared
         .service

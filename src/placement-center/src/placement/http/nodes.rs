@@ -8,6 +8,7 @@ use super::Shared;
 use super::audited;
 use super::names::{Named, find_node, missing, named};
 use super::revision;
+use crate::audit::wording;
 use crate::placement::service::admin::NodeChange;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
@@ -191,7 +192,7 @@ async fn describe(
         ));
     }
     let fields = serde_json::json!({ "weight": weight, "labels": labels, "caps": caps });
-    let what = format!("set {} for", crate::audit::wording::value(&fields));
+    let what = format!("set {} for", wording::value(&fields));
     let change = NodeChange::Describe(weight, labels, caps);
     change_broker(&shared, name, &what, change).await
 }

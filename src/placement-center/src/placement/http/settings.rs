@@ -3,6 +3,7 @@
 use super::Shared;
 use super::audited;
 use super::names::{Named, named};
+use crate::audit::wording;
 use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::server::http::decode::Query;
@@ -140,7 +141,7 @@ async fn change(
     } else {
         format!("node {node}")
     };
-    let names = crate::audit::wording::value(&names);
+    let names = wording::value(&names);
     let what = format!(
         "change settings {names} for {target} of cluster {}:{}",
         cluster.kind, cluster.name

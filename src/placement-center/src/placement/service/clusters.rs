@@ -209,12 +209,12 @@ fn clusters(state: &State) -> Vec<Cluster> {
         *groups.entry(group.cluster).or_default() += 1;
         group_clusters.insert(group.id, group.cluster);
     }
-    let mut ailing: BTreeMap<ClusterId, u32> = BTreeMap::new();
+    let mut unhealthy: BTreeMap<ClusterId, u32> = BTreeMap::new();
     for cluster in state
         .unhealthy_shards()
         .filter_map(|id| group_clusters.get(&id.group))
     {
-        *ailing.entry(*cluster).or_default() += 1;
+        *unhealthy.entry(*cluster).or_default() += 1;
     }
     let clusters = state.clusters().map(|cluster| {
         let nodes = state.nodes(cluster.id).count();
@@ -224,7 +224,7 @@ fn clusters(state: &State) -> Vec<Cluster> {
             limits: Some(translate::limits(&cluster.limits)),
             nodes: u32::try_from(nodes).unwrap_or(u32::MAX),
             groups: groups.get(&cluster.id).copied().unwrap_or_default(),
-            shards_ailing: ailing.get(&cluster.id).copied().unwrap_or_default(),
+            shards_ailing: unhealthy.get(&cluster.id).copied().unwrap_or_default(),
             uuid: state.cluster_uuid(cluster.id).to_owned(),
             balance: translate::balance(state.balance(cluster.id)).into(),
             ..Cluster::default()

@@ -33,7 +33,8 @@ impl PlacementService {
     pub(crate) async fn start_replica_move(
         &self,
         shard: ShardId,
-        from: NodeId, to: NodeId,
+        from: NodeId,
+        to: NodeId,
         expected: Option<u64>,
         deadline: Deadline,
     ) -> Result<(OperatorId, u64), ServiceError> {

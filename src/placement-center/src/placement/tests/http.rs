@@ -1,7 +1,7 @@
 //! Tests `/v1/clusters` against a real server, with brokers that register and send heartbeats only until they serve.
 
 use crate::config::Config;
-use crate::testing::http_client::{PATIENCE, TestResponse, send};
+use crate::testing::http_client::{TIMEOUT, TestResponse, send};
 use crate::testing::log_level::FacadeLevel;
 use crate::testing::node::TestNode;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
@@ -83,7 +83,7 @@ impl Center {
                 }
             }
         };
-        let served = tokio::time::timeout(PATIENCE, serving).await;
+        let served = tokio::time::timeout(TIMEOUT, serving).await;
         served.expect("the broker serves");
     }
 
@@ -332,7 +332,7 @@ async fn approved_plan_moves_replicas_to_new_broker() {
             }
         }
     };
-    let operator = tokio::time::timeout(PATIENCE, started)
+    let operator = tokio::time::timeout(TIMEOUT, started)
         .await
         .expect("a move begins");
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Routes that concern all brokers of a cluster: broadcasts and rolling restarts.
 
 use super::Shared;
+use crate::audit::wording;
 use crate::placement::http::audited;
 use crate::placement::http::names::{Named, named};
 use crate::server::http::ApiError;
@@ -130,7 +131,7 @@ async fn start(
         nodes,
         node_timeout_ms,
     } = body.transpose()?.unwrap_or_default();
-    let which = crate::audit::wording::nodes(&nodes);
+    let which = wording::nodes(&nodes);
     let what = format!("restart {which} of cluster {cluster:?}, one after the other");
     let request = StartRestartRequest {
         cluster: Some(shared.cluster_name(&cluster).await?),

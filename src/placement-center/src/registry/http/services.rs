@@ -4,6 +4,7 @@ use super::Shared;
 use super::view::{EntryView, InstanceView, OwnerView};
 use crate::placement::http::audited;
 use crate::placement::http::names::{Named, named};
+use crate::placement::http::next_page;
 use crate::server::http::ApiError;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::json_body;
@@ -193,7 +194,7 @@ async fn instances(
     };
     let page = shared.registry(cluster, filter, limit, after).await?;
     let next = page.last.filter(|_| page.more);
-    let next = next.map(|last| crate::placement::http::next_page(&uri, &last.instance));
+    let next = next.map(|last| next_page(&uri, &last.instance));
     let is_wanted = |entry: &Entry| match &entry.entry {
         Some(entry::Entry::Instance(instance)) => {
             !usable || known.protecting || instance.health() == Health::Healthy

@@ -71,9 +71,9 @@ async fn conditional_release_affects_only_seen_holder() {
         response.status
     };
     assert_eq!(take_away().await, 200);
-    assert_eq!(take_away().await, 404, "nobody has it");
+    assert_eq!(take_away().await, 404, "it is not held");
     take(2).await;
-    assert_eq!(take_away().await, 412, "somebody else has it");
+    assert_eq!(take_away().await, 412, "it has another holder");
     assert_eq!(center.get(path).await["holder"]["owner"]["node"], 2);
     center.stop().await;
 }

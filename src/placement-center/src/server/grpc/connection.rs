@@ -110,7 +110,9 @@ pub(super) enum Ended {
 /// Serves a connection until the client closes it or, once the listener drains, until its requests are complete.
 pub(super) async fn serve(
     stream: Socket,
-    builder: Builder<RequestExecutor>, streams: Arc<Streams>, inline: Inline,
+    builder: Builder<RequestExecutor>,
+    streams: Arc<Streams>,
+    inline: Inline,
     dispatch: Dispatch,
     frontend: Arc<Frontend>,
 ) -> Ended {

@@ -56,13 +56,13 @@ const CLOSE_TIME: Duration = Duration::from_millis(500);
 
 /// Serves the gRPC services, the JSON gateway and `pages` until `shutdown` resolves. It then accepts no more
 /// connections or requests, and returns when those in flight are complete. Requests still running after
-/// `limits.shutdown_timeout`, or when [`crate::raft::Parts::cut`] is cancelled, fail with "server stopped".
+/// `limits.shutdown_timeout`, or when [`Raft::abort`] is cancelled, fail with "server stopped".
 ///
 /// # Errors
 /// The services cannot be built. Nothing has been served then.
 pub(crate) async fn serve(
     listener: TcpListener,
-    door: ClientAcceptor,
+    acceptor: ClientAcceptor,
     frontend: Arc<Frontend>,
     services: GrpcServices,
     pages: Router,
@@ -70,12 +70,12 @@ pub(crate) async fn serve(
 ) -> Result<(), ServicesError> {
     let requests = TaskTracker::new();
     let mut connections = Connections {
-        door,
+        acceptor,
         dispatch: Dispatch::new(Arc::clone(&frontend), services, pages)?,
         requests: requests.clone(),
         running: JoinSet::new(),
         permits: Arc::new(Semaphore::new(frontend.raft.limits.connections_max)),
-        guests: ConnectionLimiter::new(
+        limiter: ConnectionLimiter::new(
             frontend.raft.limits.connections_max,
             frontend.raft.limits.connections_per_address_max,
         ),
@@ -150,25 +150,26 @@ async fn accept(
 }
 
 struct Connections {
-    door: ClientAcceptor,
+    acceptor: ClientAcceptor,
     frontend: Arc<Frontend>,
     dispatch: Dispatch,
     requests: TaskTracker,
     running: JoinSet<Ended>,
     permits: Arc<Semaphore>,
-    guests: Arc<ConnectionLimiter>,
+    limiter: Arc<ConnectionLimiter>,
 }
 
 impl Connections {
     fn serve(
         &mut self,
-        stream: TcpStream, address: SocketAddr,
+        stream: TcpStream,
+        address: SocketAddr,
         permit: Option<OwnedSemaphorePermit>,
     ) {
         let frontend = Arc::clone(&self.frontend);
         // Close silently: no response is possible before the client has sent a request, and it will retry.
-        let guest = match self.guests.enter(address.ip()) {
-            Ok(guest) => guest,
+        let slot = match self.limiter.enter(address.ip()) {
+            Ok(slot) => slot,
             Err(full) => {
                 frontend.metrics.connections_refused.fetch_add(1, Relaxed);
                 log::debug!(target: LOG_TARGET, "rejected a connection from {address}: {full}");
@@ -179,12 +180,12 @@ impl Connections {
         frontend.metrics.connections.fetch_add(1, Relaxed);
         let (executor, inline) = RequestExecutor::new(self.requests.clone(), &frontend.raft.limits);
         let builder = connection::builder(&frontend, &executor);
-        let (door, dispatch) = (self.door.clone(), self.dispatch.clone());
+        let (acceptor, dispatch) = (self.acceptor.clone(), self.dispatch.clone());
         self.running.spawn(async move {
-            let _permits = (permit, guest);
+            let _permits = (permit, slot);
             let _open = OpenConnectionGuard(Arc::clone(&frontend));
             let entered = tokio::select! {
-                entered = door.enter(stream) => entered,
+                entered = acceptor.enter(stream) => entered,
                 () = frontend.raft.draining.cancelled() => return Ended::Closed,
             };
             match entered {

@@ -1,6 +1,6 @@
 //! The format of every HTTP error: a status and `{code, message, hint}`.
 //!
-//! Also maps admin errors to statuses. The mapping for key-value requests is in `service::errors`.
+//! Also maps admin errors to statuses. The mapping for key-value requests is in `crate::error`.
 
 use super::condition;
 use crate::error::admin::AdminError;

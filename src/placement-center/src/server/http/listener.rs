@@ -79,12 +79,13 @@ impl Bounds {
 /// server.
 pub async fn serve(
     listener: TcpListener,
-    door: ClientAcceptor,
+    acceptor: ClientAcceptor,
     router: Router,
     bounds: Bounds,
     shutdown: CancellationToken,
 ) {
-    let guests = ConnectionLimiter::new(bounds.connections_max, bounds.connections_per_address_max);
+    let limiter =
+        ConnectionLimiter::new(bounds.connections_max, bounds.connections_per_address_max);
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -97,17 +98,17 @@ pub async fn serve(
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, address)) => match guests.enter(address.ip()) {
-                Ok(guest) => {
+            Ok((stream, address)) => match limiter.enter(address.ip()) {
+                Ok(slot) => {
                     let serving = Serving {
                         router: router.clone(),
                         bounds,
                         shutdown: shutdown.clone(),
                     };
-                    connections.spawn(connection(stream, address, guest, door.clone(), serving));
+                    connections.spawn(connection(stream, address, slot, acceptor.clone(), serving));
                 }
                 // With TLS, a 503 would need a handshake, for which there is no capacity.
-                Err(_) if !door.is_open() => drop(stream),
+                Err(_) if !acceptor.is_open() => drop(stream),
                 Err(full) => refuse(stream, full).await,
             },
             Err(error) => accept_failed(module_path!(), &error).await,
@@ -148,8 +149,8 @@ fn builder(bounds: &Bounds) -> http1::Builder {
 async fn connection(
     stream: TcpStream,
     address: SocketAddr,
-    guest: ConnectionPermit,
-    door: ClientAcceptor,
+    slot: ConnectionPermit,
+    acceptor: ClientAcceptor,
     serving: Serving,
 ) {
     // Otherwise an event stream cannot detect that its reader is gone. Fails if the connection is already closed.
@@ -157,7 +158,7 @@ async fn connection(
         return log::debug!("HTTP connection closed before it was set up: {error}");
     }
     let entered = tokio::select! {
-        entered = door.enter(stream) => entered,
+        entered = acceptor.enter(stream) => entered,
         () = serving.shutdown.cancelled() => return,
     };
     let AcceptedClient {
@@ -214,7 +215,7 @@ async fn connection(
         // Caused by the client (reset, bad syntax, too slow), so only of interest when debugging.
         log::debug!("HTTP connection: {error}");
     }
-    drop(guest);
+    drop(slot);
 }
 
 /// Gives an unused connection a short grace period, in case its first request is in flight.

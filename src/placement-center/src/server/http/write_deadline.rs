@@ -138,7 +138,7 @@ mod tests {
         let written = tokio::time::timeout(TIMEOUT * 50, stream.write_all(&[7; 64])).await;
         let error = written
             .expect("the deadline ends the write")
-            .expect_err("nobody reads");
+            .expect_err("the peer does not read");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 

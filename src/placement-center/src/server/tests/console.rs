@@ -1,7 +1,7 @@
 //! Tests what the console relies on: its files, origin checks and the event stream.
 
 use crate::config::Config;
-use crate::testing::http_client::{PATIENCE, TestResponse, send};
+use crate::testing::http_client::{TIMEOUT, TestResponse, send};
 use crate::testing::log_level::FacadeLevel;
 use crate::testing::node::TestNode;
 use serde_json::{Value, json};
@@ -139,14 +139,14 @@ impl Reader {
                 }
             }
         };
-        let read = timeout(PATIENCE, reading).await;
+        let read = timeout(TIMEOUT, reading).await;
         read.expect("the event arrives")
     }
 
     /// Waits for the end of the stream.
     async fn end(mut self) {
         let reading = async { while let Ok(Some(_)) = self.0.next_line().await {} };
-        timeout(PATIENCE, reading).await.expect("the stream ends");
+        timeout(TIMEOUT, reading).await.expect("the stream ends");
     }
 }
 

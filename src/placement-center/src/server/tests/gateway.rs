@@ -263,8 +263,7 @@ async fn an_idle_client_does_not_keep_the_listener_from_stopping() {
         shutdown_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let mut node = Fixture::with_limits(limits)
-    .await;
+    let mut node = Fixture::with_limits(limits).await;
     let stream = TcpStream::connect(node.address).await.unwrap();
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
     let (mut client, connection) = handshake.await.unwrap();

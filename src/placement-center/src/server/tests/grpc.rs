@@ -92,8 +92,7 @@ async fn min_revision_timeout_is_counted() {
         request_timeout: Duration::from_millis(50),
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     let mut request = Request::new(range("a", ""));
     let metadata = request.metadata_mut();
     metadata.insert("min-revision", "99".parse().unwrap());
@@ -156,8 +155,7 @@ async fn connections_beyond_the_limit_wait() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     let mut first = node.kv().await;
     first.range(range("a", "")).await.unwrap();
     let mut second = node.kv().await;
@@ -180,8 +178,7 @@ async fn per_address_limit_does_not_affect_other_addresses() {
         connections_per_address_max: 1,
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     let mut first = node.kv().await;
     first.range(range("a", "")).await.unwrap();
     let mut second = TcpStream::connect(node.address).await.unwrap();
@@ -211,8 +208,7 @@ async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
         request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     let channel = node.channel().await;
     let mut health_client = HealthClient::new(channel.clone());
     // Two endless streams use up the limit.
@@ -323,8 +319,7 @@ async fn stalled_client_does_not_block_shutdown() {
         shutdown_timeout: Duration::from_millis(200),
         ..LimitsConfig::default()
     };
-    let mut node = Fixture::with_limits(limits)
-    .await;
+    let mut node = Fixture::with_limits(limits).await;
     node.fill("k", 64, 300 * 1024).await;
     let mut stream = node
         .kv()

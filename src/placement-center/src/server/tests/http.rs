@@ -5,9 +5,7 @@ use crate::config::{TlsConfig, TlsFiles};
 use crate::server::http::layers::{Counters, read_body};
 use crate::server::http::timeout_extension::TimeoutExtension;
 use crate::server::http::{ApiError, Bounds, Limits, guarded, serve};
-use crate::testing::http_client::{
-    PATIENCE, TestResponse, get, parse, read_answer, send, send_raw,
-};
+use crate::testing::http_client::{TIMEOUT, TestResponse, get, parse, read_answer, send, send_raw};
 use crate::tls::testing::{Authority, connect, write};
 use crate::tls::{ClientAcceptor, Tls};
 use axum::Router;
@@ -55,7 +53,7 @@ async fn wait(State(fixture): State<Fixture>) -> &'static str {
 
 /// Like `wait`, with a timeout extension.
 async fn wait_long(State(fixture): State<Fixture>, request: Request) -> &'static str {
-    TimeoutExtension::of(&request).grant(PATIENCE);
+    TimeoutExtension::of(&request).grant(TIMEOUT);
     wait(State(fixture)).await
 }
 
@@ -84,7 +82,11 @@ async fn start(bounds: Bounds, request_timeout: Duration) -> Server {
     start_behind(ClientAcceptor::default(), bounds, request_timeout).await
 }
 
-async fn start_behind(door: ClientAcceptor, bounds: Bounds, request_timeout: Duration) -> Server {
+async fn start_behind(
+    acceptor: ClientAcceptor,
+    bounds: Bounds,
+    request_timeout: Duration,
+) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let limits = Limits {
@@ -109,7 +111,7 @@ async fn start_behind(door: ClientAcceptor, bounds: Bounds, request_timeout: Dur
     let stop = CancellationToken::new();
     let serving = tokio::spawn(serve(
         listener,
-        door,
+        acceptor,
         guarded(routes, limits.clone()),
         bounds,
         stop.clone(),
@@ -125,7 +127,7 @@ async fn start_behind(door: ClientAcceptor, bounds: Bounds, request_timeout: Dur
 }
 
 async fn start_default() -> Server {
-    start(Bounds::with_connections(100), PATIENCE).await
+    start(Bounds::with_connections(100), TIMEOUT).await
 }
 
 /// Timeouts short enough to wait for.
@@ -186,7 +188,7 @@ async fn a_panic_outside_a_handler_ends_the_listener() {
         b"GET /broken-body HTTP/1.1\r\nhost: t\r\n\r\n",
     )
     .await;
-    let ended = timeout(PATIENCE, server.serving)
+    let ended = timeout(TIMEOUT, server.serving)
         .await
         .expect("the listener ends");
     assert!(ended.expect_err("by the panic").is_panic());
@@ -206,7 +208,7 @@ async fn long_bodies_are_refused_declared_or_not() {
     assert_eq!(
         (unread.status, unread.error_code().as_str()),
         (413, "body_too_large"),
-        "also where nobody reads it"
+        "even if the handler does not read it"
     );
     let chunk = [b"3e9\r\n".as_slice(), &[0; BODY_MAX + 1], b"\r\n0\r\n\r\n"].concat();
     let head = b"PUT /length HTTP/1.1\r\nhost: t\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n";
@@ -332,7 +334,7 @@ async fn oversized_and_malformed_heads_are_refused() {
 
 #[tokio::test]
 async fn slow_and_silent_clients_are_closed() {
-    let server = start(short_timeouts(), PATIENCE).await;
+    let server = start(short_timeouts(), TIMEOUT).await;
     let silent = send_raw(server.address, b"");
     let slow = send_raw(server.address, b"GET /wait HTTP/1.1\r\nhost:");
     let idle = send_raw(server.address, b"GET /none HTTP/1.1\r\nhost: t\r\n\r\n");
@@ -352,7 +354,7 @@ async fn a_client_that_never_reads_loses_its_connection() {
             connections_max: 1,
             ..short_timeouts()
         },
-        PATIENCE,
+        TIMEOUT,
     )
     .await;
     let mut deaf = TcpStream::connect(server.address).await.expect("connect");
@@ -365,12 +367,12 @@ async fn a_client_that_never_reads_loses_its_connection() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, freed).await.expect("the slot is freed");
+    timeout(TIMEOUT, freed).await.expect("the slot is freed");
 }
 
 #[tokio::test]
 async fn excess_connection_gets_503() {
-    let server = start(Bounds::with_connections(1), PATIENCE).await;
+    let server = start(Bounds::with_connections(1), TIMEOUT).await;
     let address = server.address;
     let first = tokio::spawn(async move { get(address, "/wait").await });
     server.started.notified().await;
@@ -384,7 +386,7 @@ async fn excess_connection_gets_503() {
     server.finish.notify_one();
     assert_eq!(first.await.expect("answered").status, 200);
     let freed = async { while get(address, "/none").await.status != 404 {} };
-    timeout(PATIENCE, freed).await.expect("the slot is freed");
+    timeout(TIMEOUT, freed).await.expect("the slot is freed");
 }
 
 #[tokio::test]
@@ -393,7 +395,7 @@ async fn per_address_limit_leaves_room_for_others() {
         connections_per_address_max: 1,
         ..Bounds::with_connections(10)
     };
-    let server = start(bounds, PATIENCE).await;
+    let server = start(bounds, TIMEOUT).await;
     let address = server.address;
     let first = tokio::spawn(async move { get(address, "/wait").await });
     server.started.notified().await;
@@ -431,8 +433,8 @@ async fn revoked_certificate_closes_connection() {
         ..TlsConfig::default()
     };
     let tls = Tls::open(&config, 8).expect("good files");
-    let door = tls.http_acceptor();
-    let server = start_behind(door, Bounds::with_connections(10), PATIENCE).await;
+    let acceptor = tls.http_acceptor();
+    let server = start_behind(acceptor, Bounds::with_connections(10), TIMEOUT).await;
     let mut waiting = Vec::new();
     for client in [&alice, &mallory] {
         let stream = TcpStream::connect(server.address).await.expect("connect");
@@ -449,11 +451,11 @@ async fn revoked_certificate_closes_connection() {
     // Checks the files immediately.
     let keeping = tokio::spawn(tls.keep(server.stop.clone()));
     let mut response = Vec::new();
-    let ended = timeout(PATIENCE, waiting[1].read_to_end(&mut response)).await;
+    let ended = timeout(TIMEOUT, waiting[1].read_to_end(&mut response)).await;
     // Closed without close_notify, which TLS reports as an error.
     assert!(ended.is_ok() && response.is_empty(), "{ended:?}");
     server.finish.notify_one();
-    let read = timeout(PATIENCE, waiting[0].read_to_end(&mut response)).await;
+    let read = timeout(TIMEOUT, waiting[0].read_to_end(&mut response)).await;
     read.expect("in time").expect("alice stays");
     assert_eq!(parse(&response).status, 200);
     server.stop.cancel();
@@ -468,14 +470,14 @@ async fn shutdown_lets_requests_finish_and_accepts_no_more() {
     server.started.notified().await;
     server.stop.cancel();
     let refused = async { while TcpStream::connect(address).await.is_ok() {} };
-    timeout(PATIENCE, refused)
+    timeout(TIMEOUT, refused)
         .await
         .expect("the listener closes");
     assert!(!server.serving.is_finished(), "a request is in flight");
     server.finish.notify_one();
     let response = in_flight.await.expect("answered");
     assert_eq!((response.status, response.text().as_str()), (200, "done"));
-    timeout(PATIENCE, &mut server.serving)
+    timeout(TIMEOUT, &mut server.serving)
         .await
         .expect("ends")
         .expect("without a panic");
@@ -498,7 +500,7 @@ async fn shutdown_deadline_fails_requests_in_flight() {
         response.header("placement-outcome").as_deref(),
         Some("unknown")
     );
-    timeout(PATIENCE, server.serving)
+    timeout(TIMEOUT, server.serving)
         .await
         .expect("ends")
         .expect("without a panic");
@@ -508,10 +510,10 @@ async fn shutdown_deadline_fails_requests_in_flight() {
 async fn shutdown_does_not_wait_for_unfinished_heads() {
     // Waiting out this head timeout would show.
     let bounds = Bounds {
-        head_timeout: PATIENCE,
+        head_timeout: TIMEOUT,
         ..Bounds::with_connections(100)
     };
-    let server = start(bounds, PATIENCE).await;
+    let server = start(bounds, TIMEOUT).await;
     let mut unused = TcpStream::connect(server.address).await.expect("connect");
     let mut started = TcpStream::connect(server.address).await.expect("connect");
     started.write_all(b"GET /no").await.expect("sent");
@@ -523,7 +525,7 @@ async fn shutdown_does_not_wait_for_unfinished_heads() {
     kept.read_exact(&mut first).await.expect("an answer");
     assert_eq!(&first, b"HTTP/1.1 404");
     server.stop.cancel();
-    timeout(PATIENCE / 4, server.serving)
+    timeout(TIMEOUT / 4, server.serving)
         .await
         .expect("ends at once")
         .expect("without a panic");

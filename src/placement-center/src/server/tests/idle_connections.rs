@@ -22,7 +22,6 @@ use tonic::transport::{Channel, Endpoint};
 /// Short enough for a test, and long enough for a busy machine to respond.
 const SILENCE: Duration = Duration::from_secs(1);
 
-
 /// Proxies one connection until `cut` is cancelled. Both ends then stay open, but nothing passes.
 async fn proxy(listener: TcpListener, to: SocketAddr, cut: CancellationToken) {
     let (mut client, _) = listener.accept().await.unwrap();

@@ -1,10 +1,9 @@
 //! Authorization of broker RPCs.
 
-use crate::placement::tests::grpc::rig::cluster;
 use super::*;
+use crate::placement::tests::grpc::rig::cluster;
 use protocol::placement::v1::*;
 use tokio_stream::wrappers::ReceiverStream;
-
 
 fn registration(node: u32) -> RegisterNodeRequest {
     RegisterNodeRequest {

@@ -1,9 +1,8 @@
 //! Brokers and leases belong to the user who created them; other users cannot act for them.
 
-use crate::placement::tests::grpc::rig::cluster;
 use super::*;
+use crate::placement::tests::grpc::rig::cluster;
 use protocol::placement::v1::*;
-
 
 fn holder() -> Option<Holder> {
     Some(Holder {

@@ -82,7 +82,7 @@ async fn timed_out_waiter_leaves_the_queue() {
         .await
         .unwrap()
         .into_inner();
-    let claim = response.claim.expect("somebody has it");
+    let claim = response.claim.expect("it is held");
     assert!(!response.acquired && claim.waiting.is_empty(), "{claim:?}");
     let release = ReleaseRequest {
         cluster: cluster(),

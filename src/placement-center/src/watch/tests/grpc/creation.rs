@@ -55,8 +55,7 @@ async fn rejections_have_etcd_shape_and_texts() {
         watch_key_bytes_max: 10,
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     let mut stream = Stream::open(&node).await;
     let long = "0123456789x";
     let refusals = [

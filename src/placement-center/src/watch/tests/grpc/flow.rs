@@ -119,8 +119,7 @@ async fn progress_notify_reaches_only_watchers_that_want_it() {
         watch_progress_interval: Duration::from_millis(100),
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     let mut stream = Stream::open(&node).await;
     stream.create(key("a")).await;
     let create = WatchCreateRequest {
@@ -146,8 +145,7 @@ async fn large_revision_is_fragmented_only_on_request() {
         request_bytes_max: 4096,
         ..LimitsConfig::default()
     };
-    let node = Fixture::with_limits(limits)
-    .await;
+    let node = Fixture::with_limits(limits).await;
     node.fill("k", 10, 1000).await;
     let mut whole = Stream::open(&node).await;
     let mut split = Stream::open(&node).await;
