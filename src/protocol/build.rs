@@ -29,6 +29,9 @@ const INTERNAL: [&str; 5] = [
     "proto/placement/internal/v1/peer.proto",
 ];
 
+/// The service of the peer port, which has its own descriptor set.
+const PEER: [&str; 1] = ["proto/placement/peer/v1/service.proto"];
+
 /// The etcd lock and election services, which have their own packages. Also public.
 const ETCD_QUEUES: [&str; 2] = ["proto/etcd/election.proto", "proto/etcd/lock.proto"];
 
@@ -53,6 +56,9 @@ fn builder() -> tonic_prost_build::Builder {
 fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     builder().compile_protos(&INTERNAL, &["proto"])?;
+    builder()
+        .file_descriptor_set_path(out.join("peer_api.bin"))
+        .compile_protos(&PEER, &["proto"])?;
     builder()
         .file_descriptor_set_path(out.join("public_api.bin"))
         .compile_protos(&[&ETCD[..], &NATIVE, &ETCD_QUEUES].concat(), &["proto"])?;

@@ -45,6 +45,13 @@ pub mod placement {
         /// The native client API.
         v1, "placement.v1", "servers/placement.v1");
 
+    /// The service that members call on each other.
+    pub mod peer {
+        generated!(
+            /// The gRPC service of the peer port.
+            v1, "placement.peer.v1");
+    }
+
     /// Records that only members of the center exchange or store.
     pub mod internal {
         generated!(
@@ -53,5 +60,8 @@ pub mod placement {
     }
 }
 
-/// Encoded `FileDescriptorSet` of every .proto file, for gRPC reflection.
+/// Encoded `FileDescriptorSet` of the client APIs, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("public_api");
+
+/// Encoded `FileDescriptorSet` of the peer service, for gRPC reflection on the peer port.
+pub const PEER_FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("peer_api");

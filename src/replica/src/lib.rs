@@ -6,7 +6,7 @@
 //! - [`wire()`] and [`peer::Transport`] are its building blocks, for programs that assemble a member themselves, as the
 //!   placement center does for dynamic membership, TLS and its own peer requests.
 //!
-//! The protocol is size-limited frames over TCP. Members authenticate each other with the [`ClusterToken`].
+//! Members talk gRPC, and authenticate each other with the [`ClusterToken`].
 
 mod replica;
 

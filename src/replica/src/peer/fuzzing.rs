@@ -1,19 +1,23 @@
-//! Fuzzes peer connections. The fuzzer gets valid checksums but does not know the token. Compiled for the targets in
-//! `fuzz/` and for the tests, which replay the corpus; not part of the product.
+//! Fuzzes peer connections. The fuzzer gets valid framing and checksums but does not know the token. Compiled for the
+//! targets in `fuzz/` and for the tests, which replay the corpus; not part of the product.
 
-use super::frame::{self, HANDSHAKE_BYTES_MAX, MESSAGES, REQUEST, RESPONSE};
-use super::handshake;
+use super::connection::Local;
+use super::handshake::{HANDSHAKE_TIME, Hello};
+use super::port::{Origin, Port};
 use super::settings::Settings;
+use super::{Answer, HandshakeRejection, Host, grpc, v1};
 use crate::ClusterToken;
-use bytes::{Bytes, BytesMut};
-use futures::FutureExt;
-use protocol::placement::internal::v1::peer_hello::Purpose;
-use protocol::placement::internal::v1::{PeerHello, SnapshotTaken};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::io::{join, sink};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// Splits the input into pieces, each with a two-byte length prefix. The last may be cut short.
-fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk::<2>()?;
         let length = usize::from(u16::from_le_bytes(*length)).min(rest.len());
@@ -38,49 +42,56 @@ fn settings() -> Settings {
     }
 }
 
-/// Feeds the input to both sides of the handshake and to the frame decoders. If the first byte is 0 the rest is used
-/// raw; otherwise each piece is a kind and a body.
+/// Records whether a caller got past authentication. A panic would be lost in a connection's task.
+#[derive(Default)]
+struct Tripwire(AtomicBool);
+
+impl Host for Tripwire {
+    fn admit(&self, _hello: &Hello) -> Result<(), HandshakeRejection> {
+        self.0.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn request(&self, _from: u64, request: Bytes) -> Answer {
+        self.join(request)
+    }
+
+    fn join(&self, request: Bytes) -> Answer {
+        self.0.store(true, Ordering::Relaxed);
+        Box::pin(std::future::ready(request))
+    }
+}
+
+/// A new incoming connection.
+pub(super) fn origin() -> Arc<Origin> {
+    Arc::new(Origin {
+        address: Ipv4Addr::LOCALHOST.into(),
+        certificate: None,
+        deadline: Instant::now() + HANDSHAKE_TIME,
+        permit: Mutex::new(None),
+        member: Mutex::new(0),
+        revoked: CancellationToken::new(),
+    })
+}
+
+/// Feeds the input to both sides of both protocols and to their decoders. If the first byte is 0 the rest is used raw;
+/// otherwise it is split into pieces, which each protocol puts into its frames.
 pub fn peers(bytes: &[u8]) {
     let Some((kind, rest)) = bytes.split_first() else {
         return;
     };
-    let mut stream = BytesMut::new();
-    match kind {
-        0 => stream.extend_from_slice(rest),
-        _ => {
-            for piece in pieces(rest) {
-                if let Some((kind, body)) = piece.split_first() {
-                    frame::put(&mut stream, *kind, body);
-                }
-            }
-        }
-    }
-    let settings = settings();
-    let mut visitor = join(&stream[..], sink());
-    let accepted = handshake::accept(&mut visitor, &settings, |_, _| Ok(()));
-    let accepted = accepted.now_or_never().expect("nothing to wait for");
-    assert!(accepted.is_err(), "authenticated without the token");
-    let mut host = join(&stream[..], sink());
-    let connected = handshake::connect(&mut host, &settings, 2, Purpose::Messages, "");
-    let connected = connected.now_or_never().expect("nothing to wait for");
-    assert!(connected.is_err(), "authenticated without the token");
-    let mut left = &stream[..];
-    while let Some(Ok(Some(frame))) = frame::read(&mut left, HANDSHAKE_BYTES_MAX).now_or_never() {
-        decode_body(frame.kind, frame.body, &settings);
-    }
-}
-
-fn decode_body(kind: u8, body: Bytes, settings: &Settings) {
-    match kind {
-        MESSAGES => drop(frame::messages(&body, 2)),
-        REQUEST | RESPONSE => drop(frame::numbered(body)),
-        _ => {
-            if let Ok(hello) = frame::decode::<PeerHello>(body.clone()) {
-                drop(handshake::check(settings, &hello));
-            }
-            drop(frame::decode::<SnapshotTaken>(body));
-        }
-    }
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_time().build().expect("a runtime");
+    let tripwire = Arc::new(Tripwire::default());
+    runtime.block_on(async {
+        let (inbox, _group) = consensus::peer_channel();
+        let (local, state) = (Local::new(settings()), storage::memory_stores(&[]).state);
+        let port = Arc::new(Port::new(Arc::new(local), tripwire.clone(), inbox, state));
+        v1::fuzzing::run(&port, *kind == 0, rest).await;
+        Box::pin(grpc::fuzzing::run(&port, *kind == 0, rest)).await;
+    });
+    let is_tripped = tripwire.0.load(Ordering::Relaxed);
+    assert!(!is_tripped, "authenticated without the token");
 }
 
 #[cfg(test)]

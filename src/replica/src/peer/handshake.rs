@@ -1,20 +1,23 @@
-//! Both sides of the peer handshake: identification and proof of the cluster token.
+//! Both sides of the peer handshake: identification and proof of the cluster token. The protocols carry its messages.
 
 use super::HandshakeRejection;
+use super::connection::Protocol;
+use super::dial::Call;
 use super::dismissal::Dismissal;
-use super::frame::{self, CHALLENGE, HANDSHAKE_BYTES_MAX, HELLO, REFUSED, WELCOME};
 use super::proof::{NONCE_BYTES, Proof};
 use super::settings::{Settings, random};
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use protocol::placement::internal::v1::{
-    PeerChallenge, PeerHello, PeerHelloAddress, PeerProvenHello, PeerRefused, PeerWelcome,
+    PeerHello, PeerHelloAddress, PeerProvenHello, PeerRefused, PeerWelcome,
 };
 use std::io;
-use tokio::io::{AsyncRead, AsyncWrite};
+use std::time::Duration;
 
-/// The peer protocol version of this binary.
-pub(super) const PROTOCOL: u32 = 1;
+/// Handshake timeout.
+pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+/// Maximum message size before authentication, and of a join request.
+pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
 
 /// An authenticated peer's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,64 +64,85 @@ pub enum Refused {
     },
 }
 
-/// Performs the connecting side of the handshake. `to` is 0 to accept any member. `own_address` may be empty.
-pub(super) async fn connect<S>(
-    stream: &mut S,
-    settings: &Settings,
-    to: u64,
-    purpose: Purpose,
-    own_address: &str,
-) -> Result<(), Refused>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let challenge: PeerChallenge = expect(stream, CHALLENGE).await?;
-    let nonce = random::<NONCE_BYTES>()?;
-    let hello = PeerHello {
-        protocol_min: PROTOCOL,
-        protocol_max: PROTOCOL,
-        cluster_id: settings.cluster_id,
-        from: settings.node_id,
-        to,
-        instance: settings.instance.to_vec().into(),
-        incarnation: settings.incarnation,
-        boot: settings.boot,
-        purpose: purpose.into(),
-        nonce: nonce.to_vec().into(),
-    };
-    let peer_address = own_address.to_owned();
-    let address = PeerHelloAddress { peer_address };
-    let hello = [hello.encode_to_vec(), address.encode_to_vec()].concat();
-    let proof = Proof::connecting(&challenge.nonce, &hello).make(&settings.token);
-    let proven = PeerProvenHello {
-        hello: hello.into(),
-        proof: proof.into(),
-    };
-    frame::write(stream, HELLO, &proven).await?;
-    let response = expect(stream, WELCOME).await;
-    let welcome: PeerWelcome = response.map_err(|refused| match refused {
-        Refused::ByPeer(message) => match dismissal(settings, &nonce, &proven.hello, &message) {
+/// The error of a caller that did not authenticate in time.
+pub(super) fn timed_out() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "the handshake timed out")
+}
+
+/// The connecting side of a handshake.
+pub(super) struct Greeting<'a> {
+    settings: &'a Settings,
+    protocol: Protocol,
+    nonce: [u8; NONCE_BYTES],
+    /// The message to send.
+    pub(super) proven: PeerProvenHello,
+}
+
+impl<'a> Greeting<'a> {
+    /// Responds to the accepting side's challenge. The hello offers `protocol` and all later supported versions.
+    pub(super) fn new(
+        call: &Call<'a>,
+        protocol: Protocol,
+        challenge: &[u8],
+    ) -> io::Result<Greeting<'a>> {
+        let settings = &call.local.settings;
+        let nonce = random::<NONCE_BYTES>()?;
+        let hello = PeerHello {
+            protocol_min: protocol.number(),
+            protocol_max: *call.local.protocols.end(),
+            cluster_id: settings.cluster_id,
+            from: settings.node_id,
+            to: call.to,
+            instance: settings.instance.to_vec().into(),
+            incarnation: settings.incarnation,
+            boot: settings.boot,
+            purpose: call.purpose.into(),
+            nonce: nonce.to_vec().into(),
+        };
+        let peer_address = call.own_address.to_owned();
+        let address = PeerHelloAddress { peer_address };
+        let hello = [hello.encode_to_vec(), address.encode_to_vec()].concat();
+        let proof = Proof::connecting(challenge, &hello).make(&settings.token);
+        let proven = PeerProvenHello {
+            hello: hello.into(),
+            proof: proof.into(),
+        };
+        Ok(Greeting {
+            settings,
+            protocol,
+            nonce,
+            proven,
+        })
+    }
+
+    /// Checks that the accepting side knows the token and chose the protocol in use.
+    pub(super) fn verify(&self, welcome: &PeerWelcome) -> Result<(), Refused> {
+        let proof = Proof::accepting(&self.nonce, &self.proven.hello, welcome.protocol);
+        if !proof.holds(&self.settings.token, &welcome.proof) {
+            let reason = "the peer does not know the cluster token";
+            return Err(Refused::ByUs(reason.to_owned()));
+        }
+        if welcome.protocol != self.protocol.number() {
+            let reason = format!(
+                "the member chose version {} of the peer protocol on a connection of version {}",
+                welcome.protocol,
+                self.protocol.number()
+            );
+            return Err(Refused::ByUs(reason));
+        }
+        Ok(())
+    }
+
+    /// Interprets the accepting side's rejection.
+    pub(super) fn refused(&self, message: PeerRefused) -> Refused {
+        match dismissal(self.settings, &self.nonce, &self.proven.hello, &message) {
             Some(dismissal) => Refused::Dismissed {
                 dismissal,
                 reason: message.reason,
             },
             None => Refused::ByPeer(message),
-        },
-        refused => refused,
-    })?;
-    let proof = Proof::accepting(&nonce, &proven.hello, welcome.protocol);
-    if !proof.holds(&settings.token, &welcome.proof) {
-        let reason = "the peer does not know the cluster token";
-        return Err(Refused::ByUs(reason.to_owned()));
+        }
     }
-    if welcome.protocol != PROTOCOL {
-        let reason = format!(
-            "the member chose version {} of the peer protocol, which was not offered",
-            welcome.protocol
-        );
-        return Err(Refused::ByUs(reason));
-    }
-    Ok(())
 }
 
 /// The dismissal in a rejection, if its proof is valid. An unauthenticated peer must not be able to shut a server down.
@@ -139,70 +163,93 @@ fn dismissal(
     holds.then_some(dismissal)
 }
 
-/// Performs the accepting side of the handshake; `admit` makes the final decision. Also returns the peer's advertised
-/// address, which may be empty.
-pub(super) async fn accept<S>(
-    stream: &mut S,
+/// A hello that was accepted.
+pub(super) struct Accepted {
+    pub(super) hello: Hello,
+    pub(super) purpose: Purpose,
+    /// The peer's advertised address, which may be empty.
+    pub(super) advertised: String,
+    /// The response to send.
+    pub(super) welcome: PeerWelcome,
+}
+
+/// A hello that was rejected, with the identity that it claims.
+pub(super) struct Rejected {
+    pub(super) from: u64,
+    pub(super) cluster: u64,
+    /// The response to send.
+    pub(super) refusal: PeerRefused,
+}
+
+/// Performs the accepting side of the handshake; `admit` makes the final decision.
+pub(super) fn accept(
     settings: &Settings,
-    admit: impl FnOnce(&Hello, Purpose) -> Result<(), HandshakeRejection>,
-) -> Result<(Hello, Purpose, String), Refused>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let challenge = PeerChallenge {
-        nonce: random::<NONCE_BYTES>()?.to_vec().into(),
-    };
-    frame::write(stream, CHALLENGE, &challenge).await?;
-    let proven: PeerProvenHello = expect(stream, HELLO).await?;
-    let message: PeerHello = frame::decode(proven.hello.clone())?;
-    let address: PeerHelloAddress = frame::decode(proven.hello.clone())?;
+    protocol: Protocol,
+    challenge: &[u8],
+    proven: &PeerProvenHello,
+    admit: impl FnOnce(&PeerHello, &Hello) -> Result<(), HandshakeRejection>,
+) -> Result<Accepted, Box<Rejected>> {
+    // An undecodable hello becomes an empty one, which fails the checks.
+    let message = PeerHello::decode(proven.hello.clone()).unwrap_or_default();
+    let address = PeerHelloAddress::decode(proven.hello.clone()).unwrap_or_default();
     let is_proven =
-        Proof::connecting(&challenge.nonce, &proven.hello).holds(&settings.token, &proven.proof);
+        Proof::connecting(challenge, &proven.hello).holds(&settings.token, &proven.proof);
     let checked = match is_proven {
-        true => check(settings, &message).map_err(HandshakeRejection::from),
+        true => check(settings, protocol, &message).map_err(HandshakeRejection::from),
         // An unauthenticated peer learns nothing else.
         false => Err("cluster token mismatch".to_owned().into()),
     };
     let admitted = checked.and_then(|(hello, purpose)| {
-        admit(&hello, purpose)?;
-        Ok((hello, purpose, address.peer_address))
+        admit(&message, &hello)?;
+        Ok((hello, purpose))
     });
     match admitted {
-        Ok(accepted) => {
-            let proof = Proof::accepting(&message.nonce, &proven.hello, PROTOCOL);
+        Ok((hello, purpose)) => {
+            let proof = Proof::accepting(&message.nonce, &proven.hello, protocol.number());
             let welcome = PeerWelcome {
-                protocol: PROTOCOL,
+                protocol: protocol.number(),
                 proof: proof.make(&settings.token).into(),
             };
-            frame::write(stream, WELCOME, &welcome).await?;
-            Ok(accepted)
+            Ok(Accepted {
+                hello,
+                purpose,
+                advertised: address.peer_address,
+                welcome,
+            })
         }
         Err(HandshakeRejection { reason, dismissal }) => {
-            let refused = match dismissal {
+            let refusal = match dismissal {
                 Some(dismissal) => {
                     let proof = Proof::dismissing(dismissal, &message.nonce, &proven.hello);
-                    dismissal.refusal(reason.clone(), proof.make(&settings.token))
+                    dismissal.refusal(reason, proof.make(&settings.token))
                 }
                 None => PeerRefused {
-                    reason: reason.clone(),
+                    reason,
                     ..PeerRefused::default()
                 },
             };
-            frame::write(stream, REFUSED, &refused).await?;
-            Err(Refused::Visitor {
+            Err(Box::new(Rejected {
                 from: message.from,
                 cluster: message.cluster_id,
-                reason,
-            })
+                refusal,
+            }))
         }
     }
 }
 
-pub(super) fn check(settings: &Settings, message: &PeerHello) -> Result<(Hello, Purpose), String> {
-    if message.protocol_min > PROTOCOL || message.protocol_max < PROTOCOL {
+pub(super) fn check(
+    settings: &Settings,
+    protocol: Protocol,
+    message: &PeerHello,
+) -> Result<(Hello, Purpose), String> {
+    let (protocol, min, max) = (
+        protocol.number(),
+        message.protocol_min,
+        message.protocol_max,
+    );
+    if !(min..=max).contains(&protocol) {
         return Err(format!(
-            "unsupported peer protocol versions {} to {}; this member supports {PROTOCOL}",
-            message.protocol_min, message.protocol_max
+            "unsupported peer protocol versions {min} to {max}; this connection uses {protocol}"
         ));
     }
     let purpose = Purpose::try_from(message.purpose).unwrap_or(Purpose::Unspecified);
@@ -233,21 +280,4 @@ pub(super) fn check(settings: &Settings, message: &PeerHello) -> Result<(Hello, 
         boot: message.boot,
     };
     Ok((hello, purpose))
-}
-
-async fn expect<S, M>(stream: &mut S, kind: u8) -> Result<M, Refused>
-where
-    S: AsyncRead + Unpin,
-    M: prost::Message + Default,
-{
-    let frame = frame::read(stream, HANDSHAKE_BYTES_MAX).await?;
-    let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-    if frame.kind == REFUSED {
-        let refused: PeerRefused = frame::decode(frame.body)?;
-        return Err(Refused::ByPeer(refused));
-    }
-    if frame.kind != kind {
-        return Err(frame::malformed("unexpected frame").into());
-    }
-    Ok(frame::decode(frame.body)?)
 }

@@ -1,6 +1,7 @@
 //! Checks with the other initial members before bootstrapping. This server's disk may have been wiped, and with it its
 //! votes.
 
+use super::connection::Local;
 use super::dial::Call;
 use super::dismissal::Dismissal;
 use super::handshake::Refused;
@@ -34,9 +35,10 @@ pub async fn introduce(
     let listener = listener.try_clone()?;
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
+    let local = Local::new(settings.clone());
     let others = founders.iter().filter(|(id, _)| **id != settings.node_id);
     let mut responses: FuturesUnordered<_> = others
-        .map(|(id, address)| contact(settings, *id, address))
+        .map(|(id, address)| contact(&local, *id, address))
         .collect();
     let contacting = async {
         while let Some(response) = responses.next().await {
@@ -56,9 +58,9 @@ pub async fn introduce(
     }
 }
 
-async fn contact(settings: &Settings, to: u64, address: &str) -> Option<Dismissal> {
+async fn contact(local: &Local, to: u64, address: &str) -> Option<Dismissal> {
     let sockets = network::lookup(address).await.ok()?;
-    let call = Call::new(settings, to, Purpose::Messages);
+    let call = Call::new(local, to, Purpose::Messages);
     match timeout(RESPONSE_TIMEOUT, call.connect(&sockets))
         .await
         .ok()?

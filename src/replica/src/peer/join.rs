@@ -1,9 +1,11 @@
 //! Requests membership from an existing member, before this server has a data directory.
 
+use super::batch;
+use super::connection::Local;
 use super::dial::Call;
-use super::frame::{self, FRAME_BYTES_MAX, JOIN, JOINED};
 use super::handshake::Refused;
 use super::settings::Settings;
+use futures::{StreamExt, stream};
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use protocol::placement::internal::v1::{JoinReply, JoinRequest};
@@ -55,14 +57,9 @@ async fn exchange(
     sockets: &[SocketAddr],
     request: &JoinRequest,
 ) -> Result<JoinReply, Refused> {
-    let (mut stream, _) = Call::new(settings, 0, Purpose::Join)
-        .connect(sockets)
-        .await?;
-    frame::write(&mut stream, JOIN, request).await?;
-    let frame = frame::read(&mut stream, FRAME_BYTES_MAX).await?;
-    let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-    if frame.kind != JOINED {
-        return Err(frame::malformed("unexpected frame").into());
-    }
-    JoinReply::decode(frame.body).map_err(|_| frame::malformed("undecodable join reply").into())
+    let local = Local::new(settings.clone());
+    let (connection, _) = Call::new(&local, 0, Purpose::Join).connect(sockets).await?;
+    let request = stream::iter([batch::single(request.encode_to_vec())]);
+    let reply = batch::next_single(&mut connection.exchange(request.boxed())).await?;
+    JoinReply::decode(reply).map_err(|_| batch::malformed("undecodable join reply").into())
 }

@@ -3,31 +3,25 @@
 
 use super::LOG_TARGET;
 use super::backoff::Backoff;
+use super::batch::{self, BATCH_BYTES, Batch};
+use super::connection::{Connection, Local};
 use super::dial::Call;
 use super::dismissal::Dismissals;
-use super::frame::{self, BATCH_BYTES};
 use super::handshake::Refused;
 use super::links::LinkState;
 use super::route::{Reached, Route};
-use super::settings::Settings;
-use crate::socket::Socket;
-use bytes::BytesMut;
 use consensus::{Message, PeerHandle};
 use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, FuturesUnordered};
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::io::AsyncReadExt;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Handshake timeout.
-pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// Maximum distinct failure reasons remembered for log deduplication.
 const REASONS_MAX: usize = 32;
 
@@ -83,8 +77,9 @@ impl Queue {
         };
     }
 
-    /// Takes messages for one frame; waits for the first one. Cancel-safe.
-    async fn batch(&self, batch: &mut Vec<(Message, usize)>) {
+    /// Takes messages for one batch; waits for the first one. Cancel-safe.
+    async fn batch(&self) -> Batch {
+        let mut batch = Vec::new();
         loop {
             {
                 let mut waiting = self.waiting.lock();
@@ -96,9 +91,9 @@ impl Queue {
                     batch_bytes += bytes;
                     batch.push((message, bytes));
                 }
-                if !batch.is_empty() {
-                    return;
-                }
+            }
+            if !batch.is_empty() {
+                return batch::encode_messages(&batch);
             }
             self.arrived.notified().await;
         }
@@ -108,7 +103,7 @@ impl Queue {
 /// The state of a link's task.
 pub(super) struct Link {
     pub(super) node_id: u64,
-    pub(super) settings: Arc<Settings>,
+    pub(super) local: Arc<Local>,
     pub(super) queue: Arc<Queue>,
     /// The address that this node advertises; empty for none.
     pub(super) own_address: String,
@@ -140,7 +135,7 @@ impl Link {
 
     async fn work(&self) {
         let node_id = self.node_id;
-        let mut backoff = Backoff::new(self.settings.node_id, node_id);
+        let mut backoff = Backoff::new(self.local.settings.node_id, node_id);
         let mut routes = self.route.clone();
         // Once the recorded address has worked, the configuration that was read at the start is older than it.
         let mut is_confirmed = false;
@@ -149,23 +144,24 @@ impl Link {
             if is_confirmed {
                 route.configured.clear();
             }
-            let (stream, reached) = tokio::select! {
+            let (connection, reached) = tokio::select! {
                 found = self.search(&route, &mut backoff) => found,
                 changed = routes.changed() => if changed.is_ok() { continue } else { return },
             };
             let (address, connected_at) = (reached.address.clone(), Instant::now());
+            let protocol = reached.negotiated.protocol.name();
             if address == route.recorded {
                 is_confirmed = true;
-                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address}");
+                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} ({protocol})");
             } else {
                 let recorded = &route.recorded;
-                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} instead of {recorded}");
+                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} instead of {recorded} ({protocol})");
             }
             self.logged.lock().clear();
             self.reached.send_replace(Some(reached));
             self.queue.set_connected(true);
             self.state.send_replace(LinkState::Connected);
-            let ended = self.send(stream).await.to_string();
+            let ended = self.send(connection).await.to_string();
             backoff.connected(Instant::now().duration_since(connected_at));
             self.inbox.unreachable(node_id);
             self.queue.set_connected(false);
@@ -179,7 +175,7 @@ impl Link {
     }
 
     /// Tries the recorded address and, once that has failed, the others alongside it, until one connects.
-    async fn search(&self, route: &Route, backoff: &mut Backoff) -> (Socket, Reached) {
+    async fn search(&self, route: &Route, backoff: &mut Backoff) -> (Connection, Reached) {
         let search = &Search::default();
         let recorded = self.retry(&route.recorded, backoff, search, |reason| {
             self.state.send_replace(LinkState::Failed(reason));
@@ -190,7 +186,7 @@ impl Link {
         for address in fallbacks {
             attempts.push(async move {
                 search.fall_back.cancelled().await;
-                let mut backoff = Backoff::new(self.settings.node_id, self.node_id);
+                let mut backoff = Backoff::new(self.local.settings.node_id, self.node_id);
                 self.retry(address, &mut backoff, search, drop).await
             });
         }
@@ -207,8 +203,8 @@ impl Link {
         backoff: &mut Backoff,
         search: &Search,
         failed: impl Fn(String),
-    ) -> (Socket, Reached) {
-        let mut call = Call::new(&self.settings, self.node_id, Purpose::Messages);
+    ) -> (Connection, Reached) {
+        let mut call = Call::new(&self.local, self.node_id, Purpose::Messages);
         call.own_address = &self.own_address;
         // The first attempt goes where the last connection went: a lookup may take longer than an election timeout.
         let mut last = self.reached.borrow().clone();
@@ -222,9 +218,13 @@ impl Link {
                 call.connect(&sockets).await
             };
             let refused = match attempt.await {
-                Ok((stream, socket)) => {
-                    let address = address.to_owned();
-                    return (stream, Reached { address, socket });
+                Ok((connection, socket)) => {
+                    let reached = Reached {
+                        address: address.to_owned(),
+                        socket,
+                        negotiated: connection.negotiated.clone(),
+                    };
+                    return (connection, reached);
                 }
                 Err(refused) => refused,
             };
@@ -257,32 +257,16 @@ impl Link {
     }
 
     /// Sends until the connection ends.
-    async fn send(&self, mut stream: Socket) -> io::Error {
-        let mut revoked = self.settings.revocation(&stream);
-        let (mut incoming, mut outgoing) = stream.split();
-        let sending = async {
-            let mut batch = Vec::new();
-            let mut buffer = BytesMut::new();
-            loop {
-                self.queue.batch(&mut batch).await;
-                buffer.clear();
-                frame::put_messages(&mut buffer, batch.iter());
-                batch.clear();
-                if let Err(error) = frame::send(&mut outgoing, &buffer).await {
-                    return error;
-                }
-            }
-        };
-        // The peer never writes on this stream, so a read returns only when the connection ends.
-        let mut nothing = [0; 1];
-        tokio::select! {
-            error = sending => error,
-            () = &mut revoked => io::Error::other("the member's certificate was revoked"),
-            read = incoming.read(&mut nothing) => match read {
-                Ok(0) => io::Error::new(io::ErrorKind::UnexpectedEof, "the member closed the connection"),
-                Ok(_) => frame::malformed("unexpected data from the member"),
-                Err(error) => error,
-            },
+    async fn send(&self, connection: Connection) -> io::Error {
+        // The connection takes batches straight from the queue, which saves a wakeup for each.
+        let batches = stream::unfold(Arc::clone(&self.queue), |queue| async {
+            Some((queue.batch().await, queue))
+        });
+        // The member sends no batches, so this returns only when the connection ends.
+        match connection.exchange(batches.boxed()).next().await {
+            Some(Ok(_)) => batch::malformed("unexpected data from the member"),
+            Some(Err(error)) => error,
+            None => batch::closed(),
         }
     }
 }

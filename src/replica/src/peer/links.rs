@@ -1,10 +1,10 @@
 //! This member's outgoing links. They follow the membership and are fed by the Raft driver.
 
+use super::connection::{Local, Negotiated};
 use super::dismissal::{Dismissal, Dismissals};
 use super::link::{Link, Queue};
 use super::requests::{CALLS_MAX, CALLS_RESERVED, Call, RequestError, Requests};
 use super::route::{Destination, Fallbacks, Route};
-use super::settings::Settings;
 use super::snapshot::{Outgoing, Transfers};
 use bytes::Bytes;
 use consensus::{Message, PeerHandle, Priority};
@@ -16,7 +16,6 @@ use std::sync::Arc;
 use storage::Snapshot;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 /// The state of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,9 +66,8 @@ impl Drop for Entry {
 }
 
 pub(super) struct Links {
-    settings: Arc<Settings>,
+    local: Arc<Local>,
     inbox: PeerHandle,
-    tasks: TaskTracker,
     stop: CancellationToken,
     failed: CancellationToken,
     dismissals: Dismissals,
@@ -80,16 +78,10 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub(super) fn new(
-        settings: Arc<Settings>,
-        inbox: PeerHandle,
-        tasks: TaskTracker,
-        stop: CancellationToken,
-    ) -> Links {
+    pub(super) fn new(local: Arc<Local>, inbox: PeerHandle, stop: CancellationToken) -> Links {
         Links {
-            settings,
+            local,
             inbox,
-            tasks,
             stop,
             failed: CancellationToken::new(),
             dismissals: Dismissals::default(),
@@ -104,7 +96,7 @@ impl Links {
         let fallbacks = self.fallbacks.lock();
         entries.retain(|id, _| members.contains_key(id));
         for (id, address) in members {
-            if *id == self.settings.node_id {
+            if *id == self.local.settings.node_id {
                 continue;
             }
             let route = fallbacks.route(*id, address);
@@ -153,7 +145,7 @@ impl Links {
         let queue = Arc::new(Queue::default());
         let link = Link {
             node_id,
-            settings: Arc::clone(&self.settings),
+            local: Arc::clone(&self.local),
             queue: Arc::clone(&queue),
             own_address: own_address.to_owned(),
             route: route_rx,
@@ -166,7 +158,7 @@ impl Links {
         };
         let requests = Requests {
             node_id,
-            settings: Arc::clone(&self.settings),
+            local: Arc::clone(&self.local),
             destination: destination.clone(),
             calls_rx,
             stop: stop.clone(),
@@ -185,7 +177,7 @@ impl Links {
     /// Spawns a task whose panic fails the whole transport, which is better than silently losing a link.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let failed = self.failed.clone();
-        self.tasks.spawn(async move {
+        self.local.tasks.spawn(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
                 failed.cancel();
             }
@@ -214,6 +206,10 @@ impl Links {
         status.collect()
     }
 
+    pub(super) fn negotiated(&self, member: u64) -> Option<Negotiated> {
+        self.entries.lock().get(&member)?.destination.negotiated()
+    }
+
     /// Sends a snapshot on a connection of its own; false if the member is not known.
     fn send_snapshot(&self, message: Message, snapshot: Snapshot) -> bool {
         let node_id = message.to();
@@ -224,7 +220,7 @@ impl Links {
         let outgoing = Outgoing {
             node_id,
             destination: entry.destination.clone(),
-            settings: Arc::clone(&self.settings),
+            local: Arc::clone(&self.local),
             inbox: self.inbox.clone(),
             transfers: Arc::clone(&self.transfers),
             message,
@@ -232,7 +228,7 @@ impl Links {
         };
         let stop = entry.stop.clone();
         let inbox = self.inbox.clone();
-        self.tasks.spawn(async move {
+        self.local.tasks.spawn(async move {
             tokio::select! {
                 () = outgoing.run() => {}
                 // The member was removed, or this node stops.
@@ -297,7 +293,7 @@ impl Sender {
     /// Queues messages for their receivers. Messages to unknown members are dropped.
     pub fn send_all(&self, messages: Vec<Message>) {
         let entries = self.links.entries.lock();
-        let bytes_max = self.links.settings.queue_bytes_max;
+        let bytes_max = self.links.local.settings.queue_bytes_max;
         // Messages come grouped by receiver; each group wakes its link once, and is reported lost once.
         let mut group = None;
         for message in messages {

@@ -3,31 +3,38 @@
 //! Owns the sockets, the handshake and the per-peer resource limits. The [`Host`] interprets requests, and `consensus`
 //! interprets Raft messages.
 //!
-//! Uses plain frames over TCP instead of gRPC: each stream carries one kind of data in one direction, and a frame costs
-//! a fraction of an HTTP/2 message (docs/decisions/0004).
+//! Links, requests and snapshots exchange batches and do not know the protocol. `grpc` carries the batches, or `v1` if
+//! the other member supports nothing else; `negotiation` chooses (docs/decisions/0004).
 
 mod backoff;
+mod batch;
+mod connection;
 mod dial;
 mod dismissal;
-mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod grpc;
 mod handshake;
 mod incoming;
 mod introduction;
 mod join;
 mod link;
 mod links;
+mod negotiation;
+mod port;
 mod proof;
 mod refusals;
 mod requests;
 mod route;
 mod server;
+mod session;
 mod settings;
 mod snapshot;
+mod v1;
 
+pub use batch::FRAME_BYTES_MAX;
+pub use connection::{Negotiated, Protocol};
 pub use dismissal::Dismissal;
-pub use frame::FRAME_BYTES_MAX;
 pub use handshake::{Hello, Refused};
 pub use introduction::introduce;
 pub use join::{JoinError, join};
@@ -36,8 +43,10 @@ pub use requests::RequestError;
 pub use settings::{Settings, random};
 
 use bytes::Bytes;
+use connection::Local;
 use consensus::{PeerHandle, Priority};
 use links::Links;
+use port::Port;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::TcpListener;
@@ -113,35 +122,21 @@ impl Transport {
         inbox: PeerHandle,
         state: StateStore,
     ) -> std::io::Result<(Transport, Sender)> {
+        let port = Port::new(Arc::new(Local::new(settings)), host, inbox, state);
+        Transport::serve(port, listener)
+    }
+
+    fn serve(port: Port, listener: TcpListener) -> std::io::Result<(Transport, Sender)> {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let settings = Arc::new(settings);
-        let links = Arc::new(Links::new(
-            Arc::clone(&settings),
-            inbox.clone(),
-            tasks.clone(),
-            stop.clone(),
-        ));
-        let (members_changed, members_changes) = watch::channel(());
-        let server = server::Server {
-            settings,
-            host,
-            links: Arc::clone(&links),
-            inbox,
-            state,
-            members_changes,
-            tasks: tasks.clone(),
-            stop: stop.clone(),
-        };
-        links.spawn(server.run(listener));
-        let sender = Sender::new(Arc::clone(&links));
         let transport = Transport {
-            links,
-            members_changed,
-            tasks,
-            stop,
+            links: Arc::clone(&port.links),
+            members_changed: port.members_changed.clone(),
+            tasks: port.local.tasks.clone(),
+            stop: port.stop.clone(),
         };
+        transport.links.spawn(server::run(Arc::new(port), listener));
+        let sender = Sender::new(Arc::clone(&transport.links));
         Ok((transport, sender))
     }
 
@@ -162,6 +157,11 @@ impl Transport {
     /// The status of each link.
     pub fn status(&self) -> Vec<LinkStatus> {
         self.links.status()
+    }
+
+    /// The protocol of the link to `member` and that member's version; `None` unless the link is connected.
+    pub fn negotiated(&self, member: u64) -> Option<Negotiated> {
+        self.links.negotiated(member)
     }
 
     /// Queues a request to a member without waiting. Requests to one member arrive in call order. The caller must apply

@@ -1,17 +1,16 @@
 //! Requests to one member, over a dedicated connection that opens on first use. Requests are numbered and pipelined;
 //! responses arrive in any order.
 
-use super::frame::{self, FRAME_BYTES_MAX, REQUEST, RESPONSE};
+use super::batch::{self, BATCH_BYTES, BATCH_REQUESTS_MAX, Batch, Item};
+use super::connection::{Connection, Local};
 use super::handshake::Refused;
 use super::route::Destination;
-use super::settings::Settings;
-use crate::socket::Socket;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use futures::StreamExt;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
-use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -19,8 +18,6 @@ use tokio_util::sync::CancellationToken;
 pub(super) const CALLS_MAX: usize = 16_384;
 /// Queue slots that client writes leave free for renewals, heartbeats and administration.
 pub(super) const CALLS_RESERVED: usize = CALLS_MAX / 8;
-/// Maximum requests per write.
-const BATCH_MAX: usize = 1024;
 /// Maximum unanswered requests per connection.
 const IN_FLIGHT_MAX: usize = 16_384;
 
@@ -49,7 +46,7 @@ pub(super) struct Call {
 /// The state of the request task.
 pub(super) struct Requests {
     pub(super) node_id: u64,
-    pub(super) settings: Arc<Settings>,
+    pub(super) local: Arc<Local>,
     pub(super) destination: Destination,
     pub(super) calls_rx: mpsc::Receiver<Call>,
     pub(super) stop: CancellationToken,
@@ -64,7 +61,7 @@ impl Requests {
             // Connect only once there is a request.
             let count = tokio::select! {
                 () = stop.cancelled() => return,
-                count = self.calls_rx.recv_many(&mut calls, BATCH_MAX) => count,
+                count = self.calls_rx.recv_many(&mut calls, BATCH_REQUESTS_MAX) => count,
             };
             if count == 0 {
                 return;
@@ -88,62 +85,54 @@ impl Requests {
     async fn serve(&mut self, calls: &mut Vec<Call>) -> Refused {
         let connecting = self
             .destination
-            .connect(&self.settings, self.node_id, Purpose::Requests);
-        let mut stream = match connecting.await {
-            Ok(stream) => stream,
+            .connect(&self.local, self.node_id, Purpose::Requests);
+        let connection = match connecting.await {
+            Ok(connection) => connection,
             Err(refused) => return refused,
         };
         let mut in_flight = InFlight::default();
-        let ended = self.exchange(&mut stream, calls, &mut in_flight).await;
+        let ended = self.exchange(connection, calls, &mut in_flight).await;
         in_flight.fail();
         ended.into()
     }
 
     async fn exchange(
         &mut self,
-        stream: &mut Socket,
+        connection: Connection,
         calls: &mut Vec<Call>,
         in_flight: &mut InFlight,
     ) -> io::Error {
-        let mut revoked = self.settings.revocation(stream);
-        let (incoming, mut outgoing) = stream.split();
-        let mut incoming = frame::buffered(incoming);
-        let mut reader = Reader::default();
-        let mut buffer = BytesMut::new();
-        let (mut is_sent, mut gathers) = (true, false);
+        let (batches_tx, batches) = batch::channel();
+        let mut responses = connection.exchange(batches);
+        let mut is_gathering = false;
         loop {
-            if !std::mem::take(&mut gathers) && !calls.is_empty() {
-                let room = BATCH_MAX.saturating_sub(calls.len());
-                let since = std::iter::from_fn(|| self.calls_rx.try_recv().ok());
-                for call in calls.drain(..).chain(since.take(room)) {
-                    in_flight.add(call, &mut buffer);
-                }
-                is_sent = false;
-            }
-            let is_gathering = !calls.is_empty();
-            let has_room = is_sent && !is_gathering && in_flight.calls.len() < IN_FLIGHT_MAX;
+            let has_room = calls.is_empty() && in_flight.calls.len() < IN_FLIGHT_MAX;
+            let may_send = !calls.is_empty() && !std::mem::take(&mut is_gathering);
             tokio::select! {
-                // Write while reading: a member that cannot send its responses stops reading requests.
-                sent = frame::send_on(&mut outgoing, &mut buffer), if !is_sent => match sent {
-                    Ok(()) => is_sent = true,
-                    Err(error) => return error,
+                // First, so that no request is sent on a connection that is known to have ended.
+                biased;
+                batch = responses.next() => match batch {
+                    Some(Ok(batch)) => batch.into_iter().for_each(|item| in_flight.response(item)),
+                    Some(Err(error)) => return error,
+                    None => return batch::closed(),
                 },
-                () = &mut revoked => {
-                    return io::Error::other("the member's certificate was revoked");
+                room = batches_tx.reserve(), if may_send => {
+                    let Ok(room) = room else { return batch::closed() };
+                    let since = std::iter::from_fn(|| self.calls_rx.try_recv().ok());
+                    calls.extend(since.take(BATCH_REQUESTS_MAX - calls.len()));
+                    let batch = in_flight.add(calls);
+                    if !batch.is_empty() {
+                        room.send(batch);
+                    }
                 }
-                response = reader.response(&mut incoming) => match response {
-                    Ok(Some((number, response))) => in_flight.response(number, response),
-                    Ok(None) => return io::ErrorKind::UnexpectedEof.into(),
-                    Err(error) => return error,
-                },
-                count = self.calls_rx.recv_many(calls, BATCH_MAX), if has_room => {
+                count = self.calls_rx.recv_many(calls, BATCH_REQUESTS_MAX), if has_room => {
                     if count == 0 {
                         return io::ErrorKind::NotConnected.into();
                     }
-                    gathers = true;
+                    is_gathering = true;
                 }
-                // Yield, so that other ready tasks can add requests to the same write.
-                () = tokio::task::yield_now(), if is_gathering => {}
+                // Yield, so that other ready tasks can add requests to the same batch.
+                () = tokio::task::yield_now(), if !calls.is_empty() && !may_send => {}
             }
         }
     }
@@ -162,19 +151,31 @@ struct InFlight {
 }
 
 impl InFlight {
-    fn add(&mut self, call: Call, buffer: &mut BytesMut) {
-        if call.response_tx.is_closed() {
-            return;
+    /// Takes the first calls, as many as fit in a batch. Skips those whose caller has given up.
+    fn add(&mut self, calls: &mut Vec<Call>) -> Batch {
+        let mut bytes = 0;
+        let fitting = calls.iter().take_while(|call| {
+            let fits = bytes < BATCH_BYTES;
+            bytes += call.request.len();
+            fits
+        });
+        let count = fitting.count();
+        let mut batch = Vec::with_capacity(count);
+        for call in calls.drain(..count) {
+            if !call.response_tx.is_closed() {
+                self.last += 1;
+                self.calls.insert(self.last, call.response_tx);
+                let (id, payload) = (self.last, call.request);
+                batch.push(Item { id, payload });
+            }
         }
-        self.last += 1;
-        frame::put_numbered(buffer, REQUEST, self.last, &call.request);
-        self.calls.insert(self.last, call.response_tx);
+        batch
     }
 
-    fn response(&mut self, number: u64, response: Bytes) {
-        if let Some(response_tx) = self.calls.remove(&number) {
+    fn response(&mut self, item: Item) {
+        if let Some(response_tx) = self.calls.remove(&item.id) {
             // The caller may have given up.
-            let _ = response_tx.send(Ok(response));
+            let _ = response_tx.send(Ok(item.payload));
         }
     }
 
@@ -182,26 +183,5 @@ impl InFlight {
         for (_, response_tx) in self.calls {
             let _ = response_tx.send(Err(RequestError::Unknown));
         }
-    }
-}
-
-/// Reads responses. Keeps a partial frame, so reading is cancel-safe.
-#[derive(Default)]
-struct Reader {
-    partial: frame::Partial,
-}
-
-impl Reader {
-    async fn response<R>(&mut self, stream: &mut R) -> io::Result<Option<(u64, Bytes)>>
-    where
-        R: AsyncRead + Unpin,
-    {
-        let Some(frame) = self.partial.read(stream, FRAME_BYTES_MAX).await? else {
-            return Ok(None);
-        };
-        if frame.kind != RESPONSE {
-            return Err(frame::malformed("expected a response frame"));
-        }
-        frame::numbered(frame.body).map(Some)
     }
 }

@@ -4,11 +4,10 @@
 //! when the recorded address fails, a link also tries the address that the member gave when it connected to this node,
 //! and those in this node's configuration. The handshake verifies who responds, so a wrong address is harmless.
 
+use super::connection::{Connection, Local, Negotiated};
 use super::dial::{self, Call};
 use super::handshake::Refused;
 use super::links::LinkState;
-use super::settings::Settings;
-use crate::socket::Socket;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -61,6 +60,7 @@ pub(super) struct Reached {
     pub(super) address: String,
     /// What the address resolved to.
     pub(super) socket: SocketAddr,
+    pub(super) negotiated: Negotiated,
 }
 
 /// What a link knows about its member, for the other connections to that member.
@@ -79,6 +79,13 @@ impl Destination {
         (is_connected || reached.address == self.route.borrow().recorded).then_some(reached)
     }
 
+    /// What the link negotiated, while it is connected.
+    pub(super) fn negotiated(&self) -> Option<Negotiated> {
+        let is_connected = *self.state.borrow() == LinkState::Connected;
+        let reached = self.reached.borrow().clone().filter(|_| is_connected)?;
+        Some(reached.negotiated)
+    }
+
     /// The address in use.
     pub(super) fn address(&self) -> String {
         let recorded = || self.route.borrow().recorded.clone();
@@ -88,14 +95,14 @@ impl Destination {
     /// Connects where the link did, so that a forwarded request does not wait for a name lookup.
     pub(super) async fn connect(
         &self,
-        settings: &Settings,
+        local: &Local,
         to: u64,
         purpose: Purpose,
-    ) -> Result<Socket, Refused> {
+    ) -> Result<Connection, Refused> {
         let Some(reached) = self.reached() else {
-            return dial::connect(&self.address(), settings, to, purpose).await;
+            return dial::connect(&self.address(), local, to, purpose).await;
         };
-        let call = Call::new(settings, to, purpose);
+        let call = Call::new(local, to, purpose);
         Ok(call.connect(&[reached.socket]).await?.0)
     }
 }

@@ -1,12 +1,11 @@
 //! Snapshot transfer between members, on a dedicated connection so that it does not delay log replication. The sender
 //! is rate-limited; the receiver stages the snapshot next to its state and responds once it is installed.
 
-use super::frame::{self, CHUNK, FRAME_BYTES_MAX, SNAPSHOT, TAKEN};
+use super::batch::{self, Batch, Incoming};
+use super::connection::Local;
 use super::handshake::Refused;
 use super::route::Destination;
-use super::settings::Settings;
-use crate::socket::{Socket, WriteHalf};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use consensus::{Message, PeerHandle};
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -19,7 +18,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Snapshot, StagedSnapshot, StateStore};
-use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
@@ -29,8 +27,6 @@ const CHUNKS_AHEAD: usize = 4;
 pub(super) const STALL_TIME: Duration = Duration::from_secs(30);
 /// Time for the receiver to verify, sync and install the snapshot.
 const INSTALL_TIME: Duration = Duration::from_secs(300);
-/// Time for the sender to read an early response and close.
-const CLOSE_TIME: Duration = Duration::from_secs(5);
 
 /// Progress of running transfers by receiver: bytes sent and total bytes.
 #[derive(Debug, Default)]
@@ -64,7 +60,7 @@ enum SendError {
 pub(super) struct Outgoing {
     pub(super) node_id: u64,
     pub(super) destination: Destination,
-    pub(super) settings: Arc<Settings>,
+    pub(super) local: Arc<Local>,
     pub(super) inbox: PeerHandle,
     pub(super) transfers: Arc<Transfers>,
     pub(super) message: Message,
@@ -101,35 +97,36 @@ impl Outgoing {
 
     async fn send(self) -> Result<u64, SendError> {
         let purpose = Purpose::Snapshot;
-        let mut stream = self
+        let connection = self
             .destination
-            .connect(&self.settings, self.node_id, purpose)
+            .connect(&self.local, self.node_id, purpose)
             .await?;
-        let (mut incoming, mut outgoing) = stream.split();
-        let mut response = pin!(frame::read(&mut incoming, FRAME_BYTES_MAX));
+        let (batches_tx, batches) = batch::channel();
+        let mut responses = connection.exchange(batches);
+        let mut response = pin!(batch::next_single(&mut responses));
         let (response, bytes) = tokio::select! {
             // The receiver may reject it at any time.
             response = &mut response => (response?, 0),
-            sent = self.send_chunks(&mut outgoing) => {
+            sent = self.send_chunks(&batches_tx) => {
                 let bytes = sent?;
                 let response = timeout(INSTALL_TIME, response).await;
                 (response.map_err(|_| stalled())??, bytes)
             }
         };
-        let response = response.filter(|frame| frame.kind == TAKEN);
-        let response = response.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        let taken: SnapshotTaken = frame::decode(response.body)?;
+        let taken: SnapshotTaken = batch::decode(response)?;
         match taken.refused.is_empty() {
             true => Ok(bytes),
             false => Err(SendError::Rejected(taken.refused)),
         }
     }
 
-    /// Sends the Raft message and the chunks. Returns the chunks' total size.
-    async fn send_chunks(self, outgoing: &mut WriteHalf<'_>) -> Result<u64, SendError> {
-        let mut buffer = BytesMut::new();
-        frame::put(&mut buffer, SNAPSHOT, &self.message.encode());
-        frame::send(outgoing, &buffer).await?;
+    /// Sends the Raft message and the chunks. Returns the chunks' total size. Stops early if the call has ended; the
+    /// response then gives the reason.
+    async fn send_chunks(self, batches: &mpsc::Sender<Batch>) -> Result<u64, SendError> {
+        let head = batch::single(self.message.encode());
+        if batches.send(head).await.is_err() {
+            return Ok(0);
+        }
         let total = self.snapshot.bytes();
         let (chunks_tx, mut chunks_rx) = mpsc::channel(CHUNKS_AHEAD);
         let snapshot = self.snapshot;
@@ -141,16 +138,17 @@ impl Outgoing {
                 }
             }
         });
-        let mut limiter = RateLimiter::new(self.settings.snapshot_bytes_per_second);
+        let mut limiter = RateLimiter::new(self.local.settings.snapshot_bytes_per_second);
         while let Some(chunk) = chunks_rx.recv().await {
             let chunk = chunk?;
             limiter.wait(chunk.len()).await;
-            buffer.clear();
-            frame::put(&mut buffer, CHUNK, &chunk);
-            let writing = timeout(STALL_TIME, frame::send(outgoing, &buffer));
-            writing.await.map_err(|_| stalled())??;
+            let sending = timeout(STALL_TIME, batches.send(batch::single(chunk)));
+            if sending.await.map_err(|_| stalled())?.is_err() {
+                break;
+            }
             self.transfers.set(self.node_id, limiter.bytes, total);
         }
+        drop(chunks_rx);
         reading.await.map_err(io::Error::other)?;
         Ok(limiter.bytes)
     }
@@ -183,25 +181,20 @@ impl RateLimiter {
     }
 }
 
-/// Receives one snapshot and hands it to the group.
+/// Receives one snapshot and hands it to the group. Returns the response.
 pub(super) async fn receive(
-    stream: &mut Socket,
+    mut incoming: Incoming,
     from: u64,
     state: &StateStore,
     inbox: &PeerHandle,
-) -> io::Result<()> {
-    let head = timeout(STALL_TIME, frame::read(stream, FRAME_BYTES_MAX));
-    let head = head.await.map_err(|_| stalled())??;
-    let Some(head) = head.filter(|frame| frame.kind == SNAPSHOT) else {
-        return Err(frame::malformed("expected a snapshot frame"));
-    };
-    let message = Message::decode(&head.body).map_err(io::Error::other)?;
+) -> io::Result<Bytes> {
+    let message = Message::decode(&next_part(&mut incoming).await?).map_err(io::Error::other)?;
     if message.from() != from {
-        return Err(frame::malformed(
+        return Err(batch::malformed(
             "snapshot claims to be from another member",
         ));
     }
-    let refused = match stage(stream, state.clone()).await {
+    let refused = match stage(&mut incoming, state.clone()).await {
         Ok(staged) => match inbox.install(message, staged).await {
             Ok(()) => String::new(),
             Err(error) => error.to_string(),
@@ -212,22 +205,17 @@ pub(super) async fn receive(
     if !refused.is_empty() {
         log::warn!(target: super::LOG_TARGET, "rejected a snapshot from node {from}: {refused}");
     }
-    respond(stream, refused).await
+    Ok(response(refused))
 }
 
-/// Rejects a snapshot without reading it.
-pub(super) async fn refuse(stream: &mut Socket, reason: &str) -> io::Result<()> {
-    respond(stream, reason.to_owned()).await
+/// The response to a snapshot; `refused` is empty if it was installed.
+pub(super) fn response(refused: String) -> Bytes {
+    prost::Message::encode_to_vec(&SnapshotTaken { refused }).into()
 }
 
-/// Responds, then waits for the sender to close. Closing with unread chunks would reset the connection and lose the
-/// response.
-async fn respond(stream: &mut Socket, refused: String) -> io::Result<()> {
-    frame::write(stream, TAKEN, &SnapshotTaken { refused }).await?;
-    stream.shutdown().await?;
-    let mut sink = tokio::io::sink();
-    let closed = timeout(CLOSE_TIME, tokio::io::copy(stream, &mut sink));
-    closed.await.map_err(|_| stalled())?.map(drop)
+async fn next_part(incoming: &mut Incoming) -> io::Result<Bytes> {
+    let part = timeout(STALL_TIME, batch::next_single(incoming)).await;
+    part.map_err(|_| stalled())?
 }
 
 enum StageError {
@@ -242,7 +230,7 @@ impl From<io::Error> for StageError {
 }
 
 /// Stages the chunks next to the state, on a blocking thread.
-async fn stage(stream: &mut Socket, state: StateStore) -> Result<StagedSnapshot, StageError> {
+async fn stage(incoming: &mut Incoming, state: StateStore) -> Result<StagedSnapshot, StageError> {
     let (chunks_tx, mut chunks_rx) = mpsc::channel::<Bytes>(CHUNKS_AHEAD);
     let writing = tokio::task::spawn_blocking(move || {
         let mut stage = state.stage()?;
@@ -252,14 +240,10 @@ async fn stage(stream: &mut Socket, state: StateStore) -> Result<StagedSnapshot,
         stage.finish()
     });
     loop {
-        let read = timeout(STALL_TIME, frame::read(stream, FRAME_BYTES_MAX));
-        let frame = read.await.map_err(|_| stalled())??;
-        let Some(frame) = frame.filter(|frame| frame.kind == CHUNK) else {
-            return Err(frame::malformed("truncated snapshot").into());
-        };
-        let is_last = storage::is_last_chunk(&frame.body);
+        let chunk = next_part(incoming).await?;
+        let is_last = storage::is_last_chunk(&chunk);
         // If the writer failed, its error is collected below.
-        if chunks_tx.send(frame.body).await.is_err() || is_last {
+        if chunks_tx.send(chunk).await.is_err() || is_last {
             break;
         }
     }

@@ -1,30 +1,37 @@
-//! Two transports in one process, and unauthenticated peers.
+//! Two transports in one process, and unauthenticated peers. Tests of one protocol are in its module.
 
-use super::frame;
+use super::batch::{Batch, Incoming};
 use super::*;
 use crate::ClusterToken;
 use consensus::{Message, PeerInbox, Priority, peer_channel};
+use futures::StreamExt;
 use parking_lot::Mutex;
+use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 mod fuzz;
 mod hostile;
+mod negotiation;
+pub(super) mod relay;
 mod slow;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Echoes requests, prefixed with the sender's id. Admits all but removed members.
 #[derive(Default)]
-struct Echo {
-    seen: Mutex<Vec<Bytes>>,
-    removed: Mutex<BTreeSet<u64>>,
+pub(super) struct Echo {
+    pub(super) seen: Mutex<Vec<Bytes>>,
+    pub(super) removed: Mutex<BTreeSet<u64>>,
+    /// Holds responses back.
+    is_blocked: watch::Sender<bool>,
     /// The number of admission checks.
-    admissions: AtomicU64,
+    pub(super) admissions: AtomicU64,
 }
 
 impl Host for Echo {
@@ -44,7 +51,11 @@ impl Host for Echo {
         if request == "at length" {
             return Box::pin(std::future::ready(vec![0; FRAME_BYTES_MAX].into()));
         }
-        Box::pin(async move { Bytes::from([&[from as u8][..], &request].concat()) })
+        let mut blocked = self.is_blocked.subscribe();
+        Box::pin(async move {
+            let _ = blocked.wait_for(|is_blocked| !is_blocked).await;
+            Bytes::from([&[from as u8][..], &request].concat())
+        })
     }
 
     fn join(&self, request: Bytes) -> Answer {
@@ -52,15 +63,15 @@ impl Host for Echo {
     }
 }
 
-struct End {
-    transport: Transport,
-    sender: Sender,
-    inbox: PeerInbox,
-    host: Arc<Echo>,
-    address: String,
+pub(super) struct End {
+    pub(super) transport: Transport,
+    pub(super) sender: Sender,
+    pub(super) inbox: PeerInbox,
+    pub(super) host: Arc<Echo>,
+    pub(super) address: String,
 }
 
-async fn until(what: &str, condition: impl Fn() -> bool) {
+pub(super) async fn until(what: &str, condition: impl Fn() -> bool) {
     let waiting = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -69,7 +80,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
     timeout(TIMEOUT, waiting).await.expect(what);
 }
 
-fn settings(node_id: u64) -> Settings {
+pub(super) fn settings(node_id: u64) -> Settings {
     Settings {
         node_id,
         cluster_id: 77,
@@ -88,33 +99,93 @@ fn state() -> storage::StateStore {
     storage::memory_stores(&[]).state
 }
 
-fn end(settings: Settings) -> End {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    end_on(settings, listener)
+/// Which of the two sides support gRPC. Member 2 is the receiver; the others call it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pair {
+    Current,
+    OldCaller,
+    OldReceiver,
 }
 
-fn end_on(settings: Settings, listener: TcpListener) -> End {
-    let address = listener.local_addr().expect("bound").to_string();
-    let host = Arc::new(Echo::default());
-    let (handle, inbox) = peer_channel();
-    let started = Transport::start(settings, listener, host.clone(), handle, state());
-    let (transport, sender) = started.expect("the listener serves");
-    End {
-        transport,
-        sender,
-        inbox,
-        host,
-        address,
+impl Pair {
+    pub(super) fn local(self, settings: Settings) -> Local {
+        let old = match settings.node_id {
+            2 => Pair::OldReceiver,
+            _ => Pair::OldCaller,
+        };
+        let mut local = Local::new(settings);
+        if self == old {
+            local.protocols = 1..=1;
+        }
+        local
+    }
+
+    pub(super) fn end(self, settings: Settings) -> End {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        self.end_on(settings, listener)
+    }
+
+    fn end_on(self, settings: Settings, listener: TcpListener) -> End {
+        let address = listener.local_addr().expect("bound").to_string();
+        let host = Arc::new(Echo::default());
+        let (handle, inbox) = peer_channel();
+        let local = Arc::new(self.local(settings));
+        let port = Port::new(local, host.clone(), handle, state());
+        let (transport, sender) = Transport::serve(port, listener).expect("the listener serves");
+        End {
+            transport,
+            sender,
+            inbox,
+            host,
+            address,
+        }
+    }
+
+    /// An authenticated connection from member `id` to member 2.
+    pub(super) async fn connect(
+        self,
+        id: u64,
+        purpose: Purpose,
+        address: &str,
+    ) -> (mpsc::Sender<Batch>, Incoming) {
+        let connected = dial::connect(address, &self.local(settings(id)), 2, purpose).await;
+        let (batches_tx, batches) = batch::channel();
+        (batches_tx, connected.expect("admitted").exchange(batches))
     }
 }
 
+/// Runs each test over gRPC, and over protocol 1 with either side as the old member.
+macro_rules! on_every_pair {
+    ($($test:ident,)+) => {$(
+        mod $test {
+            use super::Pair;
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn grpc() {
+                super::$test(Pair::Current).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn old_caller() {
+                super::$test(Pair::OldCaller).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn old_receiver() {
+                super::$test(Pair::OldReceiver).await;
+            }
+        }
+    )+};
+}
+use on_every_pair;
+
 impl End {
-    fn knows(&self, id: u64, other: &End) {
+    pub(super) fn knows(&self, id: u64, other: &End) {
         let members = BTreeMap::from([(id, other.address.clone())]);
         self.transport.set_members(&members);
     }
 
-    async fn link_is(&self, wanted: impl Fn(&LinkState) -> bool) {
+    pub(super) async fn link_is(&self, wanted: impl Fn(&LinkState) -> bool) {
         let status = || self.transport.status();
         until("the link gets there", || {
             status().iter().all(|link| wanted(&link.state))
@@ -122,7 +193,7 @@ impl End {
         .await;
     }
 
-    async fn request(&self, to: u64, text: &'static str) -> Result<Bytes, RequestError> {
+    pub(super) async fn request(&self, to: u64, text: &'static str) -> Result<Bytes, RequestError> {
         let response = self
             .transport
             .request(to, Priority::Ordinary, Bytes::from(text));
@@ -134,20 +205,19 @@ impl End {
 }
 
 /// A heartbeat from one member to another, as raft-rs would encode it.
-fn heartbeat(from: u64, to: u64, term: u64) -> Message {
+pub(super) fn heartbeat(from: u64, to: u64, term: u64) -> Message {
     // msg_type 8, to, from, term: fields 1 to 4 of the message.
     let bytes = [8, 8, 16, to as u8, 24, from as u8, 32, term as u8];
     Message::decode(&bytes).expect("a message")
 }
 
-async fn received(end: &mut End) -> Vec<Message> {
+pub(super) async fn received(end: &mut End) -> Vec<Message> {
     let batch = timeout(TIMEOUT, end.inbox.next_batch()).await;
     batch.expect("in time").expect("the transport lives")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn messages_arrive_in_order_and_in_batches() {
-    let (one, mut two) = (end(settings(1)), end(settings(2)));
+async fn messages_arrive_in_order_and_in_batches(pair: Pair) {
+    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     one.sender
@@ -162,9 +232,8 @@ async fn messages_arrive_in_order_and_in_batches() {
     two.transport.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn link_reconnects_when_member_returns() {
-    let (one, two) = (end(settings(1)), end(settings(2)));
+async fn link_reconnects_when_member_returns(pair: Pair) {
+    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     let address = two.address.clone();
@@ -174,22 +243,18 @@ async fn link_reconnects_when_member_returns() {
         .await;
     assert_eq!(one.request(2, "lost").await, Err(RequestError::NotSent));
     let listener = TcpListener::bind(&address).expect("the port is free again");
-    let (handle, _inbox) = peer_channel();
-    let host = Arc::new(Echo::default());
-    let (again, _sender) =
-        Transport::start(settings(2), listener, host, handle, state()).expect("it serves");
+    let again = pair.end_on(settings(2), listener);
     one.link_is(|state| *state == LinkState::Connected).await;
     assert_eq!(
         one.request(2, "kept").await.as_deref(),
         Ok(&b"\x01kept"[..])
     );
     one.transport.shutdown().await;
-    again.shutdown().await;
+    again.transport.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn requests_arrive_in_call_order() {
-    let (one, two) = (end(settings(1)), end(settings(2)));
+async fn requests_arrive_in_call_order(pair: Pair) {
+    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
     one.knows(2, &two);
     let calls: Vec<_> = (0..500_u32)
         .map(|number| {
@@ -218,18 +283,16 @@ async fn requests_arrive_in_call_order() {
     two.transport.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn oversized_response_fails_only_its_request() {
-    let (one, other) = (end(settings(1)), end(settings(2)));
+async fn oversized_response_fails_only_its_request(pair: Pair) {
+    let (one, other) = (pair.end(settings(1)), pair.end(settings(2)));
     one.knows(2, &other);
     let (long, short) = tokio::join!(one.request(2, "at length"), one.request(2, "short"));
     assert_eq!(long.as_deref(), Ok(&b""[..]), "no answer");
     assert_eq!(short.as_deref(), Ok(&b"\x01short"[..]));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn full_queue_reserves_room_for_urgent_requests() {
-    let one = end(settings(1));
+async fn full_queue_reserves_room_for_urgent_requests(pair: Pair) {
+    let one = pair.end(settings(1));
     // Only the kernel accepts the connection; nothing responds.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("bound").to_string();
@@ -245,8 +308,8 @@ async fn full_queue_reserves_room_for_urgent_requests() {
 }
 
 /// Why a link to member 2 fails when member 1 has these settings.
-async fn refusal(settings_of_one: Settings) -> String {
-    let (one, mut two) = (end(settings_of_one), end(settings(2)));
+async fn refusal(pair: Pair, settings_of_one: Settings) -> String {
+    let (one, mut two) = (pair.end(settings_of_one), pair.end(settings(2)));
     two.host.removed.lock().insert(9);
     one.knows(2, &two);
     one.link_is(|state| matches!(state, LinkState::Failed(_)))
@@ -261,30 +324,32 @@ async fn refusal(settings_of_one: Settings) -> String {
     reason
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn foreign_peer_is_refused_with_reason() {
+async fn foreign_peer_is_refused_with_reason(pair: Pair) {
     let other_token = Settings {
         token: ClusterToken::new("another-token-than-theirs").expect("a token"),
         ..settings(1)
     };
-    assert!(refusal(other_token).await.contains("token"));
+    assert!(refusal(pair, other_token).await.contains("token"));
     let no_token = Settings {
         token: ClusterToken::default(),
         ..settings(1)
     };
-    assert!(refusal(no_token).await.contains("token"));
+    assert!(refusal(pair, no_token).await.contains("token"));
     let other_cluster = Settings {
         cluster_id: 78,
         ..settings(1)
     };
-    let reason = refusal(other_cluster).await;
+    let reason = refusal(pair, other_cluster).await;
     assert!(reason.contains("cluster 000000000000004d"), "{reason}");
-    assert!(refusal(settings(9)).await.contains("node 9 was removed"));
+    assert!(
+        refusal(pair, settings(9))
+            .await
+            .contains("node 9 was removed")
+    );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn peer_must_be_the_expected_member() {
-    let (one, two) = (end(settings(1)), end(settings(2)));
+async fn peer_must_be_the_expected_member(pair: Pair) {
+    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
     one.knows(3, &two);
     one.link_is(|state| matches!(state, LinkState::Failed(_)))
         .await;
@@ -297,9 +362,8 @@ async fn peer_must_be_the_expected_member() {
     two.transport.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn garbage_connections_are_closed_while_members_are_served() {
-    let (one, mut two) = (end(settings(1)), end(settings(2)));
+async fn garbage_connections_are_closed_while_members_are_served(pair: Pair) {
+    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
     let mut clients = Vec::new();
     for number in 0..20_u8 {
         let mut client = TcpStream::connect(&two.address).await.expect("it listens");
@@ -324,9 +388,8 @@ async fn garbage_connections_are_closed_while_members_are_served() {
     two.transport.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn member_cannot_send_as_another() {
-    let (one, mut two) = (end(settings(1)), end(settings(2)));
+async fn member_cannot_send_as_another(pair: Pair) {
+    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     one.sender.send_all(vec![heartbeat(3, 2, 1)]);
@@ -337,39 +400,35 @@ async fn member_cannot_send_as_another() {
     two.transport.shutdown().await;
 }
 
-#[tokio::test]
-async fn frames_are_read_whole_or_refused() {
-    let mut buffer = bytes::BytesMut::new();
-    frame::put_numbered(&mut buffer, frame::REQUEST, 7, b"body");
-    let mut stream = &buffer[..];
-    let read = frame::read(&mut stream, 100).await.expect("well formed");
-    let read = read.expect("a frame");
-    let (number, body) = frame::numbered(read.body).expect("numbered");
-    assert_eq!(
-        (read.kind, number, &body[..]),
-        (frame::REQUEST, 7, &b"body"[..])
-    );
-    assert_eq!(frame::read(&mut stream, 100).await.expect("the end"), None);
-    for cut in 1..buffer.len() {
-        let mut stream = &buffer[..cut];
-        assert!(frame::read(&mut stream, 100).await.is_err(), "cut at {cut}");
-    }
-    for length in [0_u32, 101, u32::MAX] {
-        let bytes = [&length.to_le_bytes()[..], &[0; 200]].concat();
-        let read = frame::read(&mut &bytes[..], 100).await;
-        let error = read.expect_err("no frame").to_string();
-        assert!(error.contains("invalid frame length"), "{length}: {error}");
-    }
+async fn join_request_gets_its_reply(pair: Pair) {
+    let two = pair.end(settings(2));
+    let (requests, mut responses) = pair.connect(4, Purpose::Join, &two.address).await;
+    requests.send(batch::single("add me")).await.expect("open");
+    let reply = timeout(TIMEOUT, batch::next_single(&mut responses)).await;
+    assert_eq!(reply.expect("in time").expect("a reply"), "add me");
+    let (requests, responses) = pair.connect(4, Purpose::Join, &two.address).await;
+    let oversized = vec![0; handshake::HANDSHAKE_BYTES_MAX + 1];
+    requests.send(batch::single(oversized)).await.expect("open");
+    ended(responses).await;
 }
 
-#[tokio::test]
-async fn corrupt_frame_is_refused() {
-    let mut whole = bytes::BytesMut::new();
-    frame::put_numbered(&mut whole, frame::REQUEST, 7, b"what was asked");
-    for bit in 0..whole.len() * 8 {
-        let mut bytes = whole.to_vec();
-        bytes[bit / 8] ^= 1 << (bit % 8);
-        let read = frame::read(&mut &bytes[..], 100).await;
-        assert!(read.is_err(), "bit {bit}: {read:?}");
-    }
+/// Waits until a connection ends without a further batch, and returns the reason.
+pub(super) async fn ended(mut incoming: Incoming) -> String {
+    let next = timeout(TIMEOUT, incoming.next()).await;
+    let next = next.expect("the connection is still open");
+    let error = next.map(|batch| batch.expect_err("no batch"));
+    error.map(|error| error.to_string()).unwrap_or_default()
 }
+
+on_every_pair!(
+    messages_arrive_in_order_and_in_batches,
+    link_reconnects_when_member_returns,
+    requests_arrive_in_call_order,
+    oversized_response_fails_only_its_request,
+    full_queue_reserves_room_for_urgent_requests,
+    foreign_peer_is_refused_with_reason,
+    peer_must_be_the_expected_member,
+    garbage_connections_are_closed_while_members_are_served,
+    member_cannot_send_as_another,
+    join_request_gets_its_reply,
+);

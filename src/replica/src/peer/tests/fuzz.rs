@@ -1,4 +1,4 @@
-//! Feeds forged and corrupted messages from a member through the frames and the inbox into a group. Nothing may panic,
+//! Feeds forged and corrupted messages from a member through the batch decoder and the inbox into a group. Nothing may panic,
 //! and term, log, commit index, membership and state must not change.
 //!
 //! Forgeries stay within the victim's term. Raft trusts an authenticated member that claims to lead a later term; only
@@ -6,9 +6,9 @@
 //!
 //! `PEER_FUZZ_MESSAGES` sets the number of messages and `PEER_FUZZ_SEED` the seed.
 
-use super::super::frame;
+use super::super::batch::{self, Item};
 use super::{TIMEOUT, until};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use consensus::simulation::{HARD_STATE, kind_name, summarize};
 use consensus::{
     ApplyContext, Config, Group, Handle, Links, MachineError, MemberChange, Membership, Message,
@@ -39,7 +39,7 @@ const LEADER: u64 = 2;
 const LIAR: u64 = 3;
 /// Default number of messages per victim.
 const MESSAGES: u64 = 250_000;
-/// Maximum messages per frame.
+/// Maximum messages per batch.
 const BATCH_MAX: u64 = 200;
 /// More batches than the inbox holds: once this many empty ones are accepted, all earlier ones were processed.
 const INBOX_FILL: usize = 600;
@@ -265,7 +265,7 @@ impl Stats {
         };
         if message.from() != LIAR {
             self.foreign += 1;
-            let batch = frame::messages(&put_message(BytesMut::new(), forged), LIAR);
+            let batch = batch::decode_messages(&batch::single(forged.to_vec()), LIAR);
             assert!(batch.is_err(), "{message:?} is not the liar's");
             return false;
         }
@@ -282,13 +282,6 @@ impl Stats {
     }
 }
 
-/// Appends a message to a frame body.
-fn put_message(mut body: BytesMut, message: &[u8]) -> BytesMut {
-    body.put_u32_le(u32::try_from(message.len()).expect("forgeries are small"));
-    body.put_slice(message);
-    body
-}
-
 fn messages() -> u64 {
     let messages = std::env::var("PEER_FUZZ_MESSAGES").ok();
     messages.map_or(MESSAGES, |count| count.parse().expect("a number"))
@@ -303,14 +296,14 @@ async fn attack(victim: &Node, seen: &[Message], mut rng: Rng) -> Stats {
         .collect();
     let mut stats = Stats::default();
     while stats.made < messages() {
-        let mut body = BytesMut::new();
+        let mut items: Vec<Item> = Vec::new();
         for _ in 0..=rng.below(BATCH_MAX) {
             let forged = forge(&seen, term, last_index, &mut rng);
             if stats.takes(&forged, term) {
-                body = put_message(body, &forged);
+                items.extend(batch::single(forged));
             }
         }
-        let batch = frame::messages(&body, LIAR).expect("each was decoded before");
+        let batch = batch::decode_messages(&items, LIAR).expect("each was decoded before");
         let delivered = timeout(TIMEOUT, victim.inbox.deliver(batch)).await;
         delivered.expect("in time").expect("the group lives");
     }

@@ -1,56 +1,71 @@
 //! Members that read slowly or stall: data waits instead of failing.
 
-use super::super::{dial, handshake};
+use super::relay::Relay;
 use super::*;
-use protocol::placement::internal::v1::peer_hello::Purpose;
-use tokio::task::JoinSet;
+use protocol::placement::internal::v1::SnapshotTaken;
 
 /// Snapshot size: far more than the socket buffers hold.
 const BYTES: usize = 8 << 20;
 
 /// A listener with a small receive buffer.
-fn narrow() -> TcpListener {
+pub(super) fn narrow() -> TcpListener {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let socket = socket2::SockRef::from(&listener);
     socket.set_recv_buffer_size(64 << 10).expect("an option");
     listener
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn snapshot_survives_receiver_stall() {
-    let listener = narrow();
-    listener.set_nonblocking(true).expect("an option");
-    let listener = tokio::net::TcpListener::from_std(listener).expect("it listens");
-    let address = listener.local_addr().expect("bound").to_string();
-    let (sender, receiver) = (settings(1), settings(2));
-    let stall = 3 * sender.dead_after;
-    let mut sending = JoinSet::new();
-    sending.spawn(async move {
-        let connected = dial::connect(&address, &sender, 2, Purpose::Snapshot).await;
-        let mut stream = connected.expect("a member is let in");
-        stream.write_all(&vec![7; BYTES]).await?;
-        stream.shutdown().await
-    });
-    let (mut stream, _) = listener.accept().await.expect("it connects");
-    let greeted = handshake::accept(&mut stream, &receiver, |_, _| Ok(())).await;
-    greeted.expect("a member");
-    let given_up = timeout(stall, sending.join_next()).await;
+async fn snapshot_survives_receiver_stall(pair: Pair) {
+    let two = pair.end(settings(2));
+    let relay = Relay::to(&two.address);
+    let (parts, mut responses) = pair.connect(1, Purpose::Snapshot, &relay.address).await;
+    relay.stall(true);
+    // The receiver reads all of this chunk before it finds it invalid.
+    let chunk = vec![3; BYTES];
+    assert!(storage::is_last_chunk(&chunk));
+    let sending = async {
+        for part in [heartbeat(1, 2, 1).encode(), chunk.into()] {
+            parts.send(batch::single(part)).await.expect("open");
+        }
+    };
+    let mut transfer =
+        Box::pin(async { tokio::join!(sending, batch::next_single(&mut responses)).1 });
+    let given_up = timeout(3 * settings(1).dead_after, &mut transfer).await;
     assert!(given_up.is_err(), "{given_up:?}");
-    let mut received = Vec::new();
-    let read = stream.read_to_end(&mut received).await;
-    assert_eq!(read.expect("the whole"), BYTES);
-    let sent = sending.join_next().await.expect("it was begun");
-    sent.expect("no panic")
-        .expect("the connection was given up");
+    relay.stall(false);
+    let response = timeout(TIMEOUT, transfer).await.expect("in time");
+    let taken: SnapshotTaken = batch::decode(response.expect("a response")).expect("valid");
+    assert!(taken.refused.contains("checksum"), "{taken:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn large_requests_and_responses_do_not_deadlock() {
+async fn blocked_requests_do_not_delay_messages(pair: Pair) {
+    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
+    one.knows(2, &two);
+    one.link_is(|state| *state == LinkState::Connected).await;
+    // The member reads no more requests once it has the maximum in progress.
+    let host = Arc::clone(&two.host);
+    host.is_blocked.send_replace(true);
+    let request = |bytes| {
+        one.transport
+            .request(2, Priority::Urgent, Bytes::from(vec![7; bytes]))
+    };
+    let mut calls: Vec<_> = (0..requests::CALLS_MAX).map(|_| request(1)).collect();
+    until("the member is saturated", || {
+        host.seen.lock().len() == calls.len()
+    })
+    .await;
+    calls.extend((0..8).map(|_| request(4 << 20)));
+    one.sender.send_all(vec![heartbeat(1, 2, 1)]);
+    assert_eq!(received(&mut two).await, [heartbeat(1, 2, 1)]);
+    assert_eq!(host.seen.lock().len(), requests::CALLS_MAX);
+}
+
+async fn large_requests_and_responses_do_not_deadlock(pair: Pair) {
     let patient = |node_id| Settings {
         dead_after: Duration::from_secs(5),
         ..settings(node_id)
     };
-    let (one, two) = (end(patient(1)), end_on(patient(2), narrow()));
+    let (one, two) = (pair.end(patient(1)), pair.end_on(patient(2), narrow()));
     one.knows(2, &two);
     // Either way far more than the sockets hold.
     let request = Bytes::from(vec![7; 4 << 20]);
@@ -67,3 +82,9 @@ async fn large_requests_and_responses_do_not_deadlock() {
     one.transport.shutdown().await;
     two.transport.shutdown().await;
 }
+
+on_every_pair!(
+    snapshot_survives_receiver_stall,
+    blocked_requests_do_not_delay_messages,
+    large_requests_and_responses_do_not_deadlock,
+);

@@ -1,0 +1,171 @@
+//! What the connections to the peer port share: authentication, admission and the log of refusals.
+
+use super::connection::{Local, Protocol};
+use super::handshake::{self, Hello};
+use super::incoming::{Incoming, Member};
+use super::links::Links;
+use super::refusals::{Caller, Refusals};
+use super::{HandshakeRejection, Host, LOG_TARGET};
+use crate::guests::ConnectionPermit;
+use consensus::PeerHandle;
+use parking_lot::Mutex;
+use protocol::placement::internal::v1::peer_hello::Purpose;
+use protocol::placement::internal::v1::{PeerHello, PeerProvenHello, PeerRefused, PeerWelcome};
+use rustls::pki_types::CertificateDer;
+use std::net::IpAddr;
+use std::sync::Arc;
+use storage::StateStore;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// Maximum concurrent join requests. Membership changes one member at a time.
+const JOINING_MAX: usize = 8;
+/// Maximum concurrent incoming snapshots. There is only one state to replace.
+const SNAPSHOTS_MAX: usize = 1;
+
+/// The state of the peer port.
+pub(super) struct Port {
+    pub(super) local: Arc<Local>,
+    pub(super) host: Arc<dyn Host>,
+    pub(super) links: Arc<Links>,
+    pub(super) inbox: PeerHandle,
+    pub(super) state: StateStore,
+    pub(super) members_changed: watch::Sender<()>,
+    pub(super) incoming: Arc<Incoming>,
+    pub(super) joining: Semaphore,
+    pub(super) snapshots: Semaphore,
+    pub(super) stop: CancellationToken,
+    refusals: Refusals,
+}
+
+/// One incoming connection.
+pub(super) struct Origin {
+    pub(super) address: IpAddr,
+    pub(super) certificate: Option<CertificateDer<'static>>,
+    /// When it is closed unless it has authenticated.
+    pub(super) deadline: Instant,
+    /// Counts it against the limit of unauthenticated connections.
+    pub(super) permit: Mutex<Option<ConnectionPermit>>,
+    /// The member that it last authenticated as; 0 for none.
+    pub(super) member: Mutex<u64>,
+    /// Cancelled when its certificate is revoked.
+    pub(super) revoked: CancellationToken,
+}
+
+/// An authenticated caller's exchange for one purpose.
+pub(super) struct Session {
+    pub(super) hello: Hello,
+    pub(super) purpose: Purpose,
+    pub(super) address: IpAddr,
+    pub(super) revoked: CancellationToken,
+    pub(super) members_changes: watch::Receiver<()>,
+    /// Set if a member may have only one session for this purpose.
+    pub(super) slot: Option<Member>,
+}
+
+impl Port {
+    pub(super) fn new(
+        local: Arc<Local>,
+        host: Arc<dyn Host>,
+        inbox: PeerHandle,
+        state: StateStore,
+    ) -> Port {
+        let stop = CancellationToken::new();
+        let links = Links::new(Arc::clone(&local), inbox.clone(), stop.clone());
+        Port {
+            local,
+            host,
+            links: Arc::new(links),
+            inbox,
+            state,
+            members_changed: watch::Sender::new(()),
+            incoming: Arc::default(),
+            joining: Semaphore::new(JOINING_MAX),
+            snapshots: Semaphore::new(SNAPSHOTS_MAX),
+            stop,
+            refusals: Refusals::default(),
+        }
+    }
+
+    /// Verifies a caller's response to `challenge` and decides whether to admit it. `check` adds the conditions of the
+    /// protocol.
+    pub(super) fn authenticate(
+        &self,
+        origin: &Origin,
+        protocol: Protocol,
+        challenge: &[u8],
+        proven: &PeerProvenHello,
+        check: impl FnOnce(&PeerHello) -> Result<(), String>,
+    ) -> Result<(Session, PeerWelcome), PeerRefused> {
+        // Subscribe before admission, so that a concurrent membership change triggers another check.
+        let members_changes = self.members_changed.subscribe();
+        let settings = &self.local.settings;
+        let admit = |message: &PeerHello, hello: &Hello| -> Result<(), HandshakeRejection> {
+            if let Some(tls) = &settings.tls {
+                tls.check(origin.certificate.as_ref(), hello.from)?;
+            }
+            check(message)?;
+            match message.purpose() {
+                // A joining server is not a member yet.
+                Purpose::Join => Ok(()),
+                _ => self.host.admit(hello),
+            }
+        };
+        let accepted = handshake::accept(settings, protocol, challenge, proven, admit);
+        let accepted = accepted.map_err(|rejected| {
+            let caller = Caller {
+                address: origin.address,
+                node: rejected.from,
+                cluster: rejected.cluster,
+            };
+            self.log_refusal(caller, &rejected.refusal.reason);
+            rejected.refusal
+        })?;
+        let (from, purpose) = (accepted.hello.from, accepted.purpose);
+        *origin.permit.lock() = None;
+        *origin.member.lock() = from;
+        if purpose == Purpose::Messages && !accepted.advertised.is_empty() {
+            self.links.advertise(from, accepted.advertised);
+        }
+        // Being allowed to request a join is not admission.
+        if purpose != Purpose::Join
+            && let Some(line) = self.refusals.admitted(self.caller(origin.address, from))
+        {
+            log::info!(target: LOG_TARGET, "{line}");
+        }
+        let is_exclusive = matches!(purpose, Purpose::Messages | Purpose::Requests);
+        let session = Session {
+            hello: accepted.hello,
+            purpose,
+            address: origin.address,
+            revoked: origin.revoked.clone(),
+            members_changes,
+            slot: is_exclusive.then(|| self.incoming.member(from, purpose)),
+        };
+        Ok((session, accepted.welcome))
+    }
+
+    /// Logs that a connection was refused or closed. `node` is 0 unless the caller has authenticated.
+    pub(super) fn refused(&self, address: IpAddr, node: u64, reason: &str) {
+        self.log_refusal(self.caller(address, node), reason);
+    }
+
+    fn caller(&self, address: IpAddr, node: u64) -> Caller {
+        let cluster = match node {
+            0 => 0,
+            _ => self.local.settings.cluster_id,
+        };
+        Caller {
+            address,
+            node,
+            cluster,
+        }
+    }
+
+    fn log_refusal(&self, caller: Caller, reason: &str) {
+        if let Some(line) = self.refusals.refused(caller, reason, Instant::now()) {
+            log::warn!(target: LOG_TARGET, "{line}");
+        }
+    }
+}
