@@ -88,15 +88,15 @@ impl Port {
         }
     }
 
-    /// Verifies a caller's response to `challenge` and decides whether to admit it. `check` adds the conditions of the
-    /// protocol.
+    /// Verifies a caller's response to `challenge` and decides whether to admit it. `purpose` is set if the call
+    /// already implies one.
     pub(super) fn authenticate(
         &self,
         origin: &Origin,
         protocol: Protocol,
         challenge: &[u8],
         proven: &PeerProvenHello,
-        check: impl FnOnce(&PeerHello) -> Result<(), String>,
+        purpose: Option<Purpose>,
     ) -> Result<(Session, PeerWelcome), PeerRefused> {
         // Subscribe before admission, so that a concurrent membership change triggers another check.
         let members_changes = self.members_changed.subscribe();
@@ -105,7 +105,9 @@ impl Port {
             if let Some(tls) = &settings.tls {
                 tls.check(origin.certificate.as_ref(), hello.from)?;
             }
-            check(message)?;
+            if purpose.is_some_and(|purpose| purpose != message.purpose()) {
+                return Err("the hello is for another RPC".to_owned().into());
+            }
             match message.purpose() {
                 // A joining server is not a member yet.
                 Purpose::Join => Ok(()),

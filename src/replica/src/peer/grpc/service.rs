@@ -14,7 +14,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
-use protocol::placement::internal::v1::{PeerHello, PeerRefused, PeerWelcome};
+use protocol::placement::internal::v1::{PeerRefused, PeerWelcome};
 use protocol::placement::peer::v1::peer_server::Peer;
 use protocol::placement::peer::v1::{Batch, ChallengeRequest, ChallengeResponse};
 use std::collections::VecDeque;
@@ -100,11 +100,7 @@ impl Service {
                 ..PeerRefused::default()
             });
         };
-        let same_purpose = |hello: &PeerHello| match hello.purpose() == purpose {
-            true => Ok(()),
-            false => Err("the hello is for another RPC".to_owned()),
-        };
-        port.authenticate(origin, Protocol::Grpc, &challenge, &proven, same_purpose)
+        port.authenticate(origin, Protocol::Grpc, &challenge, &proven, Some(purpose))
     }
 
     /// Authenticates a call, without reading its messages, and starts its session.

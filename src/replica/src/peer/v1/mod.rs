@@ -22,7 +22,7 @@ use frame::{CHALLENGE, HELLO, REFUSED, WELCOME};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
-use protocol::placement::internal::v1::{PeerChallenge, PeerHello, PeerProvenHello};
+use protocol::placement::internal::v1::{PeerChallenge, PeerHello, PeerProvenHello, PeerRefused};
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -123,14 +123,17 @@ where
     };
     frame::write(stream, CHALLENGE, &challenge).await?;
     let proven: PeerProvenHello = expect(stream, HELLO).await?;
-    let no_downgrade = |hello: &PeerHello| {
-        let offers_grpc = hello.protocol_max >= Protocol::Grpc.number();
-        match offers_grpc && port.local.supports(Protocol::Grpc) {
-            true => Err(USE_GRPC.to_owned()),
-            false => Ok(()),
-        }
-    };
-    match port.authenticate(origin, Protocol::V1, &nonce, &proven, no_downgrade) {
+    // Not logged: a transient gRPC failure leads here too. A hello that was altered to avoid this fails its proof.
+    let hello: PeerHello = batch::decode(proven.hello.clone())?;
+    if hello.protocol_max >= Protocol::Grpc.number() && port.local.supports(Protocol::Grpc) {
+        let refusal = PeerRefused {
+            reason: USE_GRPC.to_owned(),
+            ..PeerRefused::default()
+        };
+        frame::write(stream, REFUSED, &refusal).await?;
+        return Ok(None);
+    }
+    match port.authenticate(origin, Protocol::V1, &nonce, &proven, None) {
         Ok((session, welcome)) => {
             frame::write(stream, WELCOME, &welcome).await?;
             Ok(Some(session))

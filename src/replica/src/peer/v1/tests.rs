@@ -9,7 +9,6 @@ use crate::peer::tests::{End, Pair, TIMEOUT, heartbeat, received, settings};
 use crate::peer::{Dismissal, LinkState, dial};
 use futures::FutureExt;
 use prost::Message as _;
-use protocol::placement::internal::v1::PeerRefused;
 use std::collections::BTreeMap;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -261,4 +260,24 @@ async fn corrupt_frame_is_refused() {
         let read = frame::read(&mut &bytes[..], 100).await;
         assert!(read.is_err(), "bit {bit}: {read:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hello_cannot_be_rewritten_to_hide_grpc() {
+    let two = end(settings(2));
+    let mut stream = TcpStream::connect(&two.address).await.expect("it listens");
+    let challenge: PeerChallenge = expect(&mut stream, CHALLENGE).await.expect("a challenge");
+    let one = Pair::Current.local(settings(1));
+    let call = Call::new(&one, 2, Purpose::Messages);
+    let greeting = Greeting::new(&call, Protocol::V1, &challenge.nonce);
+    let mut proven = greeting.expect("a nonce").proven;
+    let mut hello = PeerHello::decode(proven.hello).expect("a hello");
+    assert_eq!(std::mem::replace(&mut hello.protocol_max, 1), 2);
+    proven.hello = hello.encode_to_vec().into();
+    frame::write(&mut stream, HELLO, &proven)
+        .await
+        .expect("sent");
+    let response = expect::<_, PeerRefused>(&mut stream, WELCOME).await;
+    let error = response.expect_err("it was admitted").to_string();
+    assert!(error.contains("token mismatch"), "{error}");
 }
