@@ -17,6 +17,7 @@ mod locks;
 mod membership;
 mod partition;
 mod pauses;
+mod peer_port;
 mod reads;
 mod record;
 mod rejection;

@@ -71,7 +71,7 @@ fn text(cluster: &Cluster) -> String {
     let mut text = table(
         &[
             "ID", "ALIAS", "ROLE", "TERM", "LEADER", "LAST", "APPLIED", "REVISION", "LAG",
-            "CONTACT", "LOG AGE", "VERSION", "ERROR",
+            "CONTACT", "LOG AGE", "VERSION", "LINKS", "ERROR",
         ],
         cluster.members.iter().map(row),
     );
@@ -108,8 +108,21 @@ fn row(report: &MemberReport) -> Vec<String> {
         progress.map_or_else(dash, contact),
         of(|status| status.oldest_entry_age_ms.map_or_else(dash, age)),
         of(|status| status.version.clone()),
+        of(links),
         report.error.clone().unwrap_or_default(),
     ]
+}
+
+/// The protocol of each link, such as `2:grpc,3:v1,4:down`.
+fn links(status: &NodeStatus) -> String {
+    if status.links.is_empty() {
+        return dash();
+    }
+    let links = status.links.iter().map(|link| {
+        let protocol = link.protocol.as_deref().unwrap_or("down");
+        format!("{}:{protocol}", link.id)
+    });
+    links.collect::<Vec<_>>().join(",")
 }
 
 /// Formats a duration in seconds, minutes or hours.
@@ -166,7 +179,7 @@ fn bar(report: &MemberReport) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement_center::members::ReplicationState;
+    use placement_center::members::{LinkProtocol, ReplicationState};
 
     fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberReport {
         let status = NodeStatus {
@@ -186,6 +199,12 @@ mod tests {
             figures: None,
             integrity: None,
             features: Vec::new(),
+            links: [(1, Some("grpc")), (2, Some("v1")), (3, None)]
+                .map(|(id, protocol)| LinkProtocol {
+                    id,
+                    protocol: protocol.map(str::to_owned),
+                })
+                .into(),
         };
         MemberReport {
             member: MemberView {
@@ -272,8 +291,22 @@ mod tests {
         assert_eq!(
             lines[1],
             [
-                "4", "four", "voter", "5", "1", "90", "70", "60", "1", "20", "ms", "ago", "2",
-                "min", "1.2.3"
+                "4",
+                "four",
+                "voter",
+                "5",
+                "1",
+                "90",
+                "70",
+                "60",
+                "1",
+                "20",
+                "ms",
+                "ago",
+                "2",
+                "min",
+                "1.2.3",
+                "1:grpc,2:v1,3:down"
             ]
         );
         assert_eq!(
@@ -282,6 +315,7 @@ mod tests {
                 "4",
                 "four",
                 "voter",
+                "-",
                 "-",
                 "-",
                 "-",

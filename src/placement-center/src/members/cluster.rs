@@ -13,7 +13,7 @@ use bytes::Bytes;
 use consensus::{Handle, Role, Status};
 use prost::Message;
 use protocol::placement::internal::v1::{JoinReply, JoinRequest};
-use replica::peer::{LinkState, LinkStatus, Transport};
+use replica::peer::{LinkState, LinkStatus, Negotiated, Transport};
 use state::machine::{Reply, StateReaders};
 use state::members::{MemberRecord, Members};
 use state::watch::{self, ListRequest};
@@ -271,7 +271,14 @@ impl Cluster {
             .members()
             .get(self.node_id)
             .map(|member| member.alias.clone());
+        let links = self.links().into_iter().map(|link| super::LinkProtocol {
+            id: link.node_id,
+            protocol: self
+                .negotiated(link.node_id)
+                .map(|link| link.protocol.name().to_owned()),
+        });
         NodeStatus {
+            links: links.collect(),
             node_id: self.node_id,
             alias: alias.unwrap_or_default(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -411,6 +418,10 @@ impl Admin for Cluster {
 
     fn links(&self) -> Vec<LinkStatus> {
         self.requester.links()
+    }
+
+    fn negotiated(&self, member: u64) -> Option<Negotiated> {
+        self.requester.transport()?.negotiated(member)
     }
 
     fn status(&self) -> AdminFuture<'_, NodeStatus> {

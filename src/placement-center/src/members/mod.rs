@@ -23,7 +23,7 @@ pub use view::*;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use wire::fuzz_admin_messages;
 
-use replica::peer::LinkStatus;
+use replica::peer::{LinkStatus, Negotiated};
 use std::future::Future;
 use std::pin::Pin;
 
@@ -52,6 +52,10 @@ pub trait Admin: Send + Sync + 'static {
     fn check(&self, member: MemberRef) -> AdminFuture<'_, RestartCheck>;
     /// The current state of this member's peer connections.
     fn links(&self) -> Vec<LinkStatus>;
+    /// The protocol of the link to a member and that member's version, while the link is connected.
+    fn negotiated(&self, _member: u64) -> Option<Negotiated> {
+        None
+    }
     /// This member's status.
     fn status(&self) -> AdminFuture<'_, NodeStatus>;
     /// Every member's status, or the reason why it is unavailable.

@@ -142,6 +142,18 @@ pub struct NodeStatus {
     /// The optional log records that it can apply; an older version reports none.
     #[serde(default)]
     pub features: Vec<String>,
+    /// Its links to the other members; version 0.1.0 reports none.
+    #[serde(default)]
+    pub links: Vec<LinkProtocol>,
+}
+
+/// The protocol of a member's link to another member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LinkProtocol {
+    /// The other member's id.
+    pub id: u64,
+    /// `grpc`, or `v1` if the other member supports only peer protocol 1; absent while the link is not connected.
+    pub protocol: Option<String>,
 }
 
 /// A member's statistics since its start. Subtract two samples to get rates.

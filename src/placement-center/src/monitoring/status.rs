@@ -11,7 +11,7 @@ use axum::Json;
 use axum::extract::State;
 use consensus::Role;
 use http::Uri;
-use replica::peer::{LinkState, LinkStatus};
+use replica::peer::{LinkState, LinkStatus, Negotiated};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -123,6 +123,10 @@ struct Link {
     address: String,
     /// `connecting`, `connected` or `failed`.
     state: &'static str,
+    /// `grpc`, or `v1` if the member supports only peer protocol 1; absent unless connected.
+    protocol: Option<&'static str>,
+    /// The member's version; known only on a gRPC link.
+    version: Option<String>,
     /// Why it failed.
     reason: Option<String>,
     /// Messages dropped since the start because there was no connection or the queue was full.
@@ -189,6 +193,10 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
     let logical_bytes = published.logical_bytes();
     let quota_bytes = config.storage.quota_bytes;
     let peers = progress(&status, config.raft.heartbeat).into_iter();
+    let links = parts.admin.links().into_iter().map(|status| {
+        let negotiated = parts.admin.negotiated(status.node_id);
+        link(status, negotiated)
+    });
     Ok(Json(StatusResponse::One(Box::new(Status {
         cluster_name: config.cluster_name.clone(),
         cluster_id: format!("{:016x}", shared.raft.identity.cluster_id),
@@ -201,7 +209,7 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
         learners: status.learners.clone(),
         outgoing_voters: status.outgoing.clone(),
         peers: peers.map(|(id, progress)| Peer { id, progress }).collect(),
-        links: parts.admin.links().into_iter().map(link).collect(),
+        links: links.collect(),
         index: Indexes {
             first: status.first_index,
             last: status.last_index,
@@ -233,7 +241,7 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
     }))))
 }
 
-fn link(link: LinkStatus) -> Link {
+fn link(link: LinkStatus, negotiated: Option<Negotiated>) -> Link {
     let (state, reason) = match link.state {
         LinkState::Connecting => ("connecting", None),
         LinkState::Connected => ("connected", None),
@@ -243,6 +251,8 @@ fn link(link: LinkStatus) -> Link {
         id: link.node_id,
         address: link.address,
         state,
+        protocol: negotiated.as_ref().map(|link| link.protocol.name()),
+        version: negotiated.and_then(|link| link.version),
         reason,
         messages_dropped: link.dropped,
         snapshot: link.snapshot.map(|(sent_bytes, total_bytes)| Transfer {

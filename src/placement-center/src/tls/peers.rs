@@ -20,8 +20,10 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// Offered in every handshake. A peer port ignores it and a client port rejects it, which tells the two apart.
+/// Offered in every handshake. A peer port accepts it and a client port rejects it, which tells the two apart.
 const PROTOCOL: &[u8] = b"placement-peer";
+/// Accepted for standard gRPC clients, which require it.
+const HTTP_2: &[u8] = b"h2";
 
 #[derive(Debug)]
 struct Configs {
@@ -160,8 +162,10 @@ fn make(files: &TlsFiles, material: super::files::Material) -> Result<Configs, E
     };
     let joining = connecting(Arc::new(AnyMember(verifier.clone())))?;
     let connecting = connecting(verifier)?;
+    let mut accepting = server_config::config(files, material)?;
+    accepting.alpn_protocols = vec![PROTOCOL.to_vec(), HTTP_2.to_vec()];
     Ok(Configs {
-        accepting: Arc::new(server_config::config(files, material)?),
+        accepting: Arc::new(accepting),
         connecting,
         joining,
     })

@@ -39,7 +39,7 @@ const HEADERS_BYTES_MAX: u32 = 8 << 10;
 fn failure(status: &Status) -> io::Error {
     let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
     io::Error::other(match causes.last() {
-        Some(cause) => cause.to_string(),
+        Some(cause) => format!("the connection failed: {cause}"),
         None if status.message().is_empty() => status.code().to_string(),
         None => status.message().to_owned(),
     })
