@@ -5,18 +5,23 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::load::{self, Load};
+use bytes::Bytes;
+use harness::load::{self, Acknowledged, Load, Record, Write};
 use harness::{Brokers, Cluster, binary, client, cluster, history, wait};
 use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
+use serde_json::Value;
 
 use crate::pinned::{self, DEADLINE, agent};
 
 /// Writes acknowledged after each step.
 const WRITES: u64 = 500;
 const PREFIX: &str = "upgrade";
+/// Retains so little log that a member needs a snapshot after a short stop.
+const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 500\n[storage]\nwrite_buffer_mib = 1";
 
 /// The released server that `OLD` names, decompressed into `directory` if it is a `.zst` file.
 fn old_server(directory: &Path) -> Result<PathBuf> {
@@ -80,12 +85,127 @@ async fn three_members_upgrade_one_at_a_time_under_load() -> Result<()> {
         }
         println!("member {id} upgraded, {} writes", load.acknowledged());
     }
-    let record = load.finish(DEADLINE).await?;
+    wait_for_links(&cluster, &cluster.ids())?;
+    verify(&cluster, base, &load.finish(DEADLINE).await?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a released server: make upgrade-test OLD=path"]
+async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Result<()> {
+    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let old = old_server(directory.path())?;
+    let mut cluster = Cluster::start(cluster::Plan {
+        program: Some(old.clone()),
+        config: SHORT_LOG.to_owned(),
+        ..cluster::Plan::default()
+    })?;
+    let base = client::revision(&mut client::kv(&cluster.url(1)?).await?).await?;
+    let load = Load::start(&load::Plan {
+        writers: 8,
+        value_bytes: 4096,
+        rest: Duration::from_millis(10),
+        ..load::Plan::of_cluster(&cluster.urls(), PREFIX)
+    })
+    .await?;
+    let mut forwarded = Vec::new();
+    // The leader, the member that restarts, its binary (`None` is this build), and the new members afterwards.
+    let steps: [(u64, u64, Option<&PathBuf>, &[u64]); 6] = [
+        (2, 1, None, &[1]),       // old to new
+        (1, 3, Some(&old), &[1]), // new to old
+        (1, 2, None, &[1, 2]),    // new to new
+        (1, 2, Some(&old), &[1]), // a rollback
+        (3, 2, None, &[1, 2]),
+        (2, 3, None, &[1, 2, 3]),
+    ];
+    for (leader, id, program, upgraded) in steps {
+        make_leader(&cluster, leader)?;
+        restart_from_snapshot(&mut cluster, leader, id, program.cloned())?;
+        wait_for_links(&cluster, upgraded)?;
+        forwarded.push(forward(&cluster, id, leader, forwarded.len()).await?);
+        write_more(&load).await?;
+        println!(
+            "member {id} installed a snapshot from {leader} and forwarded a write to it; new: {upgraded:?}"
+        );
+    }
+    let mut record = load.finish(DEADLINE).await?;
+    record.acknowledged.extend(forwarded);
+    verify(&cluster, base, &record).await
+}
+
+/// Stops a member until the leader has discarded the entries that it needs, and starts it on `program`.
+fn restart_from_snapshot(
+    cluster: &mut Cluster,
+    leader: u64,
+    id: u64,
+    program: Option<PathBuf>,
+) -> Result<()> {
+    wait_until_restart_is_safe(cluster, id)?;
+    let status = cluster.stop(id)?;
+    ensure!(status.success(), "member {id} ended with {status}");
+    let last = cluster.get_json(leader, "/v1/status")?["index"]["last"].as_u64();
+    let last = last.context("the leader's last index")?;
+    wait::until("the leader to truncate its log", DEADLINE, || {
+        (cluster.raft_status(leader).ok()?.first > last + 1).then_some(())
+    })?;
+    let line = format!("node {id} has taken the snapshot");
+    let transfers = |cluster: &Cluster| {
+        let logged = cluster.member(leader).ok()?.everything_logged();
+        Some(logged.matches(&line).count())
+    };
+    let before = transfers(cluster);
+    cluster.member_mut(id)?.set_program(program);
+    cluster.restart(id)?;
+    wait::until("a snapshot from the leader", DEADLINE, || {
+        (transfers(cluster) > before).then_some(())
+    })
+}
+
+/// Writes through a follower of `leader`.
+async fn forward(
+    cluster: &Cluster,
+    follower: u64,
+    leader: u64,
+    number: usize,
+) -> Result<Acknowledged> {
+    let key = Bytes::from(format!("{PREFIX}/forwarded/{number}"));
+    let mut kv = client::kv(&cluster.url(follower)?).await?;
+    let sent = Instant::now();
+    let response = kv.put(client::put(key.clone(), key.clone())).await?;
+    ensure!(cluster.raft_status(follower)?.leader == Some(leader));
+    Ok(Acknowledged {
+        revision: response.into_inner().header.context("a header")?.revision,
+        write: Write {
+            value: key.clone(),
+            key,
+        },
+        sent,
+        answered: Instant::now(),
+    })
+}
+
+/// Waits until the upgraded members use gRPC with each other and protocol 1 with the rest.
+fn wait_for_links(cluster: &Cluster, upgraded: &[u64]) -> Result<()> {
+    for id in upgraded {
+        let expected = |link: &Value| match upgraded.iter().any(|other| link["id"] == *other) {
+            true => link["protocol"] == "grpc",
+            false => link["protocol"] == "v1",
+        };
+        wait::until(&format!("the links of member {id}"), DEADLINE, || {
+            let status = cluster.get_json(*id, "/v1/status").ok()?;
+            let links = status["links"].as_array()?;
+            (links.len() == 2 && links.iter().all(expected)).then_some(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Checks that every member holds every acknowledged write, with equal hashes.
+async fn verify(cluster: &Cluster, base: i64, record: &Record) -> Result<()> {
     ensure!(record.refused.is_empty(), "{:?}", record.refused.first());
     let mut hashes = BTreeSet::new();
     for id in cluster.ids() {
         let url = cluster.url(id)?;
-        let verdict = history::verify(&url, PREFIX, base, &record.acknowledged, &record).await?;
+        let verdict = history::verify(&url, PREFIX, base, &record.acknowledged, record).await?;
         let mut maintenance = MaintenanceClient::new(client::connect(&url).await?);
         let hash = maintenance.hash_kv(HashKvRequest::default()).await?;
         println!("member {id}: {verdict:?}, hash {}", hash.get_ref().hash);
