@@ -1,5 +1,5 @@
-//! Feeds forged and corrupted messages from a member through the batch decoder and the inbox into a group. Nothing may panic,
-//! and term, log, commit index, membership and state must not change.
+//! Feeds forged and corrupted messages from a member through the batch decoder and the inbox into a group. Nothing may
+//! panic, and term, log, commit index, membership and state must not change.
 //!
 //! Forgeries stay within the victim's term. Raft trusts an authenticated member that claims to lead a later term; only
 //! signatures could prevent that.
