@@ -92,7 +92,8 @@ impl KvService {
             let claim = self.raft.claim(AccessRequest::Txn(&request));
             let is_long = may_be_long_txn(&request);
             let bytes_max = self.raft.limits.range_bytes_max;
-            let read = move |view: &View| kv::txn_read(view, &request, bytes_max);
+            let reader = Arc::clone(&self.raft.published.kv);
+            let read = move |view: &View| reader.txn_read(view, &request, bytes_max);
             return self.raft.read(claim, is_long, deadline, read).await;
         }
         self.raft.published.kv.skipped().mark_reads(&mut request);
@@ -155,7 +156,8 @@ impl KvService {
             .claim(AccessRequest::Range(&request.key, &request.range_end));
         let is_long = may_be_long(&request);
         let bytes_max = self.raft.limits.range_bytes_max;
-        let read = move |view: &View| kv::range(view, &request, bytes_max);
+        let reader = Arc::clone(&self.raft.published.kv);
+        let read = move |view: &View| reader.range(view, &request, bytes_max);
         self.raft.read(claim, is_long, deadline, read).await
     }
 }

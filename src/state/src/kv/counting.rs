@@ -3,26 +3,23 @@
 
 use super::counts::{Visit, visit_page};
 use super::key::Span;
-use super::{COUNT, CURRENT};
+use super::snapshot::Snapshot;
+use super::{COUNT, CURRENT, visited};
 use std::ops::ControlFlow;
 use storage::{Cursor, Order, Read, Result};
 
 /// Counts the live keys in `span`.
-pub(super) fn count<R: Read>(reader: &R, span: Span<'_>) -> Result<u64> {
+pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>) -> Result<u64> {
     match span {
-        Span::Key(key) => Ok(u64::from(reader.exists(CURRENT, key)?)),
+        Span::Key(key) => Ok(u64::from(snapshot.reader.exists(CURRENT, key)?)),
         _ if span.is_empty() => Ok(0),
-        Span::Range { start, end } => count_rest(
-            reader,
-            reader.scan(CURRENT, start, end, Order::Forward)?,
-            end,
-        ),
+        Span::Range { start, end } => count_rest(snapshot, snapshot.scan_current(start, end)?, end),
     }
 }
 
 /// Counts the remaining keys of `cursor`, a forward scan of `CURRENT` that ends at `end`.
 pub(super) fn count_rest<R: Read>(
-    reader: &R,
+    snapshot: &Snapshot<'_, R>,
     mut cursor: Cursor<'_>,
     end: Option<&[u8]>,
 ) -> Result<u64> {
@@ -34,7 +31,7 @@ pub(super) fn count_rest<R: Read>(
     // The bucket whose end has not been seen yet, and the first bucket after the range.
     let mut open: Option<(Vec<u8>, u64)> = None;
     let mut next = None;
-    visit_buckets_from(reader, &first, &mut |start, keys| {
+    visit_buckets_from(snapshot.reader, &first, &mut |start, keys| {
         if end.is_some_and(|end| start >= end) {
             next = Some(start.to_vec());
             return Ok(ControlFlow::Break(()));
@@ -53,7 +50,7 @@ pub(super) fn count_rest<R: Read>(
     let Some((start, keys)) = open else {
         return count_until(&mut cursor, None);
     };
-    if reaches(reader, end, next.as_deref())? {
+    if reaches(snapshot, end, next.as_deref())? {
         return Ok(total + keys);
     }
     cursor.seek(&start)?;
@@ -86,17 +83,18 @@ fn visit_buckets_from<R: Read>(reader: &R, first: &[u8], visit: &mut impl Visit)
 
 /// Whether a range ending at `end` includes all keys below `next`. One seek past the end avoids scanning an edge bucket
 /// in the common case of a prefix range.
-fn reaches<R: Read>(reader: &R, end: Option<&[u8]>, next: Option<&[u8]>) -> Result<bool> {
+fn reaches<R: Read>(
+    snapshot: &Snapshot<'_, R>,
+    end: Option<&[u8]>,
+    next: Option<&[u8]>,
+) -> Result<bool> {
     let Some(end) = end else {
         return Ok(true);
     };
     if next == Some(end) {
         return Ok(true);
     }
-    Ok(reader
-        .scan(CURRENT, end, next, Order::Forward)?
-        .entry()
-        .is_none())
+    Ok(snapshot.scan_current(end, next)?.entry().is_none())
 }
 
 /// Counts keys below `stop`, or to the end of the scan.
@@ -106,6 +104,7 @@ fn count_until(cursor: &mut Cursor<'_>, stop: Option<&[u8]>) -> Result<u64> {
         .entry()
         .is_some_and(|(key, _)| stop.is_none_or(|stop| key < stop))
     {
+        visited();
         keys += 1;
         cursor.advance()?;
     }

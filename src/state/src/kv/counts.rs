@@ -6,7 +6,7 @@
 
 use super::error::Corruption;
 use super::record::number;
-use super::{COUNT, CURRENT};
+use super::{COUNT, CURRENT, visited};
 use bytes::{Buf, BufMut};
 use prost::encoding::encode_varint;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +40,8 @@ pub(super) struct Counts {
     pages: BTreeSet<Vec<u8>>,
     /// Buckets larger than `BUCKET_KEYS_MAX`.
     oversized: BTreeSet<Vec<u8>>,
+    /// Start keys of the buckets that have grown since the last [`Counts::flush`].
+    unsaved: BTreeSet<Vec<u8>>,
 }
 
 impl Counts {
@@ -68,7 +70,7 @@ impl Counts {
         counted.try_fold(0_u64, |sum, keys| sum.checked_add(*keys))
     }
 
-    /// Counts a key that the batch just created.
+    /// Counts a key that the batch just created. The batch holds the new count after [`Counts::flush`].
     pub(super) fn created(&mut self, batch: &mut ApplyBatch<'_>, key: &[u8]) -> Result<()> {
         let (start, keys) = self.bucket(key);
         let keys = keys + 1;
@@ -76,8 +78,15 @@ impl Counts {
         if keys > BUCKET_KEYS_URGENT {
             return self.split(batch, &start);
         }
-        self.save(batch, &start);
+        self.unsaved.insert(start);
         Ok(())
+    }
+
+    /// Writes the counts of the keys created since the last call, so that adjacent keys share one write of their page.
+    pub(super) fn flush(&mut self, batch: &mut ApplyBatch<'_>) {
+        while let Some(start) = self.unsaved.pop_first() {
+            self.save(batch, &start);
+        }
     }
 
     /// Subtracts keys that the batch just deleted. They must be in ascending order.
@@ -127,6 +136,7 @@ impl Counts {
         let end = self.end(start);
         let mut cursor = batch.scan(CURRENT, start, end.as_deref(), Order::Forward)?;
         while let Some((key, _)) = cursor.entry() {
+            visited();
             if starts.last().is_some_and(|(_, keys)| *keys == size) {
                 starts.push((key.to_vec(), 0));
             }
@@ -163,6 +173,7 @@ impl Counts {
 
     /// Writes the page containing `key`, splitting it as needed.
     fn save(&mut self, batch: &mut ApplyBatch<'_>, key: &[u8]) {
+        visited();
         let start = last_up_to(&self.pages, key).cloned().unwrap_or_default();
         self.pages.insert(start.clone());
         let mut out = Vec::with_capacity(PAGE_BYTES_MAX * 2);
@@ -238,6 +249,7 @@ pub(super) fn visit_page(
         family: COUNT,
         reason,
     };
+    visited();
     let mut rest = page;
     if rest.try_get_u8() != Ok(LAYOUT_V1) {
         return Err(corrupt("unknown record layout").into());

@@ -14,6 +14,7 @@ mod counts;
 mod delete;
 mod error;
 mod event;
+mod gaps;
 mod hash;
 mod intervals;
 mod key;
@@ -26,12 +27,14 @@ mod record;
 mod rejection;
 mod replay;
 mod replicated;
+mod resident;
 mod response_limit;
 mod select;
 mod skipped;
 mod snapshot;
 mod store;
 mod sweep;
+mod turnover;
 mod txn;
 mod write;
 
@@ -50,7 +53,8 @@ pub use skipped::{REVISION_MAX, Skipped};
 pub use store::Store;
 
 use bytes::Bytes;
-use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use protocol::etcdserverpb::{RangeRequest, RangeResponse};
+use resident::Resident;
 use snapshot::Snapshot;
 use storage::{Family, Read};
 
@@ -68,23 +72,31 @@ pub(crate) const META: Family = Family("kv_meta");
 /// The column families owned by this state machine.
 pub const FAMILIES: &[Family] = &[CURRENT, HISTORY, REVISION, COUNT, META];
 
-/// Serves a range request. Only the revision is set in the header.
+/// Serves a range request. Only the revision is set in the header. [`KvReader::range`] gives the same response at a
+/// lower cost.
 ///
 /// # Errors
 /// Includes [`ReadFailure::TooLong`] when the response would exceed `bytes_max` of memory.
 pub fn range<R: Read>(
     reader: &R,
     request: &RangeRequest,
+    bytes_max: usize,
+) -> Result<RangeResponse, ReadFailure> {
+    range_with(reader, None, request, bytes_max)
+}
+
+fn range_with<R: Read>(
+    reader: &R,
+    resident: Option<&Resident>,
+    request: &RangeRequest,
     mut bytes_max: usize,
 ) -> Result<RangeResponse, ReadFailure> {
     skipped::check(reader, request.revision)?;
-    range::range(&Snapshot::open(reader)?, request, &mut bytes_max)
-}
-
-/// Reads one page of a range.
-pub fn page<R: Read>(reader: &R, request: &PageRequest) -> Result<Page, ReadFailure> {
-    skipped::check(reader, request.revision)?;
-    page::page(&Snapshot::open(reader)?, request)
+    range::range(
+        &Snapshot::open_with(reader, resident)?,
+        request,
+        &mut bytes_max,
+    )
 }
 
 /// Computes etcd's hash of the changes up to `revision` (0: latest). Returns `None` if `keep_going` returns false.
@@ -97,17 +109,10 @@ pub fn history_hash<R: Read>(
     hash::hash(&Snapshot::open(reader)?, revision, keep_going)
 }
 
-/// Serves a read-only transaction. Only the revision is set in the header. `bytes_max` is as for [`range()`] and covers
-/// all ranges together.
-///
-/// # Panics
-/// When [`is_read_only`] is false for the request.
-pub fn txn_read<R: Read>(
-    reader: &R,
-    request: &TxnRequest,
-    bytes_max: usize,
-) -> Result<TxnResponse, ReadFailure> {
-    txn::read(&Snapshot::open(reader)?, request, bytes_max)
+/// Marks one row as read or rebuilt, for the tests that bound the cost of an operation. Does nothing outside tests.
+fn visited() {
+    #[cfg(test)]
+    tests::meter::add(1);
 }
 
 #[cfg(test)]

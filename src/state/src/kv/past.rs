@@ -1,46 +1,60 @@
 //! Counts keys at a past revision. Where that is cheaper than a scan, it takes the latest count and corrects it by the
-//! changes since.
+//! creations and deletions since: the recent ones from memory, earlier ones from `REVISION`.
 
-use super::REVISION;
 use super::counting;
+use super::error::Corruption;
 use super::key::{Position, Span};
 use super::record::{Change, Record};
 use super::snapshot::Snapshot;
-use std::collections::BTreeMap;
+use super::{COUNT, REVISION};
 use std::ops::ControlFlow;
 use storage::{Order, Read, Result};
 
 /// Counts the keys of `span` that were live at `at`, which must be readable.
 pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64) -> Result<u64> {
-    let newest = counting::count(snapshot.reader, span)?;
+    if at < snapshot.revision && matches!(span, Span::Key(_)) {
+        return walk(snapshot, span, at);
+    }
+    let newest = counting::count(snapshot, span)?;
     if at >= snapshot.revision {
         return Ok(newest);
     }
-    match changes_since(snapshot, span, at, newest)? {
-        Some((lived, live)) => Ok(newest + lived - live),
-        None => walk(snapshot, span, at),
-    }
+    let (from, recent) = resident_growth(snapshot, span, at).unwrap_or((snapshot.revision, 0));
+    let Some(earlier) = stored_growth(snapshot, span, at, from, newest)? else {
+        return walk(snapshot, span, at);
+    };
+    let count = newest.checked_add_signed(-(earlier + recent));
+    Ok(count.ok_or(Corruption {
+        family: COUNT,
+        reason: "a range holds fewer keys than were created in it",
+    })?)
 }
 
-/// Among the keys of `span` changed since `at`, returns how many were live then and how many are live now. Returns
-/// `None` after `rows_max` changes to any key, at which point a scan is no more expensive.
-fn changes_since<R: Read>(
+/// The earliest revision, `at` or later, since which the growth of `span` is known from memory, and that growth.
+fn resident_growth<R>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64) -> Option<(i64, i64)> {
+    let turnover = &snapshot.resident?.turnover;
+    let from = turnover.floor().clamp(at, snapshot.revision);
+    let difference = turnover.between(span, from, snapshot.revision)?;
+    Some((from, difference.growth))
+}
+
+/// Creations minus deletions in `span` after revision `from`, up to and including `to`. Returns `None` after `rows_max`
+/// changes to any key, at which point a scan is no more expensive.
+fn stored_growth<R: Read>(
     snapshot: &Snapshot<'_, R>,
     span: Span<'_>,
-    at: i64,
+    from: i64,
+    to: i64,
     rows_max: u64,
-) -> Result<Option<(u64, u64)>> {
-    // Key -> (live before its first change, live after its last).
-    let mut changed: BTreeMap<Vec<u8>, (bool, bool)> = BTreeMap::new();
-    let from = Position {
-        main: at + 1,
-        sub: 0,
+) -> Result<Option<i64>> {
+    if from == to {
+        return Ok(Some(0));
     }
-    .encode();
+    let [start, end] = [from + 1, to + 1].map(|main| Position { main, sub: 0 }.encode());
     let mut cursor = snapshot
         .reader
-        .scan(REVISION, &from, None, Order::Forward)?;
-    let mut rows = 0;
+        .scan(REVISION, &start, Some(&end), Order::Forward)?;
+    let (mut rows, mut growth) = (0, 0);
     while let Some((_, row)) = cursor.entry() {
         if rows == rows_max {
             return Ok(None);
@@ -48,18 +62,11 @@ fn changes_since<R: Read>(
         rows += 1;
         let change = Change::decode(row)?;
         if span.contains(change.key) {
-            let lives = !change.is_tombstone;
-            let lived = change.replaced.is_some();
-            match changed.get_mut(change.key) {
-                Some(key) => key.1 = lives,
-                None => drop(changed.insert(change.key.to_vec(), (lived, lives))),
-            }
+            growth += i64::from(change.replaced.is_none()) - i64::from(change.is_tombstone);
         }
         cursor.advance()?;
     }
-    let lived = changed.values().filter(|(lived, _)| *lived).count() as u64;
-    let live = changed.values().filter(|(_, lives)| *lives).count() as u64;
-    Ok(Some((lived, live)))
+    Ok(Some(growth))
 }
 
 fn walk<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64) -> Result<u64> {

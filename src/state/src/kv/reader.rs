@@ -1,11 +1,20 @@
-//! Store counters that other threads can read without accessing the store.
+//! The read side of the store, for other threads: its counters, and reads that use its resident data.
 
 use super::meta::Meta;
-use super::skipped::Skipped;
+use super::resident::Resident;
+use super::skipped::{self, Skipped};
+use super::snapshot::Snapshot;
+use super::{Page, PageRequest, ReadFailure, page, range_with, txn};
+use arc_swap::ArcSwap;
+use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use storage::Read;
 use tokio::sync::watch;
 
 /// Counters of the latest committed state. Each is exact, but two separate reads may see different commits.
+///
+/// The `view` of a read must be a committed state of this member. It may be older or newer than the counters.
 #[derive(Debug)]
 pub struct KvReader {
     revision: AtomicI64,
@@ -16,6 +25,7 @@ pub struct KvReader {
     keys: AtomicU64,
     swept: watch::Sender<i64>,
     skipped: watch::Sender<Skipped>,
+    resident: ArcSwap<Resident>,
     /// Auto-compactions initiated by this member.
     pub auto_compactions: AtomicU64,
     /// Auto-compactions that failed.
@@ -23,7 +33,7 @@ pub struct KvReader {
 }
 
 impl KvReader {
-    pub(super) fn new(meta: &Meta, skipped: &Skipped) -> Self {
+    pub(super) fn new(meta: &Meta, skipped: &Skipped, resident: &Arc<Resident>) -> Self {
         let published = KvReader {
             revision: AtomicI64::new(0),
             reached: watch::Sender::new(0),
@@ -32,14 +42,18 @@ impl KvReader {
             keys: AtomicU64::new(0),
             swept: watch::Sender::new(meta.swept),
             skipped: watch::Sender::default(),
+            resident: ArcSwap::new(Arc::clone(resident)),
             auto_compactions: AtomicU64::new(0),
             auto_compaction_failures: AtomicU64::new(0),
         };
-        published.publish(meta, skipped);
+        published.publish(meta, skipped, resident);
         published
     }
 
-    pub(super) fn publish(&self, meta: &Meta, skipped: &Skipped) {
+    pub(super) fn publish(&self, meta: &Meta, skipped: &Skipped, resident: &Arc<Resident>) {
+        if !Arc::ptr_eq(&self.resident.load(), resident) {
+            self.resident.store(Arc::clone(resident));
+        }
         if *self.skipped.borrow() != *skipped {
             self.skipped.send_replace(skipped.clone());
         }
@@ -53,6 +67,45 @@ impl KvReader {
             .send_if_modified(|reached| std::mem::replace(reached, meta.revision) != meta.revision);
         self.swept
             .send_if_modified(|swept| std::mem::replace(swept, meta.swept) != meta.swept);
+    }
+
+    /// Serves a range request. Only the revision is set in the header.
+    ///
+    /// # Errors
+    /// Includes [`ReadFailure::TooLong`] when the response would exceed `bytes_max` of memory.
+    pub fn range<R: Read>(
+        &self,
+        view: &R,
+        request: &RangeRequest,
+        bytes_max: usize,
+    ) -> Result<RangeResponse, ReadFailure> {
+        range_with(view, Some(&self.resident.load()), request, bytes_max)
+    }
+
+    /// Reads one page of a range.
+    pub fn page<R: Read>(&self, view: &R, request: &PageRequest) -> Result<Page, ReadFailure> {
+        skipped::check(view, request.revision)?;
+        let resident = self.resident.load();
+        page::page(&Snapshot::open_with(view, Some(&resident))?, request)
+    }
+
+    /// Serves a read-only transaction. Only the revision is set in the header. `bytes_max` is as for
+    /// [`KvReader::range`] and covers all ranges together.
+    ///
+    /// # Panics
+    /// When [`is_read_only`](super::is_read_only) is false for the request.
+    pub fn txn_read<R: Read>(
+        &self,
+        view: &R,
+        request: &TxnRequest,
+        bytes_max: usize,
+    ) -> Result<TxnResponse, ReadFailure> {
+        let resident = self.resident.load();
+        txn::read(
+            &Snapshot::open_with(view, Some(&resident))?,
+            request,
+            bytes_max,
+        )
     }
 
     /// The latest revision.

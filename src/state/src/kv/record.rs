@@ -1,8 +1,8 @@
 //! Encoding of key versions and `REVISION` rows. Decoding borrows, so a scan copies only what it returns.
 
-use super::REVISION;
 use super::error::Corruption;
 use super::key::Position;
+use super::{REVISION, visited};
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 use protocol::mvccpb::KeyValue;
@@ -66,6 +66,7 @@ impl<'a> Record<'a> {
         family: Family,
         bytes: &'a [u8],
     ) -> Result<Option<Self>, Corruption> {
+        visited();
         let mut rest = bytes;
         match rest.try_get_u8() {
             Ok(LIVE_V1) => {}
@@ -170,6 +171,7 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, Corruption> {
+        visited();
         let mut rest = bytes;
         let is_tombstone = match rest.try_get_u8() {
             Ok(LIVE_V1) => false,

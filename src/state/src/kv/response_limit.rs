@@ -38,7 +38,7 @@ pub(super) fn check_deleted<'r, R: Read>(
     let mut remaining = DELETED_MAX;
     for delete in deletes {
         let span = Span::new(&delete.key, &delete.range_end);
-        let deleted = counting::count(snapshot.reader, span)?;
+        let deleted = counting::count(snapshot, span)?;
         remaining = remaining
             .checked_sub(deleted)
             .ok_or(Rejection::TooManyKeys)?;

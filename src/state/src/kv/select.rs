@@ -100,7 +100,7 @@ pub(super) fn ascending<R: Read>(
     if (Span::Range { start, end }).is_empty() {
         return Ok(selection);
     }
-    let mut cursor = snapshot.reader.scan(CURRENT, start, end, Order::Forward)?;
+    let mut cursor = snapshot.scan_current(start, end)?;
     while let Some((key, bytes)) = cursor.entry() {
         if selection.kvs.len() == plan.limit {
             selection.more = true;
@@ -115,7 +115,7 @@ pub(super) fn ascending<R: Read>(
     }
     selection.count = selection.kvs.len() as u64;
     if selection.more {
-        selection.count += counting::count_rest(snapshot.reader, cursor, end)?;
+        selection.count += counting::count_rest(snapshot, cursor, end)?;
     }
     Ok(selection)
 }
@@ -169,7 +169,7 @@ pub(super) fn descending<R: Read>(
         cursor.advance()?;
     }
     selection.count = if selection.more {
-        counting::count(snapshot.reader, span)?
+        counting::count(snapshot, span)?
     } else {
         selection.kvs.len() as u64
     };

@@ -4,7 +4,8 @@
 use super::key::{Span, history_after, history_key, history_prefix, split_history_key};
 use super::meta::Meta;
 use super::record::Record;
-use super::{CURRENT, HISTORY, Rejection};
+use super::resident::Resident;
+use super::{CURRENT, HISTORY, Rejection, visited};
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -16,6 +17,8 @@ pub(super) struct Snapshot<'r, R> {
     /// The latest revision visible to the reader.
     pub(super) revision: i64,
     pub(super) compacted: i64,
+    /// Present only if the reader is a committed state.
+    pub(super) resident: Option<&'r Resident>,
 }
 
 /// An encoded version that owns its bytes.
@@ -67,6 +70,25 @@ impl<'r, R: Read> Snapshot<'r, R> {
             reader,
             revision: meta.revision,
             compacted: meta.compacted,
+            resident: None,
+        }
+    }
+
+    /// Like `open`, for a committed state of the store that `resident` belongs to.
+    pub(super) fn open_with(reader: &'r R, resident: Option<&'r Resident>) -> Result<Self> {
+        Ok(Snapshot {
+            resident,
+            ..Self::open(reader)?
+        })
+    }
+
+    /// Scans the live keys in `start..end`, in order. The cursor may be unable to seek below its first key.
+    pub(super) fn scan_current(&self, start: &[u8], end: Option<&[u8]>) -> Result<Cursor<'r>> {
+        match self.resident {
+            Some(Resident { turnover, gaps }) => {
+                gaps.scan(self.reader, self.revision, turnover, start, end)
+            }
+            None => self.reader.scan(CURRENT, start, end, Order::Forward),
         }
     }
 
@@ -118,7 +140,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
             }
             _ if span.is_empty() => Ok(()),
             Span::Range { start, end } if at >= self.revision => {
-                let cursor = self.reader.scan(CURRENT, start, end, Order::Forward)?;
+                let cursor = self.scan_current(start, end)?;
                 walk_current(cursor, visit)
             }
             Span::Range { start, end } => self.walk_past(start, end, at, visit),
@@ -133,7 +155,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
         at: i64,
         visit: &mut impl Visit,
     ) -> Result<()> {
-        let mut current = self.reader.scan(CURRENT, start, end, Order::Forward)?;
+        let mut current = self.scan_current(start, end)?;
         let mut history = History::open(self.reader, start, end)?;
         loop {
             let order = match (current.entry(), history.key()) {
@@ -178,6 +200,9 @@ fn walk_current(mut cursor: Cursor<'_>, visit: &mut impl Visit) -> Result<()> {
     Ok(())
 }
 
+/// Rows to step over before seeking instead. Most keys have few old versions, and a seek costs many steps.
+const STEPS_BEFORE_SEEK: usize = 2;
+
 /// A cursor over the user keys in `HISTORY`.
 struct History<'r> {
     cursor: Cursor<'r>,
@@ -217,7 +242,8 @@ impl<'r> History<'r> {
     /// versions, so `next_key` must follow.
     fn visit(&mut self, at: i64, visit: &mut impl Visit) -> Result<ControlFlow<()>> {
         history_key(&self.key, at, &mut self.target);
-        self.cursor.seek(&self.target)?;
+        // A version that is too new is often followed by many more, so stepping would be wasted.
+        self.forward(0)?;
         let prefix = &self.target[..self.target.len() - size_of::<i64>()];
         if let Some((key, bytes)) = self.cursor.entry()
             && key.starts_with(prefix)
@@ -230,8 +256,27 @@ impl<'r> History<'r> {
 
     fn next_key(&mut self) -> Result<()> {
         history_after(&self.key, &mut self.target);
-        self.cursor.seek(&self.target)?;
+        self.forward(STEPS_BEFORE_SEEK)?;
         self.read_key()
+    }
+
+    /// Moves to the first row at or after `target`, unless the cursor is there or beyond. Seeks after `steps` rows.
+    fn forward(&mut self, steps: usize) -> Result<()> {
+        for step in 0..=steps {
+            if self
+                .cursor
+                .entry()
+                .is_none_or(|(key, _)| key >= &self.target[..])
+            {
+                break;
+            }
+            visited();
+            match step < steps {
+                true => self.cursor.advance()?,
+                false => self.cursor.seek(&self.target)?,
+            }
+        }
+        Ok(())
     }
 
     fn read_key(&mut self) -> Result<()> {

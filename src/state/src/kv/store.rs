@@ -6,10 +6,12 @@ use super::counts::Counts;
 use super::error::{Corruption, ReadFailure};
 use super::event::{Collector, Revision};
 use super::meta::Meta;
+use super::resident::Resident;
 use super::skipped::Skipped;
 use super::write::{Scratch, Writer};
 use super::{
-    KvReader, META, Rejection, check_delete_range, check_put, check_txn, response_limit, sweep, txn,
+    KvReader, META, Rejection, check_delete_range, check_put, check_txn, response_limit, sweep,
+    turnover, txn,
 };
 use crate::lease;
 use bytes::Bytes;
@@ -27,6 +29,7 @@ pub struct Store {
     /// Events for watchers. Collecting them affects no response.
     pub(super) events: Collector,
     pub(super) cache: LatestVersionCache,
+    pub(super) resident: Arc<Resident>,
     pub(super) scratch: Scratch,
 }
 
@@ -45,12 +48,14 @@ fn rejected<T>(failure: ReadFailure) -> Result<Reply<T>> {
 impl Store {
     /// Loads the counters and key counts. Reads about one row per few hundred keys.
     pub fn open<R: Read>(reader: &R) -> Result<Self> {
+        let meta = Meta::load(reader)?;
         let store = Store {
-            meta: Meta::load(reader)?,
+            meta,
             skipped: Skipped::load(reader)?,
             counts: Counts::load(reader)?,
             events: Collector::default(),
             cache: LatestVersionCache::default(),
+            resident: Arc::new(Resident::new(meta.revision, turnover::BYTES_MAX)),
             scratch: Scratch::default(),
         };
         if store.counts.total() != Some(store.meta.keys) {
@@ -65,12 +70,12 @@ impl Store {
 
     /// Creates the read side; keep it current with [`Store::publish`].
     pub fn published(&self) -> KvReader {
-        KvReader::new(&self.meta, &self.skipped)
+        KvReader::new(&self.meta, &self.skipped, &self.resident)
     }
 
     /// Publishes the committed state to readers.
     pub fn publish(&self, published: &KvReader) {
-        published.publish(&self.meta, &self.skipped);
+        published.publish(&self.meta, &self.skipped, &self.resident);
     }
 
     /// Sets whether the events of later requests are kept for [`Store::take_changes`].
@@ -194,6 +199,7 @@ impl Store {
             let range = self.meta.revision + 1..revision;
             self.skipped.add(range, self.meta.compacted, batch);
             self.meta.revision = revision;
+            self.resident.turnover.reach(revision);
             self.meta.save(batch);
         }
     }

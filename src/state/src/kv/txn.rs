@@ -190,9 +190,10 @@ fn run(writer: &mut Writer<'_, '_>, branch: &Branch<'_>) -> Result<Vec<ResponseO
 
 /// Runs a range inside a write transaction. It sees the preceding changes.
 fn read_within(
-    writer: &Writer<'_, '_>,
+    writer: &mut Writer<'_, '_>,
     request: &protocol::etcdserverpb::RangeRequest,
 ) -> Result<protocol::etcdserverpb::RangeResponse> {
+    writer.store.counts.flush(writer.batch);
     // Earlier writes cannot be undone, so this must not be rejected. `response_limit` has checked that it fits.
     let mut unbounded = usize::MAX;
     range(&writer.snapshot(), request, &mut unbounded).map_err(|failure| match failure {

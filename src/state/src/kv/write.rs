@@ -59,7 +59,7 @@ impl<'w, 'b> Writer<'w, 'b> {
         }
     }
 
-    /// A snapshot that includes this writer's changes.
+    /// A snapshot that includes this writer's changes. To count with it after a put, flush the counts first.
     pub(super) fn snapshot(&self) -> Snapshot<'_, ApplyBatch<'b>> {
         let mut seen = self.store.meta;
         seen.revision = self.revision();
@@ -91,6 +91,8 @@ impl<'w, 'b> Writer<'w, 'b> {
         if self.next.sub > 0 {
             self.store.meta.revision = self.next.main;
             self.store.meta.save(self.batch);
+            self.store.counts.flush(self.batch);
+            self.store.resident.turnover.reach(self.next.main);
             self.store.events.close(self.next.main);
         }
     }
@@ -140,6 +142,8 @@ impl<'w, 'b> Writer<'w, 'b> {
         self.store.cache.insert(&request.key, version);
         if old.is_none() {
             self.store.meta.keys += 1;
+            let turnover = &self.store.resident.turnover;
+            turnover.created(&request.key, self.next.main);
             self.store.counts.created(self.batch, &request.key)?;
         }
         let prev_kv = previous

@@ -140,7 +140,8 @@ impl Cursor {
         let claim = service
             .raft
             .claim(AccessRequest::Range(&page.key, &page.range_end));
-        let reading = move |view: &View| kv::page(view, &page);
+        let reader = Arc::clone(&service.raft.published.kv);
+        let reading = move |view: &View| reader.page(view, &page);
         let page = service.raft.read(claim, true, deadline, reading).await?;
         if let Some(left) = &mut self.keys_left {
             *left -= page.kvs.len().min(*left);

@@ -37,7 +37,8 @@ impl KvService {
         let claim = self
             .raft
             .claim(AccessRequest::Range(&page.key, &page.range_end));
-        let reading = move |view: &View| kv::page(view, &page);
+        let reader = Arc::clone(&self.raft.published.kv);
+        let reading = move |view: &View| reader.page(view, &page);
         let page = self.raft.read(claim, true, deadline, reading).await?;
         Ok(ListPrefixResponse {
             // Later pages are pinned to this, so report the revision read and not the latest.

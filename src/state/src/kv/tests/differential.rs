@@ -1,21 +1,26 @@
 //! Differential tests against the reference model: responses must match, and invariants must hold after every step.
 //! Housekeeping, restarts and multi-command batches are mixed in, since none may affect a response.
 
-use super::fixture::{Command, Fixture, Outcome};
-use super::generate::{command, range_request, read_txn};
+use super::fixture::{Command, Fixture, Outcome, rejected};
+use super::generate::{command, page_request, range_request, read_txn};
 use super::model::Model;
 use crate::kv::testing::range;
-use crate::kv::{CURRENT, HISTORY, META, REVISION};
+use crate::kv::{CURRENT, HISTORY, KvReader, META, REVISION};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use protocol::etcdserverpb::{RangeRequest, TxnRequest};
 use std::collections::BTreeMap;
+use storage::View;
 
 #[derive(Clone, Debug)]
 enum Step {
     Batch(Vec<Command>),
     Range(RangeRequest),
     Read(TxnRequest),
+    /// Reads at the latest revision and this many before it, from the latest view and from the held one.
+    Page(RangeRequest, i64),
+    /// Keeps the present view for later reads.
+    Hold,
     Housekeep,
     HousekeepFully,
     Reopen,
@@ -26,6 +31,8 @@ fn step() -> impl Strategy<Value = Step> {
         10 => vec(command(), 1..4).prop_map(Step::Batch),
         8 => range_request().prop_map(Step::Range),
         2 => read_txn().prop_map(Step::Read),
+        10 => (page_request(), 1..30_i64).prop_map(|(request, back)| Step::Page(request, back)),
+        2 => Just(Step::Hold),
         4 => Just(Step::Housekeep),
         1 => Just(Step::HousekeepFully),
         1 => Just(Step::Reopen),
@@ -114,8 +121,22 @@ fn check_order(fixture: &Fixture, model: &Model) {
     assert_eq!(stored, expected);
 }
 
+fn check_page(reader: &KvReader, view: &View, model: &Model, request: &RangeRequest, back: i64) {
+    for revision in [0, (model.revision - back).max(1)] {
+        let request = RangeRequest {
+            revision,
+            ..request.clone()
+        };
+        let response = rejected(reader.range(view, &request, usize::MAX));
+        assert_eq!(response, model.range(&request), "{request:?}");
+    }
+}
+
 fn run(steps: Vec<Step>) {
     let (mut fixture, mut model) = (Fixture::new(), Model::new());
+    let mut held = (fixture.stores.state.view(), model.clone());
+    // After a reopen this one lags behind the views, as the reader does while a snapshot is being installed.
+    let mut previous = fixture.store.published();
     for step in steps {
         match &step {
             Step::Batch(commands) => {
@@ -131,9 +152,19 @@ fn run(steps: Vec<Step>) {
             Step::Read(request) => {
                 assert_eq!(fixture.txn_read(request), model.txn(request), "{request:?}")
             }
+            Step::Page(request, back) => {
+                for reader in [&fixture.published, &previous] {
+                    check_page(reader, &fixture.stores.state.view(), &model, request, *back);
+                    check_page(reader, &held.0, &held.1, request, *back);
+                }
+            }
+            Step::Hold => held = (fixture.stores.state.view(), model.clone()),
             Step::Housekeep => drop(fixture.housekeep()),
             Step::HousekeepFully => fixture.housekeep_fully(),
-            Step::Reopen => fixture = fixture.reopen(),
+            Step::Reopen => {
+                previous = fixture.store.published();
+                fixture = fixture.reopen();
+            }
         }
         check(&fixture, &model, matches!(step, Step::HousekeepFully));
     }

@@ -30,7 +30,7 @@ pub(crate) enum Outcome {
 
 pub(crate) struct Fixture {
     pub(crate) stores: Stores,
-    store: Store,
+    pub(in crate::kv) store: Store,
     pub(crate) leases: lease::Store,
     pub(crate) published: KvReader,
     index: u64,
@@ -71,43 +71,43 @@ impl Fixture {
         self.reopen()
     }
 
+    /// Makes a change and commits it.
+    pub(crate) fn commit<T>(
+        &mut self,
+        change: impl FnOnce(&mut Store, &mut lease::Store, &mut ApplyBatch<'_>) -> T,
+    ) -> T {
+        let mut batch = self.stores.writer.begin();
+        let result = change(&mut self.store, &mut self.leases, &mut batch);
+        self.index += 1;
+        let applied = Applied {
+            index: self.index,
+            term: 1,
+            chain_hash: 0,
+        };
+        batch.commit(applied).expect("commit");
+        self.store.publish(&self.published);
+        result
+    }
+
     /// Applies `commands` in one batch.
     pub(crate) fn apply(&mut self, commands: &[Command]) -> Vec<Outcome> {
-        let mut batch = self.stores.writer.begin();
-        let leases = &mut self.leases;
-        let mut results = Vec::new();
-        for command in commands {
-            results.push(match command {
+        self.commit(|store, leases, batch| {
+            let apply = |command: &Command| match command {
                 Command::Put(request) => {
-                    Outcome::Put(self.store.put(request, leases, &mut batch).expect("put"))
+                    Outcome::Put(store.put(request, leases, batch).expect("put"))
                 }
-                Command::Delete(request) => Outcome::Delete(
-                    self.store
-                        .delete_range(request, leases, &mut batch)
-                        .expect("delete"),
-                ),
+                Command::Delete(request) => {
+                    Outcome::Delete(store.delete_range(request, leases, batch).expect("delete"))
+                }
                 Command::Txn(request) => {
-                    Outcome::Txn(self.store.txn(request, leases, &mut batch).expect("txn"))
+                    Outcome::Txn(store.txn(request, leases, batch).expect("txn"))
                 }
                 Command::Compact(revision) => {
-                    let request = CompactionRequest {
-                        revision: *revision,
-                        physical: false,
-                    };
-                    Outcome::Compact(self.store.compact(&request, &mut batch))
+                    Outcome::Compact(store.compact(&testing::compact(*revision), batch))
                 }
-            });
-        }
-        self.index += 1;
-        batch
-            .commit(Applied {
-                index: self.index,
-                term: 1,
-                chain_hash: 0,
-            })
-            .expect("commit");
-        self.store.publish(&self.published);
-        results
+            };
+            commands.iter().map(apply).collect()
+        })
     }
 
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> i64 {
@@ -162,7 +162,10 @@ impl Fixture {
     }
 
     pub(crate) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Rejection> {
-        rejected(range(&self.stores.state.view(), request, usize::MAX))
+        rejected(
+            self.published
+                .range(&self.stores.state.view(), request, usize::MAX),
+        )
     }
 
     /// Like `range`, with a memory limit.
@@ -171,11 +174,15 @@ impl Fixture {
         request: &RangeRequest,
         bytes_max: usize,
     ) -> Result<RangeResponse, ReadFailure> {
-        range(&self.stores.state.view(), request, bytes_max)
+        self.published
+            .range(&self.stores.state.view(), request, bytes_max)
     }
 
     pub(crate) fn txn_read(&self, request: &TxnRequest) -> Result<TxnResponse, Rejection> {
-        rejected(txn_read(&self.stores.state.view(), request, usize::MAX))
+        rejected(
+            self.published
+                .txn_read(&self.stores.state.view(), request, usize::MAX),
+        )
     }
 
     /// All rows of a column family.
@@ -314,7 +321,7 @@ impl Fixture {
     }
 }
 
-fn rejected<T>(result: Result<T, ReadFailure>) -> Result<T, Rejection> {
+pub(super) fn rejected<T>(result: Result<T, ReadFailure>) -> Result<T, Rejection> {
     result.map_err(|failure| match failure {
         ReadFailure::Refused(rejection) => rejection,
         failure => panic!("read the store: {failure}"),

@@ -87,6 +87,21 @@ pub(super) fn range_request() -> impl Strategy<Value = RangeRequest> {
         )
 }
 
+/// A short page or a count, in key order, of one of a few ranges, so that reads often repeat.
+pub(super) fn page_request() -> impl Strategy<Value = RangeRequest> {
+    const STARTS: [&[u8]; 3] = [b"\0", b"a\0", b"b"];
+    let start = prop_oneof![3 => select(&STARTS[..]).prop_map(Bytes::from_static), 1 => key()];
+    (start, range_end(), 1..3_i64, any::<bool>()).prop_map(|(key, range_end, limit, count_only)| {
+        RangeRequest {
+            key,
+            range_end,
+            limit,
+            count_only,
+            ..RangeRequest::default()
+        }
+    })
+}
+
 fn put_request() -> impl Strategy<Value = PutRequest> {
     let rarely = || option::weighted(0.1, Just(())).prop_map(|flag| flag.is_some());
     (key(), value(), any::<bool>(), rarely(), rarely(), rarely()).prop_map(

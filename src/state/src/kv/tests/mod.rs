@@ -1,10 +1,12 @@
 //! Tests of the store as a whole, on the in-memory engine.
 
 mod corruption;
+mod costs;
 mod deletes;
 mod differential;
 pub(super) mod fixture;
 mod generate;
+pub(super) mod meter;
 mod model;
 mod ranges;
 mod response_limit;

@@ -314,7 +314,10 @@ fn pages_concatenate_to_full_range() {
             keys_only: false,
         };
         let is_last = (0..9).any(|_| {
-            let page = crate::kv::page(&fixture.stores.state.view(), &request).expect("a page");
+            let page = fixture
+                .published
+                .page(&fixture.stores.state.view(), &request)
+                .expect("a page");
             assert!(page.kvs.len() <= 2);
             assert_eq!(page.read_at, if revision == 0 { 7 } else { revision });
             joined.extend(page.kvs);
