@@ -20,7 +20,8 @@ PRIVILEGED := --test cluster --test full_disk --test power_fail --test installat
 NEEDS_PACKAGES := --skip monitoring:: --skip zsh_and_fish
 # Two tests per CPU, because most of them wait for elections, leases and timeouts. They run at the niceness of the
 # server's password thread, which the other tests would otherwise starve.
-NEXTEST = nice -n 10 $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TEST_FLAGS)) --test-threads $$((2 * $$(nproc)))
+NEXTEST = nice -n 10 $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TEST_FLAGS)) \
+	--test-threads $$((2 * $$(nproc)))
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 
 .PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop \

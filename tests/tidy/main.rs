@@ -51,9 +51,7 @@ fn every_source_has_a_module_comment() {
 
 #[test]
 fn files_are_short() {
-    // A lookup table with one row for each configuration key.
-    let exempt = ["src/placement-center/src/config/settings/keys/table.rs"];
-    none_except(&exempt, each_source(source::file_length));
+    none(each_source(source::file_length));
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod bootstrap;
 mod controllers;
 mod error;
 mod listeners;
+mod open;
 pub(crate) mod peers;
 pub mod preflight;
 mod probes;

@@ -1,10 +1,11 @@
 //! The startup sequence. Every step that can fail runs before the first listener accepts.
 
 use super::announce::announce;
-use super::bootstrap::{self, ClusterOrigin};
+use super::bootstrap::ClusterOrigin;
 use super::controllers::spawn_controllers;
 use super::error::StartError;
 use super::listeners::into_tokio;
+use super::open::{Opened, blocking, open};
 use super::peers::{NodeHost, follow_members, watch_transport};
 use super::round_trips::measure_round_trips;
 use super::services::{Parts, Services};
@@ -13,16 +14,14 @@ use super::{Listeners, Node, probes};
 use crate::audit::AuditLog;
 use crate::auth::jwt::Jwt;
 use crate::config::Addresses;
-use crate::config::{Config, PlacementConfig, TlsFiles};
+use crate::config::{Config, TlsFiles};
 use crate::kv::compaction::compact;
 use crate::kv::http::no_key;
-use crate::lease::controller::Leases;
 use crate::maintenance::monitor::Monitor;
 use crate::members::Cluster;
 use crate::members::promotion::promote;
 use crate::monitoring::log_level::LogLevel;
 use crate::monitoring::{self, DISK_READS_MAX, Monitoring};
-use crate::placement::controller::Brokers;
 use crate::raft::peers::Requester;
 use crate::raft::{Identity, LONG_READS_MAX, Raft};
 use crate::server::http;
@@ -30,34 +29,19 @@ use crate::server::http::Http;
 use crate::tls::Tls;
 use axum::Router;
 use axum::routing::any;
-use consensus::{Group, Handle, Priority};
+use consensus::Priority;
 use replica::peer;
-use replica::{Wire, wire};
-use state::machine::{self, Machine, Reply, StateReaders};
-use state::members::{self, MemberRecord};
+use state::members::MemberRecord;
 use state::watch;
 use std::convert::Infallible;
 use std::net::TcpListener;
 use std::sync::{Arc, OnceLock};
-use storage::{DataDir, LogStore, OpenOptions, StateStore, Stores};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 /// Election timeouts that a request waits for a leader: one to detect the failure, one to elect, and one for a split
 /// vote.
 const LEADER_WAIT_ELECTIONS: u32 = 3;
-
-/// A server's running storage and consensus group.
-struct Opened {
-    handle: Handle<Reply>,
-    group: Group,
-    state: StateStore,
-    log: LogStore,
-    published: StateReaders,
-    leases: Arc<Leases>,
-    brokers: Arc<Brokers>,
-    wire: Wire,
-}
 
 pub(super) async fn start(
     config: Config,
@@ -118,50 +102,6 @@ struct Sockets {
     log_level: Arc<dyn LogLevel>,
     tls: Tls,
     jwt: Option<Jwt>,
-}
-
-/// Opens the data directory, determines its cluster, and starts the group.
-async fn open(
-    config: &Config,
-    record: &MemberRecord,
-    tls: &Tls,
-    listener: &TcpListener,
-) -> Result<(ClusterOrigin, Opened), StartError> {
-    let (directory, stores) = blocking(config.clone(), |config| {
-        let (directory, stores) = open_stores(&config)?;
-        if config.force_new_cluster {
-            consensus::force_new_cluster_with_command(
-                config.node_id,
-                &directory,
-                &stores,
-                &members::forced_context(),
-                machine::encode_bump(config.force_bump).as_deref(),
-            )?;
-        }
-        Ok((directory, stores))
-    })
-    .await?;
-    let is_blank = stores.log.last_index() == 0 && stores.state.applied().index == 0;
-    let origin = bootstrap::find(
-        config,
-        directory.identity(),
-        is_blank,
-        &record.peer_address,
-        tls.peers(),
-    )
-    .await?;
-    if directory.identity().is_none() && !origin.joining {
-        bootstrap::introduce(config, &origin, tls.peers(), listener).await?;
-    }
-    let group_config = group_config(config, &origin)?;
-    let runtime = tokio::runtime::Handle::current();
-    let placement = config.placement.clone();
-    let opened = blocking(group_config, move |config| {
-        let _entered = runtime.enter();
-        start_group(config, &placement, directory, stores)
-    })
-    .await?;
-    Ok((origin, opened))
 }
 
 /// Starts everything that serves on top of the group. Nothing here can fail.
@@ -443,86 +383,4 @@ fn connect(
     })?;
     cluster.requester.set(transport);
     Ok(record)
-}
-
-/// Runs blocking disk work off the runtime's worker threads.
-async fn blocking<C, T>(
-    input: C,
-    work: impl FnOnce(C) -> Result<T, StartError> + Send + 'static,
-) -> Result<T, StartError>
-where
-    C: Send + 'static,
-    T: Send + 'static,
-{
-    match tokio::task::spawn_blocking(move || work(input)).await {
-        Ok(done) => done,
-        Err(error) => Err(match error.try_into_panic() {
-            Ok(panic) => StartError::Panicked(http::panic_text(panic.as_ref()).to_owned()),
-            Err(error) => StartError::Panicked(error.to_string()),
-        }),
-    }
-}
-
-/// Locks and opens the data directory.
-fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
-    let options = OpenOptions {
-        state_families: machine::FAMILIES,
-        block_cache_bytes: config.storage.block_cache_bytes,
-        write_buffer_bytes: config.storage.write_buffer_bytes,
-    };
-    DataDir::open(&config.data_path, &options).map_err(|source| StartError::Open {
-        path: config.data_path.clone(),
-        source,
-    })
-}
-
-/// Loads the state and starts the group; replay continues in the background.
-fn start_group(
-    config: consensus::Config,
-    placement: &PlacementConfig,
-    directory: DataDir,
-    stores: Stores,
-) -> Result<Opened, StartError> {
-    let (state, log) = (stores.state.clone(), stores.log.clone());
-    let (machine, published) = Machine::open(&state).map_err(StartError::Machine)?;
-    let (links, wire) = wire();
-    let election = config.election;
-    let (handle, group) = Group::start(config, directory, stores, machine, links)?;
-    let vital = handle.with_priority(Priority::Vital);
-    let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
-    let brokers = Brokers::new(vital, Arc::clone(&published.placement), placement);
-    // Logins replayed from before this start must not restore their tokens.
-    let replayed = handle.status().last_index;
-    published.auth.tokens().ignore_up_to(replayed);
-    Ok(Opened {
-        handle,
-        group,
-        state,
-        log,
-        published,
-        leases: Arc::new(leases),
-        brokers: Arc::new(brokers),
-        wire,
-    })
-}
-
-fn group_config(config: &Config, origin: &ClusterOrigin) -> Result<consensus::Config, StartError> {
-    let new_instance = peer::random().map_err(StartError::Random)?;
-    Ok(consensus::Config {
-        node_id: config.node_id,
-        founding_voters: origin.founders.clone(),
-        joining: origin.joining,
-        new_instance: u128::from_be_bytes(new_instance),
-        cluster_id: origin.cluster_id,
-        heartbeat: config.raft.heartbeat,
-        election: config.raft.election,
-        // Keeps clusters that run side by side from holding their elections in step.
-        seed: origin.cluster_id,
-        proposals_count_max: config.limits.proposals_count_max,
-        proposals_bytes_max: config.limits.proposals_bytes_max,
-        command_bytes_max: config.limits.request_bytes_max,
-        log_retention_entries: config.raft.log_retention_entries,
-        log_retention_bytes: config.raft.log_retention_bytes,
-        tuning: consensus::Tuning::default(),
-    })
 }

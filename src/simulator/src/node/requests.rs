@@ -12,7 +12,7 @@ use crate::world::{Env, Event};
 use consensus::Role;
 use consensus::core::{MemberChange, Position, ProposalRefused, ReadOutcome, ReadRound};
 use consensus::payload::Encoder;
-use state::kv::{self, ReadFailure};
+use state::kv::ReadFailure;
 
 /// Maximum log writes in flight before proposals are held back.
 const WRITES_IN_FLIGHT_MAX: usize = 1;
@@ -326,7 +326,11 @@ impl Running {
             Request::Write(_) => return,
         };
         let applied = self.state.applied().index;
-        let response = match kv::range(&self.state.view(), request, usize::MAX) {
+        let response = match self
+            .published
+            .kv
+            .range(&self.state.view(), request, usize::MAX)
+        {
             Ok(response) => Ok(response),
             Err(ReadFailure::Refused(rejection)) => Err(rejection),
             Err(error) => {
