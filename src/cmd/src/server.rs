@@ -1,5 +1,6 @@
 //! Lifecycle of the server process: validate, bind, start logging, run the node until a signal or a failure, stop.
 
+mod memory;
 mod remedies;
 mod resource_limits;
 mod signals;
@@ -110,6 +111,9 @@ fn serve(effective: &Effective) -> u8 {
         effective.to_toml().trim_end()
     );
     log_settings_warnings(effective);
+    if let Some(sizes) = memory::apply_budget(&mut config, effective, memory::cgroup_limit()) {
+        log::info!("{sizes}");
+    }
     for lowered in resource_limits::lower(&mut config, resource_limits::raise_open_files()) {
         log::warn!("{lowered}");
     }

@@ -137,6 +137,8 @@ pub struct RaftConfig {
 /// Memory and disk limits of the stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageConfig {
+    /// The memory budget, which sizes the caches and queues that are not configured; 0 takes it from the cgroup.
+    pub memory_bytes: usize,
     /// Cache of uncompressed blocks, shared by all stores.
     pub block_cache_bytes: usize,
     /// Write buffer size of each column family of the state; see [`WRITE_BUFFER_BYTES_MAX`].
@@ -258,6 +260,7 @@ impl Default for RaftConfig {
 impl Default for StorageConfig {
     fn default() -> Self {
         StorageConfig {
+            memory_bytes: 0,
             block_cache_bytes: 64 * MIB,
             write_buffer_bytes: 32 * MIB,
             quota_bytes: 8192 * MIB as u64,

@@ -159,6 +159,8 @@ pub const KEYS: &[Key] = keys! {
     /// Maximum bytes of messages queued for one member; further ones are dropped and resent later.
     "raft.peer_queue_bytes" => number!(node.raft.peer_queue_bytes: usize, 1_048_576..=1_099_511_627_776),
 
+    /// Memory budget in MiB, which sizes the caches and queues that are not set; 0 takes 3/4 of the cgroup limit.
+    "storage.memory_mib" => mib!(node.storage.memory_bytes, 0..=16_777_216),
     /// Size of the block cache in MiB.
     "storage.block_cache_mib" => mib!(node.storage.block_cache_bytes, 1..=1_048_576),
     /// Write buffer of each column family in MiB; capped at 64.
