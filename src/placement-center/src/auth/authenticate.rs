@@ -84,7 +84,7 @@ impl AuthService {
     /// by the state that they read or change, and a member that cannot catch up must still respond.
     ///
     /// # Errors
-    /// As for [`AuthService::read_barrier`].
+    /// As for [`Raft::read_barrier`](crate::raft::Raft::read_barrier).
     async fn confirm_auth_disabled(
         &self,
         rule: Rule,

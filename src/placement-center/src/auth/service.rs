@@ -28,7 +28,7 @@ impl AuthService {
     /// Exchanges a name and password for a token that every member accepts.
     ///
     /// # Errors
-    /// [`Rejection::NotEnabled`], [`Rejection::AuthenticationFailed`], and as for [`AuthService::put`].
+    /// [`Rejection::NotEnabled`], [`Rejection::AuthenticationFailed`], and as for [`Raft::write`].
     pub(crate) async fn login(
         &self,
         name: String,
@@ -103,7 +103,7 @@ impl AuthService {
     /// Users and roles as of all changes that were acknowledged.
     ///
     /// # Errors
-    /// As for [`AuthService::read_barrier`], and [`Rejection::Loading`].
+    /// As for [`Raft::read_barrier`], and [`Rejection::Loading`].
     pub(crate) async fn read_users(&self, deadline: Deadline) -> Result<Arc<State>, ServiceError> {
         self.raft.read_barrier(deadline).await?;
         self.users()
@@ -165,7 +165,7 @@ impl AuthService {
     /// Changes users or roles, and records `what` in the audit log.
     ///
     /// # Errors
-    /// [`ServiceError::Auth`], and as for [`AuthService::put`].
+    /// [`ServiceError::Auth`], and as for [`Raft::write`].
     pub(crate) async fn change_users(
         &self,
         what: &str,

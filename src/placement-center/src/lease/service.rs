@@ -55,7 +55,7 @@ impl LeaseService {
     /// Grants a lease.
     ///
     /// # Errors
-    /// As for [`LeaseService::put`], and [`ServiceError::TooManyLeases`].
+    /// As for [`Raft::write`], and [`ServiceError::TooManyLeases`].
     pub(crate) async fn lease_grant(
         &self,
         request: LeaseGrantRequest,
@@ -87,7 +87,7 @@ impl LeaseService {
     /// Revokes a lease and deletes its keys.
     ///
     /// # Errors
-    /// As for [`LeaseService::put`].
+    /// As for [`Raft::write`].
     pub(crate) async fn lease_revoke(
         &self,
         id: i64,

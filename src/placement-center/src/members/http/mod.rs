@@ -1,6 +1,6 @@
 //! `/v1/members`: lists, adds, removes, promotes and demotes members, and checks whether one may be restarted.
 //!
-//! The handlers parse requests and audit changes; the [`Admin`] trait does the rest.
+//! The handlers parse requests and audit changes; the [`Admin`](super::Admin) trait does the rest.
 
 pub(crate) mod leader;
 

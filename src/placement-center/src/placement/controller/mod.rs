@@ -5,7 +5,7 @@
 //! 1. Any member accepts a broker's heartbeat in [`super::grpc`]; a follower forwards it ([`forwarded`]).
 //! 2. The leader renews the broker's lease in memory ([`Brokers::renew_leases`]). The lease counts from the last time a
 //!    quorum confirmed this leader ([`proof`]).
-//! 3. When heartbeats stop, the [`controller`] probes the broker's addresses ([`probe`]) and, once the lease has
+//! 3. When heartbeats stop, [`reconcile`] probes the broker's addresses ([`probe`]) and, once the lease has
 //!    expired, proposes to fence it. The expiry rules are in `crate::placement`.
 //! 4. The controller then proposes new leaders for the fenced broker's shards, at a limited rate ([`throttle`]).
 //!

@@ -64,7 +64,7 @@ impl PlacementService {
     ///
     /// # Errors
     /// [`ServiceError::Placement`] if the command is rejected, which changes nothing;
-    /// otherwise as for [`PlacementService::put`].
+    /// otherwise as for [`Raft::write`].
     pub(crate) async fn propose_placement(
         &self,
         command: &Command,

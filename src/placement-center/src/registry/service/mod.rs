@@ -32,7 +32,7 @@ impl RegistryService {
     ///
     /// # Errors
     /// [`ServiceError::Registry`] if the registry rejects the command, which changes nothing; otherwise as for
-    /// [`RegistryService::put`].
+    /// [`Raft::write`].
     pub(crate) async fn propose_registry(
         &self,
         command: &Command,
