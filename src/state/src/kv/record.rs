@@ -54,6 +54,7 @@ impl<'a> Record<'a> {
     }
 
     /// Decodes a record that must not be a tombstone.
+    #[inline]
     pub(super) fn decode(family: Family, bytes: &'a [u8]) -> Result<Self, Corruption> {
         Self::decode_version(family, bytes)?.ok_or(Corruption {
             family,
@@ -118,6 +119,7 @@ impl<'a> Record<'a> {
     }
 
     /// Builds the wire form. The caller passes `key` and `value` because it knows whether their memory can be shared.
+    #[inline]
     pub(super) fn to_key_value(self, key: Bytes, value: Bytes) -> KeyValue {
         KeyValue {
             key,
@@ -170,6 +172,7 @@ impl<'a> Change<'a> {
         out.put_slice(self.key);
     }
 
+    #[inline]
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, Corruption> {
         visited();
         let mut rest = bytes;
@@ -209,6 +212,7 @@ impl<'a> Change<'a> {
 }
 
 /// Decodes one non-negative varint.
+#[inline]
 pub(super) fn number(family: Family, bytes: &mut &[u8]) -> Result<i64, Corruption> {
     let number = decode_varint(bytes).map_err(|_| Corruption {
         family,
