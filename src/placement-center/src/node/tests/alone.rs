@@ -177,7 +177,7 @@ async fn cluster_watch_survives_election_and_ends_without_quorum() {
             }
         }
     };
-    timeout(TIMEOUT, stream).await.expect("told of the broker");
+    timeout(TIMEOUT, stream).await.expect("a broker event");
 
     for member in members {
         member.stop().await;

@@ -58,7 +58,7 @@ async fn replayed_hello_is_refused() {
     let between = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = between.local_addr().expect("bound").to_string();
     let listening = async {
-        let (mut inner, _) = between.accept().await.expect("somebody connects");
+        let (mut inner, _) = between.accept().await.expect("the caller connects");
         let mut outer = TcpStream::connect(&two.address).await.expect("it listens");
         let challenge = frame::read(&mut outer, 4096).await.expect("a frame");
         let challenge = challenge.expect("it speaks first");
@@ -71,7 +71,7 @@ async fn replayed_hello_is_refused() {
     let one = Pair::OldCaller.local(settings(1));
     let connecting = dial::connect(&address, &one, 2, Purpose::Messages);
     let (connected, hello) = tokio::join!(connecting, listening);
-    assert!(connected.is_err(), "nobody answered");
+    assert!(connected.is_err(), "no peer responded");
     assert_eq!(hello.kind, HELLO);
     let token = settings(1).token.expose().as_bytes().to_vec();
     assert!(
