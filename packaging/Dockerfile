@@ -1,0 +1,36 @@
+# From the repository's root: docker build --file packaging/Dockerfile --tag placement-center:0.1.0 .
+FROM rust:1.95-bookworm AS build
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends libclang-dev libprotobuf-dev protobuf-compiler \
+    && rm -rf /var/lib/apt/lists/*
+WORKDIR /source
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+    cargo install --locked --path src/cmd --root /programs \
+    && strip /programs/bin/*
+
+FROM debian:bookworm-slim
+# curl, jq and socat are for the scripts below.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends curl jq libstdc++6 socat \
+    && rm -rf /var/lib/apt/lists/* \
+    && useradd --uid 10001 --user-group --no-create-home --home-dir /var/lib/placement-center placement-center \
+    && install --directory --owner 10001 --group 10001 --mode 770 /var/lib/placement-center
+COPY --from=build /programs/bin/ /usr/local/bin/
+COPY packaging/container/member.sh /usr/local/bin/placement-member
+COPY packaging/container/prune.sh /usr/local/bin/placement-prune
+COPY packaging/container/backup.sh /usr/local/bin/placement-backup
+COPY packaging/container/log4rs.yaml /etc/placement-center/log4rs.yaml
+COPY LICENSE /usr/local/share/doc/placement-center/LICENSE
+ENV PLACEMENT_CENTER_ADDR=0.0.0.0
+ENV PLACEMENT_CENTER_METRICS_PORT=8973
+ENV PLACEMENT_CENTER_DATA_PATH=/var/lib/placement-center/data
+ENV PLACEMENT_CENTER_LOG_PATH=/var/lib/placement-center/logs
+ENV PLACEMENT_CENTER_LOG_CONFIG=/etc/placement-center/log4rs.yaml
+# Numeric, so that Kubernetes can verify runAsNonRoot.
+USER 10001:10001
+VOLUME /var/lib/placement-center
+EXPOSE 8871 8872 8971 8973
+HEALTHCHECK --interval=5s --timeout=6s --start-period=1m \
+    CMD ["curl", "--fail", "--silent", "--noproxy", "*", "http://127.0.0.1:8973/readyz"]
+CMD ["placement-center"]

@@ -1,0 +1,26 @@
+{{/* 45 characters leave room for "-backup" in a CronJob's name. */}}
+{{- define "placement-center.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) (contains .Chart.Name .Release.Name) -}}
+{{- .Values.fullnameOverride | default $name | trunc 45 | trimSuffix "-" -}}
+{{- end -}}
+
+{{/* The DNS name of the client Service. */}}
+{{- define "placement-center.host" -}}
+{{ include "placement-center.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{/* The DNS name of the headless Service, below which each pod has its own. */}}
+{{- define "placement-center.domain" -}}
+{{ include "placement-center.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{- define "placement-center.labels" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{/* Selects the members, and not the pods of Jobs. */}}
+{{- define "placement-center.memberLabels" -}}
+{{ include "placement-center.labels" . }}
+app.kubernetes.io/component: member
+{{- end -}}

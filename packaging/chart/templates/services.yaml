@@ -1,0 +1,30 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "placement-center.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "placement-center.labels" . | nindent 4 }}
+  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "placement-center.memberLabels" . | nindent 4 }}
+  ports:
+    - {name: grpc, port: 8871, targetPort: grpc, appProtocol: tcp}
+    - {name: http, port: 8971, targetPort: http, appProtocol: tcp}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "placement-center.name" . }}-members
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "placement-center.memberLabels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  # A member is ready only with a quorum, and needs the others' names to form one.
+  publishNotReadyAddresses: true
+  selector: {{- include "placement-center.memberLabels" . | nindent 4 }}
+  ports:
+    - {name: grpc, port: 8871, targetPort: grpc, appProtocol: tcp}
+    - {name: http, port: 8971, targetPort: http, appProtocol: tcp}
+    - {name: peer, port: 8872, targetPort: peer, appProtocol: tcp}
+    - {name: metrics, port: 8973, targetPort: metrics}

@@ -1,0 +1,48 @@
+#!/bin/bash
+# After a scale-down, removes the members SET-COUNT and above from the cluster. Changes nothing if there are none.
+# Usage: placement-prune SET COUNT
+set -euo pipefail
+
+readonly METRICS_PORT=8973
+# Enough for a pod's grace period and an election.
+readonly SECONDS_MAX=240
+
+if [[ $# -ne 2 || ! $2 =~ ^[1-9]$ ]]; then
+  sed -n 's/^# Usage: /usage: /p' "$0" >&2
+  exit 2
+fi
+set_name=$1 count=$2
+
+# Prints the id and the host of each member beyond the count.
+surplus() {
+  placement-ctl --output json member list | jq --raw-output --arg prefix "$set_name-" --argjson count "$count" '
+    .members[]
+    | (.peer_address | split(":")[0]) as $host
+    | select($host | startswith($prefix))
+    | select(($host | split(".")[0] | ltrimstr($prefix) | tonumber? // -1) >= $count)
+    | "\(.id) \($host)"'
+}
+
+# Fails if a surplus member is left.
+prune() {
+  local members id host
+  members=$(surplus) || return
+  [[ -n $members ]] || return 0
+  while read -r id host; do
+    # A member that is removed while it runs joins again.
+    if curl --silent --noproxy '*' --max-time 3 --output /dev/null "http://$host:$METRICS_PORT/livez"; then
+      echo "placement-prune: waiting for ${host%%.*} to stop" >&2
+      return 1
+    fi
+    placement-ctl member remove "$id" || return
+  done <<<"$members"
+}
+
+until prune; do
+  if ((SECONDS >= SECONDS_MAX)); then
+    echo "placement-prune: gave up after $SECONDS s; when the cause above is fixed, run: placement-prune $*" >&2
+    exit 1
+  fi
+  sleep 2
+done
+echo "the cluster has no member beyond $set_name-$((count - 1))"
