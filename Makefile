@@ -23,9 +23,10 @@ NEEDS_PACKAGES := --skip monitoring:: --skip zsh_and_fish
 NEXTEST = nice -n 10 $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TEST_FLAGS)) \
 	--test-threads $$((2 * $$(nproc)))
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
+SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
 
 .PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop \
-	test test-long corruption-test upgrade-test console-test installation-test api-test compat-test \
+	test test-long corruption-test upgrade-test console-test installation-test api-test compat-test chart-test \
 	fuzz check fix bench bench-control deny clean
 
 help: ## list the targets
@@ -103,6 +104,14 @@ compat-test: setup ## run kube-apiserver and RabbitMQ against three members; ins
 	@tests/compat/install.sh "$(abspath $(COMPAT_DIR))"
 	@$(CARGO) build $(TEST_FLAGS) --bins
 	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO) test $(TEST_FLAGS) --test compat -- --ignored --nocapture --test-threads 1
+
+chart-test: TARGET_DIR = $(or $(CARGO_TARGET_DIR),target)
+chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
+chart-test: setup ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes from conda-forge
+	@bin/setup.sh chart
+	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
+	@$(CARGO) build $(TEST_FLAGS) --bins
+	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TARGET_DIR)/$(PROFILE:dev=debug)" $(addprefix -k ,$(ARGS))
 
 fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/testing.md
 	@if ! $(CARGO) fuzz --version >/dev/null 2>&1; then \

@@ -57,6 +57,12 @@ missing_packages() {
     command -v chromium >/dev/null || echo chromium
     command -v chromedriver >/dev/null || echo chromium-driver
   fi
+  # `chart` adds the dependencies of `make chart-test`.
+  if [ "$wanted" = chart ]; then
+    command -v bwrap >/dev/null || echo bubblewrap
+    command -v jq >/dev/null || echo jq
+    command -v socat >/dev/null || echo socat
+  fi
   # `installation` adds the dependencies of `make installation-test`.
   if [ "$wanted" = installation ]; then
     command -v prometheus >/dev/null || echo prometheus
