@@ -107,7 +107,7 @@ compat-test: setup ## run kube-apiserver and RabbitMQ against three members; ins
 
 chart-test: TARGET_DIR = $(or $(CARGO_TARGET_DIR),target)
 chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
-chart-test: setup ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes from conda-forge
+chart-test: setup ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
 	@bin/setup.sh chart
 	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
 	@$(CARGO) build $(TEST_FLAGS) --bins

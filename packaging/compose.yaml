@@ -7,7 +7,7 @@ x-member: &member
   command: [placement-member, run]
   environment:
     MEMBER_COUNT: "3"
-    PLACEMENT_CENTER_CLUSTER_TOKEN: ${PLACEMENT_CENTER_CLUSTER_TOKEN:?set it to a secret such as the output of openssl rand -hex 32}
+    PLACEMENT_CENTER_CLUSTER_TOKEN: ${PLACEMENT_CENTER_CLUSTER_TOKEN:?generate one with openssl rand -hex 32}
     PLACEMENT_CENTER_INSECURE_LISTEN: "true"
   read_only: true
   cap_drop: [ALL]
