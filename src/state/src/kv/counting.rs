@@ -3,7 +3,9 @@
 
 use super::counts::{Visit, visit_page};
 use super::key::Span;
+use super::resident::Resident;
 use super::snapshot::Snapshot;
+use super::subtotals::Recorder;
 use super::{COUNT, CURRENT, visited};
 use std::ops::ControlFlow;
 use storage::{Cursor, Order, Read, Result};
@@ -20,18 +22,43 @@ pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>) -> Resu
 /// Counts the remaining keys of `cursor`, a forward scan of `CURRENT` that ends at `end`.
 pub(super) fn count_rest<R: Read>(
     snapshot: &Snapshot<'_, R>,
-    mut cursor: Cursor<'_>,
+    cursor: Cursor<'_>,
     end: Option<&[u8]>,
 ) -> Result<u64> {
     let Some((first, _)) = cursor.entry() else {
         return Ok(0);
     };
-    let first = first.to_vec();
+    let (first, mut recorder) = (first.to_vec(), Recorder::default());
+    let Some(Resident {
+        subtotals,
+        turnover,
+        ..
+    }) = snapshot.resident
+    else {
+        return sum_buckets(snapshot, cursor, &first, end, &mut recorder);
+    };
+    if let Some(suffix) = subtotals.suffix(&first, end, snapshot.revision, turnover) {
+        let before = sum_buckets(snapshot, cursor, &first, Some(&suffix.start), &mut recorder)?;
+        return Ok(before + suffix.keys);
+    }
+    let total = sum_buckets(snapshot, cursor, &first, end, &mut recorder)?;
+    subtotals.keep(&first, end, snapshot.revision, total, recorder);
+    Ok(total)
+}
+
+/// Counts the keys in `first..end`. `cursor` is at `first`, and ends no earlier than `end`.
+fn sum_buckets<R: Read>(
+    snapshot: &Snapshot<'_, R>,
+    mut cursor: Cursor<'_>,
+    first: &[u8],
+    end: Option<&[u8]>,
+    recorder: &mut Recorder,
+) -> Result<u64> {
     let mut total = 0;
     // The bucket whose end has not been seen yet, and the first bucket after the range.
     let mut open: Option<(Vec<u8>, u64)> = None;
     let mut next = None;
-    visit_buckets_from(snapshot.reader, &first, &mut |start, keys| {
+    visit_buckets_from(snapshot.reader, first, &mut |start, keys| {
         if end.is_some_and(|end| start >= end) {
             next = Some(start.to_vec());
             return Ok(ControlFlow::Break(()));
@@ -45,16 +72,17 @@ pub(super) fn count_rest<R: Read>(
             total += count_until(&mut cursor, Some(start))?;
             open = Some((start.to_vec(), keys));
         }
+        recorder.bucket(start, total);
         Ok(ControlFlow::Continue(()))
     })?;
     let Some((start, keys)) = open else {
-        return count_until(&mut cursor, None);
+        return count_until(&mut cursor, end);
     };
     if reaches(snapshot, end, next.as_deref())? {
         return Ok(total + keys);
     }
     cursor.seek(&start)?;
-    Ok(total + count_until(&mut cursor, None)?)
+    Ok(total + count_until(&mut cursor, end)?)
 }
 
 /// Visits the buckets that start at or after `first`, in order, until the visitor breaks.

@@ -33,6 +33,7 @@ mod select;
 mod skipped;
 mod snapshot;
 mod store;
+mod subtotals;
 mod sweep;
 mod turnover;
 mod txn;

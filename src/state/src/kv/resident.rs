@@ -2,6 +2,7 @@
 //! snapshot starts it afresh. Applying a command never reads it.
 
 use super::gaps::Gaps;
+use super::subtotals::Subtotals;
 use super::turnover::Turnover;
 
 /// Shared by the store and its readers. Each fact in it names its revisions, so it holds for a view of any age.
@@ -9,6 +10,7 @@ use super::turnover::Turnover;
 pub(super) struct Resident {
     pub(super) turnover: Turnover,
     pub(super) gaps: Gaps,
+    pub(super) subtotals: Subtotals,
 }
 
 impl Resident {
@@ -17,6 +19,7 @@ impl Resident {
         Resident {
             turnover: Turnover::new(revision, turnover_bytes_max),
             gaps: Gaps::default(),
+            subtotals: Subtotals::default(),
         }
     }
 }

@@ -362,3 +362,34 @@ fn count_in_a_transaction_includes_the_keys_it_created() {
         other => panic!("{other:?}"),
     }
 }
+
+#[test]
+fn page_costs_the_same_however_many_keys_follow_it() {
+    let cost = |keys: usize| {
+        let mut scene = Scene::new(keys);
+        scene.read(&first(5, 0));
+        scene.put([key("m/new", 0)]);
+        scene.delete([key("m", keys - 1), key("m", keys - 2)]);
+        let (response, rows) = scene.read(&RangeRequest {
+            key: key("m", 20).into(),
+            ..first(5, 0)
+        });
+        assert_eq!(response.count, keys as i64 - 21);
+        rows
+    };
+    let (short, long) = (cost(60), cost(600));
+    assert!(long <= short + 4, "{short} -> {long}");
+}
+
+#[test]
+fn older_view_corrects_the_subtotals_of_a_newer_one() {
+    let mut scene = Scene::new(60);
+    let older = scene.fixture.stores.state.view();
+    scene.put((60..70).map(|number| key("m", number)));
+    assert_eq!(scene.read(&first(1, 0)).0.count, 70);
+    let response = scene
+        .fixture
+        .published
+        .range(&older, &first(1, 0), usize::MAX);
+    assert_eq!(response.expect("a response").count, 60);
+}

@@ -81,3 +81,29 @@ fn tree_stays_balanced_with_sorted_inserts() {
     assert_eq!(index.ranges.check(), 0);
     assert!(index.keys.is_empty());
 }
+
+thread_local! {
+    /// Tree nodes that lookups have visited.
+    pub(super) static VISITED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+#[test]
+fn lookup_does_not_visit_the_watchers_of_other_keys() {
+    let cost = |watchers: u64| {
+        let mut index = Index::default();
+        for number in 0..watchers {
+            let start = Bytes::from(format!("{number:08}/"));
+            let end = Some(Bytes::from(format!("{number:08}0")));
+            index.insert(&Keys::Range { start, end }, WatcherId(number));
+        }
+        let mut found = Vec::new();
+        VISITED.set(0);
+        let key = format!("{:08}/key", watchers / 3);
+        index.find(key.as_bytes(), |id| found.push(id));
+        assert_eq!(found, [WatcherId(watchers / 3)]);
+        VISITED.get()
+    };
+    // Ten times the watchers make the tree three or four levels deeper, at up to two nodes each.
+    let (few, many) = (cost(1000), cost(10_000));
+    assert!(few > 0 && many <= few + 8, "{few} -> {many}");
+}

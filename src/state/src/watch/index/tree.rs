@@ -125,6 +125,8 @@ fn find(link: &Link, key: &[u8], found: &mut impl FnMut(WatcherId)) {
     let Some(node) = link else {
         return;
     };
+    #[cfg(test)]
+    super::tests::VISITED.set(super::tests::VISITED.get() + 1);
     let is_before = |end: &Option<Bytes>| end.as_ref().is_none_or(|end| key < end);
     if !is_before(&node.max_end) {
         return;
