@@ -50,6 +50,7 @@ pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> u8 {
+    memory::disable_huge_pages();
     let arguments = match args::parse(arguments, environment) {
         Ok(arguments) => arguments,
         Err(error) => {

@@ -1,4 +1,5 @@
-//! Sizes caches and queues from `storage.memory_mib`, or from the memory limit of the process's cgroup.
+//! Keeps the server's memory small: sizes caches and queues from `storage.memory_mib` or from the limit of the process's
+//! cgroup, and turns off huge pages.
 
 use std::fs;
 use std::path::Path;
@@ -10,6 +11,14 @@ const MIB: usize = 1 << 20;
 
 /// Cgroup v1 reports "no limit" as a number near 2^63.
 const LIMIT_MAX: usize = usize::MAX / 4;
+
+/// Turns off transparent huge pages for this process. The allocator touches its heaps sparsely, so they add about
+/// 45 MiB of resident memory, for no measurable saving of CPU time.
+pub fn disable_huge_pages() {
+    // A sandbox may refuse the call, which costs only memory.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
 
 /// The memory limit of this process, if it has one.
 pub fn cgroup_limit() -> Option<usize> {

@@ -14,6 +14,9 @@ use protocol::mvccpb::KeyValue;
 use storage::ApplyBatch;
 use storage::Result;
 
+/// Keys that a revision creates after this many changes are not cached: a bulk load would only evict the keys in use.
+const CACHED_CHANGES_MAX: i64 = if cfg!(test) { 1 } else { 8 };
+
 /// Writes one revision.
 pub(super) struct Writer<'w, 'b> {
     pub(super) store: &'w mut Store,
@@ -139,7 +142,10 @@ impl<'w, 'b> Writer<'w, 'b> {
             is_tombstone: false,
             replaced,
         });
-        self.store.cache.insert(&request.key, version);
+        // A key that did not exist is not in the cache, so leaving it out keeps the cache consistent.
+        if old.is_some() || self.next.sub <= CACHED_CHANGES_MAX {
+            self.store.cache.insert(&request.key, version);
+        }
         if old.is_none() {
             self.store.meta.keys += 1;
             let turnover = &self.store.resident.turnover;

@@ -114,14 +114,18 @@ impl RocksEngine {
     ///
     /// Syncing a growing file also commits its size and blocks to the file system journal, where it waits for unrelated
     /// writes; with 64 clients, that halved throughput. RocksDB recycles a file once its writes are flushed, so the
-    /// second switch reuses the first file. The filler goes to the unused default column family and is deleted again.
+    /// second switch reuses the first file. The deletes go to the unused default column family, which needs something to flush.
     fn preallocate_wal_files(&self) -> EngineResult<()> {
         let filler = vec![0; FILLER_BYTES];
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         for _ in 0..RECYCLED_LOG_FILES {
             for _ in 0..LOG_WRITE_BUFFER_BYTES / FILLER_BYTES {
-                self.db.put(FILLER_KEY, &filler)?;
+                // Log data goes only to the WAL, so it takes no memory.
+                let mut batch = WriteBatch::default();
+                batch.put_log_data(&filler);
+                batch.delete(FILLER_KEY);
+                self.db.write(batch)?;
             }
             // The sync makes the file system allocate the blocks now.
             self.db.delete_opt(FILLER_KEY, &synced)?;
@@ -214,7 +218,7 @@ impl RocksEngine {
     }
 
     fn batch(&self, changes: &Changes<'_>) -> WriteBatch {
-        let mut batch = WriteBatch::default();
+        let mut batch = WriteBatch::with_capacity_bytes(changes.iter().map(encoded_bytes).sum());
         // Changes are grouped by column family, so cache the last lookup.
         let mut current: Option<(Family, &ColumnFamily)> = None;
         let mut handle_of = |family: Family| match current {
@@ -297,6 +301,17 @@ impl RocksEngine {
         }
         Ok(bytes)
     }
+}
+
+/// The space that a change takes in a write batch, rounded up. Reserving it saves copying large values again.
+fn encoded_bytes(change: &Change<'_>) -> usize {
+    const HEADER_BYTES: usize = 32;
+    HEADER_BYTES
+        + match change {
+            Change::Put { key, value, .. } => key.len() + value.len(),
+            Change::Delete { key, .. } => key.len(),
+            Change::DeleteRange { from, to, .. } => from.len() + to.len(),
+        }
 }
 
 fn descriptors(

@@ -39,8 +39,9 @@ const METADATA_BLOCK_BYTES: usize = 4 << 10;
 /// About 1 % false positives, 1.25 bytes a key.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// Fraction of a write buffer used for its bloom filter. Most keys that a command looks up are not in the buffer, and
-/// the filter is cheaper than a search.
-const BUFFER_BLOOM_RATIO: f64 = 0.02;
+/// the filter is cheaper than a search. It is resident even in an empty buffer; a full one of 128-byte entries gets ten
+/// bits per key.
+const BUFFER_BLOOM_RATIO: f64 = 0.01;
 
 /// A scan that skips this many tombstones (one or two milliseconds of work) triggers a flush, which is needed to drop
 /// them. Queues, locks and elections delete keys just before the ones they read.
