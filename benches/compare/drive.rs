@@ -1,9 +1,6 @@
-//! Closed-loop load: each client has one operation in flight. Results cover a window that follows a warm-up.
+//! Drives clients and samples the server. Results cover a window that follows a warm-up.
 
 use std::fmt;
-use std::future::Future;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,21 +9,16 @@ use harness::client::{self, Kv};
 use harness::random::Random;
 use harness::usage::Usage;
 use hdrhistogram::Histogram;
-use protocol::etcdserverpb::request_op::Request;
-use protocol::etcdserverpb::{RequestOp, TxnRequest};
 use tokio::task::JoinSet;
+use tonic::transport::Channel;
 
-/// Size of the key space.
-pub const BENCH_KEYS: u64 = 10_000;
+use crate::data::{self, BENCH_KEYS};
 
-/// Size of every value.
-pub const VALUE_BYTES: usize = 256;
+/// Connections that many clients share.
+pub const CONNECTIONS: usize = 8;
 
 /// Largest latency a histogram records; far above any call deadline.
 const LATENCY_US_MAX: u64 = 120_000_000;
-
-/// Puts per seeding transaction. etcd accepts at most 128.
-const SEED_PUTS: u64 = 100;
 
 /// One measurement.
 #[derive(Clone, Copy, Debug, Default)]
@@ -123,37 +115,100 @@ pub fn histogram() -> Result<Histogram<u64>> {
     Histogram::new_with_max(LATENCY_US_MAX, 3).context("make a histogram")
 }
 
-/// Runs `operation` in `clients` closed loops over `connections`, spread round-robin across the members.
-pub async fn closed_loop<F, Running>(
+/// The clients of a workload. Each has at most one operation in flight.
+#[derive(Clone, Copy, Debug)]
+pub struct Clients {
+    /// Number of clients.
+    pub count: usize,
+    /// Connections that they share, spread round-robin across the members.
+    pub connections: usize,
+    /// Size of the key space that they draw from.
+    pub keys: u64,
+    /// Open loop: mean arrivals per second in all, whatever the responses do. `None` is a closed loop.
+    pub rate: Option<f64>,
+}
+
+impl Clients {
+    /// `count` clients in a closed loop.
+    pub const fn closed(count: usize) -> Self {
+        Self {
+            count,
+            connections: if count == 1 { 1 } else { CONNECTIONS },
+            keys: BENCH_KEYS,
+            rate: None,
+        }
+    }
+
+    /// Poisson arrivals at `rate` per second, from enough clients that they rarely wait for each other.
+    pub const fn open(rate: f64) -> Self {
+        Self {
+            rate: Some(rate),
+            ..Self::closed(512)
+        }
+    }
+}
+
+/// The inputs of one operation.
+#[derive(Debug)]
+pub struct Call {
+    /// The client's connection.
+    pub channel: Channel,
+    /// The client's number, from 0.
+    pub client: usize,
+    /// A random key.
+    pub key: Bytes,
+    /// Random bits, independent of the key.
+    pub draw: u64,
+}
+
+impl Call {
+    /// A key-value client on the connection.
+    pub fn kv(&self) -> Kv {
+        client::over(self.channel.clone())
+    }
+}
+
+/// Repeats `operation` in every client until the window ends. The first error ends the measurement.
+pub async fn measure<F, Running>(
     urls: &[String],
-    (clients, connections): (usize, usize),
+    clients: Clients,
     window: &Window,
     operation: F,
 ) -> Result<Sample>
 where
-    F: Fn(Kv, Bytes, u64) -> Running + Clone + Send + 'static,
-    Running: Future<Output = Result<(), tonic::Status>> + Send,
+    F: Fn(Call) -> Running + Clone + Send + 'static,
+    Running: Future<Output = Result<()>> + Send,
 {
     let mut channels = Vec::new();
-    for url in urls.iter().cycle().take(connections) {
-        channels.push(client::kv(url).await?);
+    for url in urls.iter().cycle().take(clients.connections) {
+        channels.push(client::connect(url).await?);
     }
     let mut tasks = JoinSet::new();
-    for number in 0..clients {
-        let kv = channels[number % connections].clone();
+    for client in 0..clients.count {
+        let channel = channels[client % channels.len()].clone();
         let (operation, start, end) = (operation.clone(), window.start, window.end);
         tasks.spawn(async move {
-            let mut random = Random::new(number as u64 + 1);
+            let mut random = Random::new(client as u64 + 1);
             let mut latency = histogram()?;
+            let mut due = Instant::now();
             loop {
-                let begin = Instant::now();
-                if begin >= end {
-                    return Ok::<_, anyhow::Error>(latency);
+                let mut begin = Instant::now();
+                if let Some(rate) = clients.rate {
+                    due += exponential(&mut random, clients.count as f64 / rate);
+                    begin = arrival(due.min(end)).await;
                 }
-                let draw = random.bits();
-                operation(kv.clone(), key(draw % BENCH_KEYS), draw >> 32).await?;
-                // Ignore operations that finish after the window.
-                if begin >= start && Instant::now() < end {
+                if begin >= end {
+                    return anyhow::Ok(latency);
+                }
+                operation(Call {
+                    channel: channel.clone(),
+                    client,
+                    key: data::key(random.below(clients.keys)),
+                    draw: random.bits(),
+                })
+                .await?;
+                // Ignore operations that finish outside the window.
+                if (start..end).contains(&Instant::now()) {
                     latency.record(begin.elapsed().as_micros() as u64)?;
                 }
             }
@@ -168,62 +223,18 @@ where
     Ok(window.sample(used, &latency, latency.len()))
 }
 
-/// The n-th key.
-pub fn key(number: u64) -> Bytes {
-    format!("/bench/{number:010}").into()
+/// An exponentially distributed interval.
+fn exponential(random: &mut Random, mean_seconds: f64) -> Duration {
+    let uniform = (random.bits() >> 11) as f64 / (1_u64 << 53) as f64;
+    Duration::from_secs_f64(mean_seconds * (1.0 - uniform).ln().abs())
 }
 
-/// An incompressible value.
-pub fn value(bytes: usize) -> Bytes {
-    Random::new(42).bytes(bytes).into()
-}
-
-/// Seeds the key space with sequential puts.
-///
-/// Deliberately slow, to be fair to etcd: it keeps the buffer of its largest write burst and copies it on every read,
-/// so reads are measured before any burst.
-pub async fn seed_sequentially(url: &str) -> Result<()> {
-    let mut kv = client::kv(url).await?;
-    let value = value(VALUE_BYTES);
-    for number in 0..BENCH_KEYS {
-        kv.put(client::put(key(number), value.clone()))
-            .await
-            .context("seed")?;
+/// Waits until `due`, and returns the instant from which latency counts. A request that a slow response has delayed
+/// is charged for the delay; the timer's own imprecision is not charged.
+async fn arrival(due: Instant) -> Instant {
+    if due <= Instant::now() {
+        return due;
     }
-    Ok(())
-}
-
-/// Seeds `keys` keys in batched transactions.
-pub async fn seed(url: &str, keys: u64) -> Result<()> {
-    const WRITERS: usize = 32;
-    let next = Arc::new(AtomicU64::new(0));
-    let value = value(VALUE_BYTES);
-    let mut tasks = JoinSet::new();
-    for _ in 0..WRITERS {
-        let (mut kv, next, value) = (client::kv(url).await?, Arc::clone(&next), value.clone());
-        tasks.spawn(async move {
-            loop {
-                let from = next.fetch_add(SEED_PUTS, Ordering::Relaxed);
-                if from >= keys {
-                    return Ok::<_, anyhow::Error>(());
-                }
-                let put = |number| client::put(key(number), value.clone());
-                let success = (from..keys.min(from + SEED_PUTS))
-                    .map(|number| RequestOp {
-                        request: Some(Request::RequestPut(put(number))),
-                    })
-                    .collect();
-                kv.txn(TxnRequest {
-                    success,
-                    ..TxnRequest::default()
-                })
-                .await
-                .context("seed")?;
-            }
-        });
-    }
-    while let Some(joined) = tasks.join_next().await {
-        joined.context("a writer panicked")??;
-    }
-    Ok(())
+    tokio::time::sleep_until(due.into()).await;
+    Instant::now()
 }

@@ -1,139 +1,170 @@
 //! Benchmarks this server against etcd with the same client code, machine and disk, in alternating order. Prints the
-//! medians of several rounds as a Markdown table. Without etcd, only this server is measured.
-//!
-//! `cargo bench --bench compare -- --quick` takes a minute; without flags it takes about fifteen.
+//! medians of several rounds as Markdown tables. Without etcd, only this server is measured.
 
+mod budget;
+mod chart;
+mod data;
 mod drive;
+mod large;
+mod operation;
 mod pipeline;
-mod restart;
 mod streams;
 mod subject;
 mod table;
 mod workload;
 
-use anyhow::{Context, Result};
-use clap::Parser;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use clap::builder::PossibleValuesParser;
+use clap::{Parser, value_parser};
 use harness::{Kind, binary};
 
-use subject::Subject;
-use table::Row;
-use workload::Workload;
+use subject::{Program, Subject};
+use table::{Both, Row, Run};
 
 /// What to measure and for how long.
 #[derive(Clone, Debug, Parser)]
 struct Flags {
-    /// Measure only operations whose name contains TEXT; repeatable
-    #[arg(long, value_name = "TEXT")]
+    /// Measure only these lines
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = line_names())]
     only: Vec<String>,
     /// Members per cluster; load is spread across them and their resource usage is summed
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=7))]
-    nodes: u64,
+    #[arg(long, value_delimiter = ',', default_value = "1", value_parser = value_parser!(u64).range(1..=7))]
+    nodes: Vec<u64>,
     /// Seconds of each measurement
-    #[arg(long, default_value_t = 5.0)]
+    #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Measurements of each operation; their median is printed
-    #[arg(long, default_value_t = 3)]
-    rounds: usize,
-    /// Keys in the store that is restarted
-    #[arg(long, default_value_t = 1_000_000)]
-    restart_keys: u64,
+    /// Measurements of each line; their median is printed
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// Sizes of the store for the lines `large` and `budget`
+    #[arg(
+        long,
+        alias = "restart-keys",
+        value_delimiter = ',',
+        default_value = "1000000"
+    )]
+    #[arg(value_parser = value_parser!(u64).range(1..))]
+    keys: Vec<u64>,
+    /// The etcd binary; by default the one on the PATH
+    #[arg(long, value_name = "FILE")]
+    etcd: Option<PathBuf>,
+    /// Write a chart of the CPU ratios to this SVG file
+    #[arg(long, value_name = "FILE", conflicts_with = "alone")]
+    chart: Option<PathBuf>,
     /// Smoke test: one short round on a small store
     #[arg(long)]
     quick: bool,
     /// Do not measure etcd
-    #[arg(long)]
+    #[arg(long, conflicts_with = "etcd")]
     alone: bool,
     /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
 }
 
+fn line_names() -> PossibleValuesParser {
+    let workloads = workload::ALL.iter().map(|(name, _)| *name);
+    PossibleValuesParser::new(workloads.chain(["large", "budget"]))
+}
+
 impl Flags {
     fn effective() -> Self {
-        let flags = Self::parse();
-        match flags.quick {
-            true => Self {
-                seconds: 1.0,
-                rounds: 1,
-                restart_keys: 50_000,
-                ..flags
-            },
-            false => flags,
+        let mut flags = Self::parse();
+        if flags.quick {
+            (flags.seconds, flags.rounds, flags.keys) = (1.0, 1, vec![50_000]);
         }
+        if !flags.alone && flags.etcd.is_none() {
+            flags.etcd = binary::installed("etcd");
+        }
+        flags
     }
 
     fn wants(&self, name: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|text| name.contains(text.as_str()))
+        self.only.is_empty() || self.only.iter().any(|wanted| wanted == name)
     }
 
-    fn kinds(&self) -> Vec<Kind> {
-        let etcd = !self.alone && binary::installed("etcd").is_some();
-        if !etcd {
-            println!("etcd is excluded or not installed: measuring placement-center only\n");
-        }
-        if etcd {
-            vec![Kind::Etcd, Kind::Center]
-        } else {
-            vec![Kind::Center]
-        }
+    fn programs(&self) -> Vec<Program> {
+        let etcd = self.etcd.clone().map(|path| Program {
+            kind: Kind::Etcd,
+            path: Some(path),
+        });
+        let center = Program {
+            kind: Kind::Center,
+            path: None,
+        };
+        etcd.into_iter().chain([center]).collect()
     }
 }
 
-fn main() -> Result<()> {
+#[tokio::main]
+async fn main() -> Result<()> {
     let flags = Flags::effective();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    let kinds = flags.kinds();
-    let mut rows = Vec::new();
-    for workload in Workload::all()
-        .into_iter()
-        .filter(|workload| flags.wants(workload.name()))
-    {
-        rows.push(Row::new(workload.name()));
-    }
-    for round in 0..flags.rounds.max(1) {
-        runtime.block_on(one_round(&flags, &kinds, round, &mut rows))?;
-    }
-    println!("{}", table::machine(flags.nodes));
-    print!("{}", table::operations(&rows, &kinds));
-    if flags.nodes == 1 && flags.wants("restart") {
-        let mut restarts = Vec::new();
-        for kind in &kinds {
-            restarts.push(runtime.block_on(restart::measure(*kind, &flags))?);
+    let can_draw = flags.chart.is_none() || flags.etcd.is_some();
+    ensure!(can_draw, "--chart needs etcd: install it, or pass --etcd");
+    println!(
+        "{}. Medians; in parentheses, ours / etcd.",
+        table::machine(flags.etcd.as_deref())?
+    );
+    let mut runs = Vec::new();
+    if workload::ALL.iter().any(|(name, _)| flags.wants(name)) {
+        for nodes in &flags.nodes {
+            let run = run(&flags, *nodes).await?;
+            print!("\n{}", table::workloads(&run));
+            runs.push(run);
         }
-        print!("\n{}", table::restarts(&restarts));
+    }
+    if let Some(file) = &flags.chart {
+        let written = std::fs::write(file, chart::cpu_ratios(&runs)?);
+        written.with_context(|| format!("write {}", file.display()))?;
+    }
+    if flags.wants("large") {
+        let mut stores = Vec::new();
+        for keys in &flags.keys {
+            for program in flags.programs() {
+                stores.push(large::measure(&program, *keys, &flags).await?);
+            }
+        }
+        print!("\n{}", table::large(&stores));
+    }
+    if flags.wants("budget") {
+        for keys in &flags.keys {
+            print!("\n{}", budget::measure(*keys).await?);
+        }
     }
     Ok(())
 }
 
-/// Measures every operation once, on fresh servers.
-async fn one_round(flags: &Flags, kinds: &[Kind], round: usize, rows: &mut [Row]) -> Result<()> {
-    let mut servers = Vec::new();
-    for kind in kinds {
-        let server = Subject::start(*kind, flags.nodes)?;
-        drive::seed_sequentially(&server.urls().await?[0]).await?;
-        servers.push(server);
-    }
-    let wanted = Workload::all()
-        .into_iter()
-        .filter(|workload| flags.wants(workload.name()));
-    for (number, workload) in wanted.enumerate() {
-        // Alternate the order, so that neither server always gets the warmer machine.
-        for turn in 0..servers.len() {
-            let index = (turn + round) % servers.len();
-            let server = &servers[index];
-            let sample = workload
-                .run(server, flags.seconds)
-                .await
-                .with_context(|| format!("{} on {}", workload.name(), server.kind.name()))?;
-            eprintln!(
-                "round {round}: {}: {}: {sample}",
-                workload.name(),
-                server.kind.name()
-            );
-            rows[number].add(server.kind, sample);
+/// Measures every wanted workload once per round, each round on fresh clusters.
+async fn run(flags: &Flags, nodes: u64) -> Result<Run> {
+    let wanted = || workload::ALL.iter().filter(|(name, _)| flags.wants(name));
+    let rows = wanted().map(|(name, _)| Row {
+        name,
+        samples: Both::default(),
+    });
+    let mut run = Run {
+        nodes,
+        rows: rows.collect(),
+        resident: Both::default(),
+    };
+    let mut programs = flags.programs();
+    for round in 0..flags.rounds {
+        // One cluster at a time, so that its background work never competes with the other.
+        for program in &programs {
+            let subject = Subject::start(program, nodes)?;
+            let fixture = subject.prepare().await?;
+            run.resident.add(subject.kind, subject.resident_bytes()?);
+            for ((name, workload), row) in wanted().zip(&mut run.rows) {
+                let line = format!("{name} on {}", subject.kind.name());
+                let sample = workload.run(&subject, fixture, flags.seconds).await;
+                let sample = sample.with_context(|| line.clone())?;
+                eprintln!("round {round}: {line}: {sample}");
+                row.samples.add(subject.kind, sample);
+            }
         }
+        // Neither server always gets the warmer machine.
+        programs.reverse();
     }
-    Ok(())
+    Ok(run)
 }

@@ -14,7 +14,8 @@ use protocol::placement::v1::{
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::drive::{self, BENCH_KEYS, Sample, VALUE_BYTES, Window};
+use crate::data::{self, BENCH_KEYS, VALUE_BYTES};
+use crate::drive::{self, Sample, Window};
 
 /// Operations per message. Larger batches gain little; smaller ones cost more frames and wake-ups.
 const MESSAGE_OPERATIONS: usize = 64;
@@ -80,14 +81,13 @@ async fn send(
     slots: Arc<Semaphore>,
     end: Instant,
 ) -> Result<()> {
-    let value = drive::value(VALUE_BYTES);
     let mut random = Random::new(7);
     while Instant::now() < end {
         slots.acquire().await?.forget();
         let operations = (0..MESSAGE_OPERATIONS)
             .map(|_| SetRequest {
-                key: drive::key(random.below(BENCH_KEYS)),
-                value: value.clone(),
+                key: data::key(random.below(BENCH_KEYS)),
+                value: data::value(VALUE_BYTES, random.bits()),
                 expected_mod_revision: None,
             })
             .map(|set| Operation {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use harness::client;
+use harness::random::Random;
 use hdrhistogram::Histogram;
 use prost::Message;
 use protocol::WatchResponse;
@@ -22,6 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::data;
 use crate::drive::{self, Sample, Window};
 
 /// Prefix of the watched keys.
@@ -187,11 +189,10 @@ impl Reader {
 
 /// A value that starts with the current timestamp.
 fn timestamped_value(started: Instant) -> Bytes {
-    let mut value = (started.elapsed().as_micros() as u64)
-        .to_be_bytes()
-        .to_vec();
-    value.resize(WATCHED_VALUE_BYTES, b'x');
-    value.into()
+    let now = started.elapsed().as_micros() as u64;
+    let time = now.to_be_bytes();
+    let rest = data::value(WATCHED_VALUE_BYTES - time.len(), Random::new(now).bits());
+    [&time[..], &rest].concat().into()
 }
 
 fn timestamp_of(event: Bytes) -> Result<Duration> {

@@ -1,9 +1,35 @@
 //! The system under test: a placement-center or etcd cluster.
 
+use std::path::PathBuf;
+use std::time::Duration;
+
 use anyhow::{Context, Result};
+use harness::usage::Usage;
 use harness::{Cluster, Kind, client, cluster};
-use protocol::etcdserverpb::StatusRequest;
+use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
+use protocol::etcdserverpb::{LeaseGrantRequest, StatusRequest};
+
+use crate::data::{self, BENCH_KEYS};
+use crate::operation::Fixture;
+
+/// Lease TTL in seconds; longer than any round.
+const TTL: i64 = 36_000;
+
+/// A server counts as idle once it uses less than a tenth of a core for this long.
+const IDLE_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Intervals to wait for that at most.
+const IDLE_INTERVALS_MAX: usize = 400;
+
+/// A server implementation.
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// Which one.
+    pub kind: Kind,
+    /// Its binary, if it is not the default one.
+    pub path: Option<PathBuf>,
+}
 
 /// A running cluster, stopped on drop.
 #[derive(Debug)]
@@ -15,13 +41,34 @@ pub struct Subject {
 
 impl Subject {
     /// Starts `size` members on fresh directories and waits until they serve.
-    pub fn start(kind: Kind, size: u64) -> Result<Self> {
+    pub fn start(program: &Program, size: u64) -> Result<Self> {
+        let kind = program.kind;
         let cluster = Cluster::start(cluster::Plan {
             kind,
             size,
+            program: program.path.clone(),
             ..cluster::Plan::default()
         })?;
         Ok(Self { kind, cluster })
+    }
+
+    /// Loads the keys and grants a lease. Uses one writer, because etcd 3.4 keeps the buffer of its largest burst of
+    /// writes and copies it on every read.
+    pub async fn prepare(&self) -> Result<Fixture> {
+        let url = &self.urls().await?[0];
+        data::load(url, BENCH_KEYS, 1).await?;
+        let loaded = client::revision(&mut client::kv(url).await?).await?;
+        let mut leases = LeaseClient::new(client::connect(url).await?);
+        let grant = LeaseGrantRequest { ttl: TTL, id: 0 };
+        let lease = leases.lease_grant(grant).await?.into_inner().id;
+        Ok(Fixture { loaded, lease })
+    }
+
+    /// Mean resident memory of a member, in bytes.
+    pub fn resident_bytes(&self) -> Result<f64> {
+        let pids = self.pids()?;
+        let each = pids.iter().map(|pid| Ok(Usage::of(*pid)?.resident_bytes));
+        Ok(each.sum::<Result<u64>>()? as f64 / pids.len() as f64)
     }
 
     /// Member URLs, leader first, so that the election result does not decide whether a single client's writes are
@@ -45,4 +92,16 @@ impl Subject {
         let ids = self.cluster.ids().into_iter();
         ids.map(|id| Ok(self.cluster.member(id)?.pid())).collect()
     }
+}
+
+/// Waits until the process has finished its background work, such as compactions.
+pub async fn idle(pid: u32) -> Result<()> {
+    for _ in 0..IDLE_INTERVALS_MAX {
+        let before = Usage::of(pid)?.cpu;
+        tokio::time::sleep(IDLE_INTERVAL).await;
+        if Usage::of(pid)?.cpu - before < IDLE_INTERVAL / 10 {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("the server does not become idle")
 }

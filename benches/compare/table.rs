@@ -1,142 +1,147 @@
-//! Formats medians and ratios as Markdown.
+//! Collects samples, and formats medians and ratios as Markdown.
 
 use std::fmt::Write as _;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
+use anyhow::{Context, Result};
 use harness::Kind;
 
 use crate::drive::Sample;
-use crate::restart::Restarts;
+use crate::large::Large;
 
-/// The samples of one operation.
+/// Measurements of both servers.
+#[derive(Debug, Default)]
+pub struct Both<T> {
+    etcd: Vec<T>,
+    center: Vec<T>,
+}
+
+impl<T> Both<T> {
+    /// Records one measurement.
+    pub fn add(&mut self, kind: Kind, measured: T) {
+        match kind {
+            Kind::Etcd => self.etcd.push(measured),
+            Kind::Center => self.center.push(measured),
+        }
+    }
+
+    /// Our median divided by etcd's; `None` without a figure for etcd.
+    pub fn ratio(&self, figure: impl Fn(&T) -> f64) -> Option<f64> {
+        let etcd = middle(&self.etcd, &figure);
+        (etcd > 0.0).then(|| middle(&self.center, &figure) / etcd)
+    }
+
+    /// Our median, and in parentheses its ratio to etcd's.
+    fn cell(&self, decimals: usize, figure: impl Fn(&T) -> f64) -> String {
+        let ours = middle(&self.center, &figure);
+        match self.ratio(figure) {
+            Some(ratio) => format!("{ours:.decimals$} ({ratio:.2}x)"),
+            None => format!("{ours:.decimals$}"),
+        }
+    }
+}
+
+/// The samples of one workload.
 #[derive(Debug)]
 pub struct Row {
-    name: &'static str,
-    etcd: Vec<Sample>,
-    center: Vec<Sample>,
+    /// The workload's name.
+    pub name: &'static str,
+    /// One sample per round and server.
+    pub samples: Both<Sample>,
 }
 
-impl Row {
-    /// An empty row.
-    pub fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            etcd: Vec::new(),
-            center: Vec::new(),
-        }
-    }
-
-    /// Records one sample.
-    pub fn add(&mut self, kind: Kind, sample: Sample) {
-        match kind {
-            Kind::Etcd => self.etcd.push(sample),
-            Kind::Center => self.center.push(sample),
-        }
-    }
+/// All rounds with one cluster size.
+#[derive(Debug)]
+pub struct Run {
+    /// Members per cluster.
+    pub nodes: u64,
+    /// The workloads, in order.
+    pub rows: Vec<Row>,
+    /// Resident bytes per member, once the keys are loaded.
+    pub resident: Both<f64>,
 }
 
-/// Describes the machine and the setup.
-pub fn machine(nodes: u64) -> String {
+/// Describes the machine, and the version of `etcd`.
+pub fn machine(etcd: Option<&Path>) -> Result<String> {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let etcd = Command::new("etcd").arg("--version").output().ok();
-    let etcd = etcd.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    let etcd = etcd
-        .as_deref()
-        .and_then(|text| text.lines().next())
-        .unwrap_or("no etcd");
-    format!(
-        "Clusters of {nodes}, {cores} cores shared with the load, Linux {}, {etcd}, values of 256 bytes, medians.\n",
-        kernel.trim().split('-').next().unwrap_or_default()
-    )
-}
-
-/// The table of operations.
-pub fn operations(rows: &[Row], kinds: &[Kind]) -> String {
-    let mut out = String::from(
-        "| operation | server | ops/s | p50 ms | p99 ms | CPU us/op | written B/op |\n",
-    );
-    out.push_str("|---|---|--:|--:|--:|--:|--:|\n");
-    for row in rows {
-        let (etcd, center) = (median(&row.etcd), median(&row.center));
-        for (kind, sample) in [(Kind::Etcd, etcd), (Kind::Center, center)] {
-            if let Some(sample) = sample {
-                line(&mut out, row.name, kind.name(), &sample);
-            }
-        }
-        if let (Some(etcd), Some(center), true) = (etcd, center, kinds.len() == 2) {
-            let ratio = |ours: f64, theirs: f64| format!("{:.2}x", ours / theirs.max(1e-9));
-            let _infallible = writeln!(
-                out,
-                "| {} | **ours / etcd** | {} | {} | {} | {} | {} |",
-                row.name,
-                ratio(center.rate, etcd.rate),
-                ratio(center.p50_us as f64, etcd.p50_us as f64),
-                ratio(center.p99_us as f64, etcd.p99_us as f64),
-                ratio(center.cpu_us, etcd.cpu_us),
-                if etcd.written < 1.0 {
-                    "-".into()
-                } else {
-                    ratio(center.written, etcd.written)
-                },
-            );
-        }
+    let kernel = kernel.trim().split('-').next().unwrap_or_default();
+    let mut text = format!("{cores} cores shared with the load, Linux {kernel}");
+    if let Some(etcd) = etcd {
+        let output = Command::new(etcd).arg("--version").output();
+        let output = output.with_context(|| format!("run {}", etcd.display()))?;
+        let version = String::from_utf8_lossy(&output.stdout);
+        write!(text, ", {}", version.lines().next().unwrap_or_default())?;
     }
-    out
+    Ok(text)
 }
 
-fn line(out: &mut String, name: &str, server: &str, sample: &Sample) {
-    let milliseconds = |us: u64| us as f64 / 1000.0;
-    let _infallible = writeln!(
-        out,
-        "| {name} | {server} | {:.0} | {:.2} | {:.2} | {:.1} | {:.0} |",
-        sample.rate,
-        milliseconds(sample.p50_us),
-        milliseconds(sample.p99_us),
-        sample.cpu_us,
-        sample.written,
+/// The table of workloads.
+pub fn workloads(run: &Run) -> String {
+    let mut out = format!(
+        "| {} member(s) | CPU us/op | ops/s | p50 ms | p99 ms | written B/op |\n|---|--:|--:|--:|--:|--:|\n",
+        run.nodes
     );
-}
-
-/// The table of restarts.
-pub fn restarts(restarts: &[Restarts]) -> String {
-    let mut out = String::from(
-        "| restart | server | fill s | after kill -9: s | MiB | after clean stop: s | MiB |\n",
-    );
-    out.push_str("|---|---|--:|--:|--:|--:|--:|\n");
-    for of in restarts {
-        let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
+    for Row { name, samples } in &run.rows {
         let _infallible = writeln!(
             out,
-            "| {} keys of 256 B | {} | {:.1} | {:.2} | {:.0} | {:.2} | {:.0} |",
-            of.keys,
-            of.kind.name(),
-            of.seeded.as_secs_f64(),
-            of.after_kill.took.as_secs_f64(),
-            mib(of.after_kill.resident_bytes),
-            of.after_stop.took.as_secs_f64(),
-            mib(of.after_stop.resident_bytes),
+            "| `{name}` | {} | {} | {} | {} | {:.0} |",
+            samples.cell(1, |sample| sample.cpu_us),
+            samples.cell(0, |sample| sample.rate),
+            samples.cell(2, |sample| sample.p50_us as f64 / 1000.0),
+            samples.cell(2, |sample| sample.p99_us as f64 / 1000.0),
+            middle(&samples.center, |sample| sample.written),
+        );
+    }
+    let resident = run.resident.cell(0, |bytes| mib(*bytes));
+    out + &format!("\nResident MiB per member with the keys loaded: {resident}.\n")
+}
+
+/// The table of large stores.
+pub fn large(stores: &[Large]) -> String {
+    let mut out = String::from(
+        "| keys | server | load s | start after kill -9: s | MiB | after a clean stop: s | MiB \
+         | get: CPU us | page: CPU us |\n|--:|---|--:|--:|--:|--:|--:|--:|--:|\n",
+    );
+    for store in stores {
+        let _infallible = writeln!(
+            out,
+            "| {} | {} | {:.1} | {:.2} | {:.0} | {:.2} | {:.0} | {:.0} | {:.0} |",
+            store.keys,
+            store.kind.name(),
+            store.load.as_secs_f64(),
+            store.after_kill.took.as_secs_f64(),
+            mib(store.after_kill.resident_bytes as f64),
+            store.after_stop.took.as_secs_f64(),
+            mib(store.after_stop.resident_bytes as f64),
+            store.get.cpu_us,
+            store.page.cpu_us,
         );
     }
     out
 }
 
+/// Converts bytes to MiB.
+pub fn mib(bytes: f64) -> f64 {
+    bytes / f64::from(1 << 20)
+}
+
 /// The median of each statistic, taken independently.
-fn median(samples: &[Sample]) -> Option<Sample> {
-    if samples.is_empty() {
-        return None;
+pub fn median(samples: &[Sample]) -> Sample {
+    Sample {
+        rate: middle(samples, |sample| sample.rate),
+        p50_us: middle(samples, |sample| sample.p50_us as f64) as u64,
+        p99_us: middle(samples, |sample| sample.p99_us as f64) as u64,
+        cpu_us: middle(samples, |sample| sample.cpu_us),
+        written: middle(samples, |sample| sample.written),
     }
-    let middle = |statistic: fn(&Sample) -> f64| {
-        let mut values: Vec<f64> = samples.iter().map(statistic).collect();
-        values.sort_by(f64::total_cmp);
-        values[values.len() / 2]
-    };
-    Some(Sample {
-        rate: middle(|sample| sample.rate),
-        p50_us: middle(|sample| sample.p50_us as f64) as u64,
-        p99_us: middle(|sample| sample.p99_us as f64) as u64,
-        cpu_us: middle(|sample| sample.cpu_us),
-        written: middle(|sample| sample.written),
-    })
+}
+
+/// The median of one figure; 0 if there are no measurements.
+fn middle<T>(measured: &[T], figure: impl Fn(&T) -> f64) -> f64 {
+    let mut values: Vec<f64> = measured.iter().map(figure).collect();
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied().unwrap_or_default()
 }

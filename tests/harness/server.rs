@@ -62,7 +62,7 @@ pub struct Options {
     pub member: Option<Member>,
     /// Give it a wall clock that [`Server::clock`] controls.
     pub clock: bool,
-    /// Another build of the placement center to run, such as a released one.
+    /// Another binary to run, such as a released placement center or a newer etcd.
     pub program: Option<PathBuf>,
 }
 
@@ -309,13 +309,17 @@ fn spawn(kind: Kind, dir: &Path, options: &Options, ports: Ports) -> Result<Proc
             }
             command
         }
-        Kind::Etcd => etcd_command(dir, options.member.as_ref(), ports)?,
+        Kind::Etcd => etcd_command(dir, options, ports)?,
     };
     Process::spawn(kind.name(), command, &output_file(dir))
 }
 
-fn etcd_command(dir: &Path, member: Option<&Member>, ports: Ports) -> Result<Command> {
-    let program = binary::require("etcd")?;
+fn etcd_command(dir: &Path, options: &Options, ports: Ports) -> Result<Command> {
+    let member = options.member.as_ref();
+    let program = match &options.program {
+        Some(program) => program.clone(),
+        None => binary::require("etcd")?,
+    };
     let client = format!("http://127.0.0.1:{}", ports.grpc);
     let peer = format!("http://127.0.0.1:{}", ports.peer);
     let name = format!("node{}", member.map_or(1, |member| member.node_id));
@@ -348,6 +352,8 @@ fn etcd_command(dir: &Path, member: Option<&Member>, ports: Ports) -> Result<Com
             &peer,
         ])
         .args(["--initial-cluster", &initial_members, "--logger", "zap"])
+        // The center's default quota.
+        .args(["--quota-backend-bytes", "8589934592"])
         .args(["--log-outputs", "stderr"]);
     Ok(command)
 }
