@@ -59,10 +59,10 @@ server='' responder=''
 is_stopping=false
 last_report=''
 
-has_data() { [[ -e $data/identity ]]; }
+has_identity() { [[ -e $data/identity ]]; }
 
-# A retired directory proves that a cluster exists, and may be its last copy.
-is_empty() { ! has_data && [[ ! -e $retired ]]; }
+# A retired directory, or one that lost its identity, may be the last copy of a cluster.
+is_empty() { [[ ! -e $data && ! -e $retired ]]; }
 
 # Logs what this member waits for, unless that is unchanged.
 report() {
@@ -135,7 +135,7 @@ remove_predecessor() {
 }
 
 prepare_join() {
-  if has_data; then
+  if [[ -e $data ]]; then
     say "moving the rejected data directory to $retired"
     rm -rf "$retired"
     mv "$data" "$retired"
@@ -155,7 +155,7 @@ await_cluster() {
   fi
   while true; do
     survey
-    if $was_empty && has_data; then
+    if $was_empty && has_identity; then
       say "starting from the restored backup"
     elif [[ -n $ready ]]; then
       prepare_join "$ready"
@@ -176,7 +176,7 @@ obstacle() {
   if ((${#undecided[@]} > 0)); then
     echo "no member serves, and these may have data: ${undecided[*]}"
   elif ! is_empty; then
-    echo "no member serves, and this volume has data that a cluster rejected"
+    echo "no member serves, and the data on this volume was rejected or has no identity"
   elif $may_bootstrap; then
     echo "every volume is empty, and $set_name-0 bootstraps the cluster"
   else
@@ -195,7 +195,8 @@ stop() {
 
 # Runs the server and sets `status` to its exit code.
 serve() {
-  local flags=("$@")
+  local flags=("$@") is_new=true
+  [[ ! -e $data ]] || is_new=false
   if [[ -e $force_request ]]; then
     rm "$force_request"
     sync "$volume"
@@ -209,11 +210,15 @@ serve() {
     wait "$server" || status=$?
   done
   server=''
+  # What a failed join leaves behind holds nothing.
+  if $is_new && ! has_identity; then
+    rm -rf "$data"
+  fi
 }
 
 run() {
   trap stop TERM INT
-  if ! has_data; then
+  if ! has_identity; then
     # Report a bad configuration now, not after the wait.
     placement-center --check-config "$@" >/dev/null
     await_cluster
@@ -222,7 +227,7 @@ run() {
     serve "$@"
     if $is_stopping; then
       exit "$status"
-    elif ((status == NO_MEMBER)) || { ((status == FAILED)) && ! has_data; }; then
+    elif ((status == NO_MEMBER)) || { ((status == FAILED)) && ! has_identity; }; then
       # Rejected, or the join failed. The pause also makes the next id a new one.
       sleep 2
       await_cluster
@@ -248,8 +253,7 @@ restore() {
   placement-ctl snapshot restore "$work/backup" --data-path "$work/data" --node-id "$id" \
     --cluster-name "$PLACEMENT_CENTER_CLUSTER_NAME" --nodes "$id=$host:$PEER_PORT" "$@"
   save_settings "$id"
-  rm -rf "$data"
-  mv "$work/data" "$data"
+  mv --no-target-directory "$work/data" "$data"
   sync "$volume"
 }
 

@@ -16,6 +16,10 @@ TOKEN = {"PLACEMENT_CENTER_CLUSTER_TOKEN": "a-token-for-tests-only"}
 VOLUME = "/var/lib/placement-center"
 
 
+def resolved_services() -> dict[str, Json]:
+    return dict(json.loads(run(*CONFIG, env={**os.environ, **TOKEN}))["services"])
+
+
 class Compose(unittest.TestCase):
     def setUp(self) -> None:
         self.work = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="compose-test-")))
@@ -48,7 +52,7 @@ class Compose(unittest.TestCase):
             run(*CONFIG, env={"PATH": os.environ["PATH"]})
 
     def test_three_members_survive_a_lost_volume(self) -> None:
-        services: dict[str, Json] = json.loads(run(*CONFIG, env={**os.environ, **TOKEN}))["services"]
+        services = resolved_services()
         containers = {name: self.start(name, service) for name, service in services.items()}
         self.await_health(*containers.values())
         writer = Writer(lambda: list(self.addresses.values()))
@@ -66,8 +70,39 @@ class Compose(unittest.TestCase):
         members = json.loads(containers["center-0"].execute("placement-ctl", "--output=json", "member", "list"))
         self.assertEqual(sorted(member["alias"] for member in members["members"]), sorted(services))
 
+    def test_member_without_a_login_names_the_command_that_lets_it_join(self) -> None:
+        services = resolved_services()
+        first, _, last = containers = [self.start(name, service) for name, service in services.items()]
+        self.await_health(*containers)
+        password = f"{VOLUME}/password"
+        first.execute("tee", password, stdin=b"a-password-for-tests-only")
+        first.execute("placement-ctl", "user", "add", "root", f"--new-password-file={password}")
+        first.execute("placement-ctl", "user", "grant", "root", "root")
+        first.execute("placement-ctl", "access", "restrict", "--yes")
+
+        last.stop(grace_seconds=0)
+        shutil.rmtree(self.work / "center-2")
+        last = self.start("center-2", services["center-2"])
+        until("a refused join", lambda: "no member accepted the join request" in last.log())
+        self.assertIn("run: placement-ctl member remove center-2", last.log())
+        first.execute("placement-ctl", "--user=root", f"--password-file={password}", "member", "remove", "center-2")
+        self.await_health(last)
+
+    def test_directory_without_an_identity_is_not_taken_for_empty(self) -> None:
+        service = resolved_services()["center-0"]
+        service["environment"]["MEMBER_COUNT"] = "1"
+        container = self.start("center-0", service)
+        self.await_health(container)
+        container.stop(grace_seconds=60)
+        (self.work / "center-0/data/identity").unlink()
+
+        container = self.start("center-0", service)
+        self.assertIn("has no identity", until("its decision", container.log))
+        self.assertTrue((self.work / "center-0/data/raft").exists())
+        self.assertEqual(container.stop(grace_seconds=60), 0)
+
     def test_bad_configuration_ends_a_member_before_it_waits(self) -> None:
-        service = json.loads(run(*CONFIG, env={**os.environ, **TOKEN}))["services"]["center-1"]
+        service = resolved_services()["center-1"]
         container = self.start("center-1", service | {"command": [*service["command"], "--raft-election-ms=1"]})
         self.assertEqual(until("its exit", container.exit_code), 2)
         self.assertIn("raft.election_ms", container.log())
