@@ -21,6 +21,10 @@ pub(crate) enum Profile {
 
 /// Also the size of a WAL file. All WAL files are preallocated on open, which takes a moment.
 pub(super) const LOG_WRITE_BUFFER_BYTES: usize = 16 << 20;
+/// A write buffer grows by blocks of these sizes. The allocator is slower to reuse RocksDB's default blocks of 1 MiB,
+/// which raised the peak memory of a bulk load by 30 MiB.
+const LOG_ARENA_BLOCK_BYTES: usize = 256 << 10;
+const STATE_ARENA_BLOCK_BYTES: usize = 64 << 10;
 /// Two: one being written, one being flushed. More would only hide a disk that is too slow.
 const WRITE_BUFFERS_MAX: i32 = 2;
 /// Flush and compaction threads together; the target machine has two cores and serves meanwhile.
@@ -114,6 +118,7 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
             // Short-lived and already compact: compression would cost CPU on every flush.
             options.set_compression_type(DBCompressionType::None);
             options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
+            options.set_arena_block_size(LOG_ARENA_BLOCK_BYTES);
         }
         Profile::State { write_buffer_bytes } => {
             table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
@@ -122,6 +127,7 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
             options.set_memtable_prefix_bloom_ratio(BUFFER_BLOOM_RATIO);
             options.set_compression_type(DBCompressionType::Lz4);
             options.set_write_buffer_size(*write_buffer_bytes);
+            options.set_arena_block_size(STATE_ARENA_BLOCK_BYTES);
         }
     }
     options.set_block_based_table_factory(&table);
