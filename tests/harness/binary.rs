@@ -9,7 +9,8 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
 /// Binaries that tests start, relative to the profile directory.
-const PROGRAMS: [&str; 5] = [
+const PROGRAMS: [&str; 6] = [
+    "placement-agent",
     "placement-center",
     "placement-ctl",
     "examples/broker",
@@ -25,6 +26,11 @@ pub fn placement_center() -> Result<PathBuf> {
 /// The command line client: `PLACEMENT_CTL_BIN` when set, else the build of this workspace.
 pub fn placement_ctl() -> Result<PathBuf> {
     named("PLACEMENT_CTL_BIN", "placement-ctl")
+}
+
+/// The sidecar: `PLACEMENT_AGENT_BIN` when set, else the build of this workspace.
+pub fn placement_agent() -> Result<PathBuf> {
+    named("PLACEMENT_AGENT_BIN", "placement-agent")
 }
 
 /// An example program of this workspace.

@@ -6,7 +6,7 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 13] = [
+const DIRECTION: [(&str, &[&str]); 14] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
@@ -33,7 +33,8 @@ const DIRECTION: [(&str, &[&str]); 13] = [
         &["consensus", "protocol", "registry", "scheduler", "storage"],
     ),
     ("ctl", &["network", "placement-center", "protocol", "state"]),
-    ("cmd", &["ctl", "placement-center"]),
+    ("agent", &["placement-client"]),
+    ("cmd", &["agent", "ctl", "placement-center"]),
     (
         "simulator",
         &[

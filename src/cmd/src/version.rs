@@ -1,4 +1,4 @@
-//! The version stamped into both binaries at build time.
+//! The version stamped into the binaries at build time.
 
 /// Version and git revision, for example `0.1.0 (1a2b3c4)`.
 pub fn text() -> String {

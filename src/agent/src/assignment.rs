@@ -1,0 +1,97 @@
+//! What the center wants of this broker for one shard, taken from the layout. Pure.
+
+use crate::records::Record;
+use placement_client::cluster::{IsrMember, Layout, NodeState, Shard};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The name by which the program knows a shard. Displays as `GROUP/NUMBER`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ShardName {
+    pub group: String,
+    pub number: u32,
+}
+
+impl fmt::Display for ShardName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.group, self.number)
+    }
+}
+
+/// A shard that has a replica on this broker.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Assignment {
+    pub record: Record,
+    pub shard: Shard,
+    pub min_isr: usize,
+    /// Whether this registration is the leader. It also needs the lease.
+    pub leads: bool,
+    /// The other brokers that have a replica, learners included.
+    pub peers: BTreeMap<u32, Peer>,
+}
+
+/// Another broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// Its node epoch.
+    pub epoch: u64,
+    /// Its first address, or empty.
+    pub address: String,
+    /// Whether it may be in an ISR.
+    pub is_live: bool,
+    /// Whether it is shutting down, and so may not join one.
+    pub is_stopping: bool,
+}
+
+impl Assignment {
+    /// The assignments of broker `me`, by name.
+    pub fn all(layout: &Layout, me: IsrMember) -> BTreeMap<ShardName, Assignment> {
+        let shards = layout.shards.values();
+        let assignments = shards.filter_map(|shard| Assignment::of(layout, shard, me));
+        assignments.map(|it| (it.record.name.clone(), it)).collect()
+    }
+
+    fn of(layout: &Layout, shard: &Shard, me: IsrMember) -> Option<Assignment> {
+        let id = shard.id?;
+        let group = layout.groups.get(&id.group)?;
+        let min_isr = group.policy.as_ref()?.min_isr as usize;
+        let peer = |id: &u32| {
+            let node = layout.nodes.get(id).filter(|_| *id != me.node)?;
+            let peer = Peer {
+                epoch: node.epoch,
+                address: node.addresses.first().cloned().unwrap_or_default(),
+                is_live: matches!(node.state(), NodeState::Serving | NodeState::Draining),
+                is_stopping: node.stopping,
+            };
+            Some((*id, peer))
+        };
+        let hosts = shard.replicas.iter().chain(&shard.learners);
+        Some(Assignment {
+            record: Record {
+                name: ShardName {
+                    group: group.name.clone(),
+                    number: id.number,
+                },
+                group_id: id.group,
+                is_replicated: min_isr > 0,
+            },
+            shard: shard.clone(),
+            min_isr,
+            leads: shard.leader == me.node && shard.leader_node_epoch == me.epoch,
+            peers: hosts.filter_map(peer).collect(),
+        })
+    }
+
+    /// The broker to replicate from. A later run of the leader's node is not the leader, and may have no data.
+    pub fn leader_to_follow(&self) -> Option<&Peer> {
+        let leader = self.peers.get(&self.shard.leader)?;
+        let is_current = leader.epoch == self.shard.leader_node_epoch;
+        (self.record.is_replicated && is_current).then_some(leader)
+    }
+
+    /// Whether the leader may acknowledge records. Below `min_isr` the center may elect a replica outside the ISR.
+    pub fn may_commit(&self) -> bool {
+        self.shard.isr.len() >= self.min_isr && !self.shard.recovering
+    }
+}

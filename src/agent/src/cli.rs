@@ -1,0 +1,103 @@
+//! The command line, including the two hidden commands through which the agent starts processes.
+
+use crate::config::{Config, Overrides};
+use crate::error::Error;
+use crate::{guard, lifecycle, logger, process};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use std::ffi::OsString;
+use std::path::PathBuf;
+use tokio::runtime::Builder;
+use tokio::task::LocalSet;
+
+/// Exit code for an invalid configuration, as for invalid arguments.
+const EXIT_USAGE: u8 = 2;
+
+/// Runs an unmodified program as a broker of the placement center.
+#[derive(Parser)]
+#[command(
+    name = "placement-agent",
+    args_conflicts_with_subcommands = true,
+    disable_help_subcommand = true,
+    override_usage = "placement-agent [OPTIONS]",
+    after_help = "The flags override the keys of the same name, so that one file serves a whole fleet.\n\n\
+                  Example:\n  placement-agent --conf agent.toml --node 1 --data /var/lib/worker"
+)]
+struct Arguments {
+    /// The configuration file
+    #[arg(long, value_name = "FILE", default_value = "placement-agent.toml")]
+    conf: PathBuf,
+    /// Check the configuration and exit
+    #[arg(long)]
+    check_config: bool,
+    #[command(flatten)]
+    overrides: Overrides,
+    #[command(subcommand)]
+    internal: Option<Internal>,
+}
+
+#[derive(Subcommand)]
+enum Internal {
+    /// See `guard::run`.
+    #[command(hide = true)]
+    Guard {
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+    /// See `process::exec`.
+    #[command(hide = true)]
+    Exec {
+        parent: i32,
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+}
+
+/// Runs `placement-agent` and returns its exit code. Call it from `main` with the process's own arguments: the agent
+/// starts its executable again with other ones.
+pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8 {
+    let matches = Arguments::command()
+        .version(version)
+        .try_get_matches_from(arguments);
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            let _ = error.print();
+            return if error.use_stderr() { EXIT_USAGE } else { 0 };
+        }
+    };
+    match arguments.internal {
+        Some(Internal::Guard { command }) => return fail(&guard::run(&command), 1),
+        Some(Internal::Exec { parent, command }) => {
+            return fail(&process::exec(parent, &command), 127);
+        }
+        None => {}
+    }
+    let loaded = Config::load(&arguments.conf, arguments.overrides)
+        .and_then(|config| Ok((config.client()?, config)));
+    match loaded {
+        Err(error) => fail(&error, EXIT_USAGE),
+        Ok(_) if arguments.check_config => {
+            println!("{} is valid", arguments.conf.display());
+            0
+        }
+        Ok((client, config)) => serve(config, client).map_or_else(|error| fail(&error, 1), |()| 0),
+    }
+}
+
+fn serve(config: Config, client: placement_client::Client) -> Result<(), Error> {
+    logger::install();
+    let runtime = Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .map_err(Error::system("start the runtime"))?;
+    // Processes are started from this thread only: the parent-death signal follows the thread, not the process.
+    let result = LocalSet::new().block_on(&runtime, Box::pin(lifecycle::run(config, client)));
+    runtime.shutdown_background();
+    result
+}
+
+fn fail(error: &Error, code: u8) -> u8 {
+    eprintln!("placement-agent: {error}");
+    code
+}

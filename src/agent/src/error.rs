@@ -1,0 +1,42 @@
+//! The two ways in which serving ends: the agent exits, or it starts the program over.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Ends the agent.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{}: {message}", path.display())]
+    File { path: PathBuf, message: String },
+    #[error("cannot {action}: {cause}")]
+    System { action: String, cause: io::Error },
+    #[error(transparent)]
+    Center(#[from] placement_client::Error),
+    #[error("an address in `center` is not the gRPC port of a placement center")]
+    NotACenter,
+    #[error("the registration has ended: {0}")]
+    Unregistered(placement_client::Error),
+    #[error("stopped by a second signal")]
+    Interrupted,
+    #[error("exiting although the program may still lead: {0}")]
+    MayLead(Failure),
+}
+
+impl Error {
+    pub fn file(path: &Path, message: impl ToString) -> Error {
+        Error::File {
+            path: path.to_owned(),
+            message: message.to_string(),
+        }
+    }
+
+    pub fn system(action: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
+        let action = action.into();
+        |cause| Error::System { action, cause }
+    }
+}
+
+/// The program can no longer be trusted with its shards. Ends the registration; the agent then starts over.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Failure(pub String);

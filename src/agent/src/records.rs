@@ -1,0 +1,88 @@
+//! The shards that the program was told about, one file each in the data directory. After a restart they say which
+//! shards to stop, and which replicas may have to be dropped.
+
+use crate::assignment::ShardName;
+use crate::error::{Error, Failure};
+use placement_client::cluster::ShardId;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+/// One shard. A group that is deleted and created again has the same name and another id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    pub name: ShardName,
+    pub group_id: u32,
+    /// Whether the program keeps data for it.
+    pub is_replicated: bool,
+}
+
+impl Record {
+    pub fn id(&self) -> ShardId {
+        ShardId {
+            group: self.group_id,
+            number: self.name.number,
+        }
+    }
+}
+
+/// The directory of the records.
+#[derive(Clone, Debug)]
+pub struct Records(PathBuf);
+
+impl Records {
+    /// Creates the directory, and the data directory, if needed.
+    pub fn open(data: &Path) -> Result<Records, Error> {
+        let path = data.join("placement-shards");
+        fs::create_dir_all(&path).map_err(|error| Error::file(data, error))?;
+        Ok(Records(path))
+    }
+
+    /// Reads all records.
+    pub fn list(&self) -> Result<Vec<Record>, Error> {
+        let mut records = Vec::new();
+        for entry in fs::read_dir(&self.0).map_err(|error| Error::file(&self.0, error))? {
+            let path = entry.map_err(|error| Error::file(&self.0, error))?.path();
+            if path.extension().is_some_and(|it| it == "json") {
+                let bytes = fs::read(&path).map_err(|error| Error::file(&path, error))?;
+                let record = serde_json::from_slice(&bytes);
+                records.push(record.map_err(|it| Error::file(&path, format!("corrupt: {it}")))?);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Stores a record atomically and durably.
+    pub async fn add(&self, record: &Record) -> Result<(), Failure> {
+        let content = record.clone();
+        self.change(record, move |path| {
+            let temporary = path.with_extension("new");
+            let mut file = File::create(&temporary)?;
+            file.write_all(&serde_json::to_vec(&content)?)?;
+            file.sync_all()?;
+            fs::rename(temporary, path)
+        })
+        .await
+    }
+
+    /// Removes a record durably.
+    pub async fn remove(&self, record: &Record) -> Result<(), Failure> {
+        self.change(record, |path| fs::remove_file(path)).await
+    }
+
+    async fn change(
+        &self,
+        record: &Record,
+        change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), Failure> {
+        let directory = self.0.clone();
+        let path = directory.join(format!("{}-{}.json", record.group_id, record.name.number));
+        let writing = tokio::task::spawn_blocking(move || {
+            change(&path)?;
+            File::open(directory)?.sync_all()
+        });
+        let result = writing.await.unwrap_or_else(|error| Err(error.into()));
+        result.map_err(|error| Failure(format!("cannot write to {}: {error}", self.0.display())))
+    }
+}

@@ -1,0 +1,100 @@
+//! Reports to the center about one replicated shard: ISR proposals, complete learners, and the end of a leaderless log.
+
+use crate::assignment::Assignment;
+use crate::config::CALL_TIMEOUT;
+use crate::isr::{Isr, Proposal};
+use crate::session::Session;
+use crate::slot::{Role, Slot};
+use placement_client::cluster::{ShardId, ShardLogEnd};
+use placement_client::{Code, Error};
+use std::cell::RefCell;
+use std::convert::Infallible;
+use tokio::time::{Instant, sleep};
+
+/// Repeats the reports that are due, until the shard's state shows their effect.
+pub async fn run(session: &Session, slot: &Slot, isr: &RefCell<Isr>) -> Infallible {
+    let mut stopped_since = None;
+    loop {
+        sleep(session.config.timing.status).await;
+        let assignment = slot.assignment.borrow().clone();
+        let Some(assignment) = assignment.filter(|it| it.record.is_replicated) else {
+            continue;
+        };
+        let is_leaderless = assignment.shard.leader == 0 && slot.role.get() == Role::Stopped;
+        stopped_since = is_leaderless.then(|| stopped_since.unwrap_or_else(Instant::now));
+        let result = if let Some(since) = stopped_since {
+            report_log_end(session, &assignment, since).await
+        } else if slot.role.get() == Role::Leader && !slot.blocks_successor() {
+            report_as_leader(session, &assignment, isr).await
+        } else {
+            Ok(())
+        };
+        // `Aborted`: the shard has changed, and the next round sees that.
+        if let Some(error) = result.err().filter(|it| it.code() != Some(Code::Aborted)) {
+            log::warn!("{}: a report to the center failed: {error}", slot.name);
+        }
+    }
+}
+
+/// Reports a position that was read after the program had stopped.
+async fn report_log_end(
+    session: &Session,
+    assignment: &Assignment,
+    stopped_since: Instant,
+) -> Result<(), Error> {
+    let sample = session.status.borrow().clone();
+    let status = sample.status.shard(&assignment.record.name);
+    let log = status.and_then(|status| {
+        Some(ShardLogEnd {
+            shard: Some(assignment.record.id()),
+            leader_epoch: assignment.shard.leader_epoch,
+            last_epoch: status.epoch,
+            end: status.position?,
+        })
+    });
+    let log = log.filter(|_| sample.started > stopped_since);
+    session.broker.report_log_ends(log.as_slice()).await
+}
+
+async fn report_as_leader(
+    session: &Session,
+    assignment: &Assignment,
+    isr: &RefCell<Isr>,
+) -> Result<(), Error> {
+    let (id, leader_epoch) = (assignment.record.id(), assignment.shard.leader_epoch);
+    if assignment.shard.recovering {
+        return session.broker.report_recovered(id, leader_epoch).await;
+    }
+    let proposal = isr.borrow().proposal().cloned();
+    if let Some(proposal) = proposal {
+        return propose(session, id, isr, &proposal).await;
+    }
+    let learners = isr.borrow().complete_learners();
+    for learner in learners {
+        let broker = &session.broker;
+        broker.report_replica(id, leader_epoch, learner).await?;
+    }
+    Ok(())
+}
+
+async fn propose(
+    session: &Session,
+    id: ShardId,
+    isr: &RefCell<Isr>,
+    proposal: &Proposal,
+) -> Result<(), Error> {
+    let members = proposal.members.clone();
+    let broker = &session.broker;
+    let sending = broker.report_isr(id, proposal.leader_epoch, proposal.shard_epoch, members);
+    let Err(error) = sending.await else {
+        return Ok(());
+    };
+    // A leader that has a lease is refused only after the shard epoch has matched, so no earlier attempt was accepted.
+    if error.code() == Some(Code::FailedPrecondition) && session.lease.allows_leading() {
+        isr.borrow_mut().withdraw(proposal);
+    } else {
+        // Retry only when this attempt can no longer take effect, so that the next response settles both.
+        sleep(CALL_TIMEOUT).await;
+    }
+    Err(error)
+}

@@ -1,0 +1,128 @@
+//! The state of one shard that its task shares with the session, and the one way to stop leading it.
+
+use crate::assignment::{Assignment, ShardName};
+use crate::backoff::Backoff;
+use crate::config::Config;
+use crate::error::Failure;
+use crate::guard::Guarded;
+use crate::hook::{self, Kind};
+use crate::values::Values;
+use std::cell::{Cell, RefCell};
+use std::fmt::Display;
+use std::rc::Rc;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+/// One shard name. Shards of a deleted and a recreated group take turns in it, since the program knows only the name.
+#[derive(Debug)]
+pub struct Slot {
+    pub name: ShardName,
+    pub assignment: watch::Sender<Option<Assignment>>,
+    /// What the program was last told successfully.
+    pub role: Cell<Role>,
+    /// The leader epoch that the program was last told; 0 if none in this run.
+    pub epoch: Cell<u64>,
+    /// The group id for which the program may be leading. Set before it is told to, cleared once it has stopped.
+    pub may_lead: Cell<Option<u32>>,
+    /// A `lead` hook was cut off. The program may still act on it, even after a `stop` hook.
+    pub is_in_doubt: Cell<bool>,
+    /// The shard's own process, with `per_shard`.
+    pub process: RefCell<Option<Rc<Guarded>>>,
+    /// The last error, until something succeeds.
+    pub error: RefCell<Option<String>>,
+}
+
+/// What the program does with a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    Leader,
+    Follower,
+    Stopped,
+}
+
+impl Slot {
+    pub fn new(name: ShardName) -> Slot {
+        Slot {
+            name,
+            assignment: watch::Sender::new(None),
+            role: Cell::new(Role::Stopped),
+            epoch: Cell::new(0),
+            may_lead: Cell::new(None),
+            is_in_doubt: Cell::new(false),
+            process: RefCell::default(),
+            error: RefCell::default(),
+        }
+    }
+
+    /// The values of a command about this shard.
+    pub fn values(&self, config: &Config, epoch: u64) -> Values {
+        config
+            .values()
+            .with("shard", self.name.to_string())
+            .with("group", self.name.group.as_str())
+            .with("number", self.name.number)
+            .with("epoch", epoch)
+    }
+
+    /// Whether the program may be leading although the center has taken the shard from it.
+    pub fn blocks_successor(&self) -> bool {
+        let assignment = self.assignment.borrow();
+        let led = assignment.as_ref().filter(|it| it.leads);
+        let may_lead = self.may_lead.get();
+        may_lead.is_some() && may_lead != led.map(|it| it.record.group_id)
+    }
+
+    /// Records a success, and logs it if the role is new.
+    pub fn set_role(&self, role: Role, description: impl Display) {
+        let had_error = self.error.take().is_some();
+        if self.role.replace(role) != role || had_error || role != Role::Stopped {
+            log::info!("{}: {description}", self.name);
+        }
+    }
+
+    /// Records an error, and logs it unless it repeats the last one.
+    pub fn set_error(&self, error: impl Display) {
+        let text = error.to_string();
+        if self.error.replace(Some(text.clone())).as_ref() != Some(&text) {
+            log::error!("{}: {text}", self.name);
+        }
+    }
+
+    /// Stops the program from leading, within `timing.stop_ms`.
+    ///
+    /// # Errors
+    /// The program may still lead, and has to be killed.
+    pub async fn step_down(&self, config: &Config) -> Result<(), Failure> {
+        let (name, limit) = (&self.name, config.timing.stop);
+        let process = self.process.borrow().clone();
+        if let Some(process) = process {
+            if !process.terminate(limit).await {
+                let limit = limit.as_millis();
+                log::error!("{name}: killed the program, {limit} ms after SIGTERM");
+            }
+            self.process.take();
+        }
+        if self.is_in_doubt.get() && config.server_command().is_some() {
+            let problem = "the program may still act on a lead hook that did not finish";
+            return Err(Failure(format!("{name}: {problem}")));
+        }
+        let values = self.values(config, self.epoch.get());
+        let (deadline, mut backoff) = (Instant::now() + limit, Backoff::short());
+        let mut left = limit;
+        while let Err(error) = hook::run(config, Kind::Stop, &values, left).await {
+            let delay = backoff.next_delay();
+            left = deadline - (Instant::now() + delay);
+            // An attempt with almost no time would hide this error behind a timeout.
+            if left < limit / 4 {
+                return Err(Failure(format!("{name}: {error}")));
+            }
+            self.set_error(error);
+            sleep(delay).await;
+        }
+        self.may_lead.set(None);
+        self.is_in_doubt.set(false);
+        self.set_role(Role::Stopped, "stopped");
+        Ok(())
+    }
+}
