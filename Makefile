@@ -24,10 +24,14 @@ NEXTEST = nice -n 10 $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TE
 	--test-threads $$((2 * $$(nproc)))
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
+SCRIPTS += $(wildcard example/redis/*.sh tests/agent/*.sh)
+PYTHON := $(wildcard example/*/*.py tests/*/*.py)
+# The tests of example/redis run the binaries of PROFILE.
+REDIS_TESTS = BINARIES="$(or $(CARGO_TARGET_DIR),target)/$(PROFILE:dev=debug)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 
-.PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop \
+.PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test test-long corruption-test upgrade-test console-test installation-test api-test compat-test chart-test \
-	fuzz check fix bench bench-control deny clean
+	redis-test fuzz check fix bench bench-control bench-redis deny clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -60,10 +64,19 @@ demo: build examples ## start three members and six example brokers in three rac
 demo-stop: ## stop the demo
 	@bin/demo.sh stop
 
+demo-redis: build ## start three members and three Redis servers under placement-agent; installs Redis
+	@bin/setup.sh redis
+	@bin/python.sh true
+	@example/redis/demo.sh start
+
+demo-redis-stop: ## stop the Redis demo
+	@example/redis/demo.sh stop
+
 # Build the binaries first, or the first test to need them would do so within its own timeout. The second run covers the
 # privileged tests that tests/privileges.sh finds this machine to allow.
 test: setup ## run the tests; ARGS=name runs those whose name contains it
 	@bin/setup.sh test
+	@bin/python.sh true
 	@$(CARGO) build $(TEST_FLAGS) --bins --examples
 	@skips=$$(tests/privileges.sh); status=0; \
 	if $(CARGO) nextest --version >/dev/null 2>&1; then \
@@ -113,6 +126,11 @@ chart-test: setup ## run the Helm chart and the Compose file in namespaces, as r
 	@$(CARGO) build $(TEST_FLAGS) --bins
 	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TARGET_DIR)/$(PROFILE:dev=debug)" $(addprefix -k ,$(ARGS))
 
+redis-test: setup ## test failover, drain and replacement of Redis under the agent, in namespaces; installs Redis
+	@bin/setup.sh redis
+	@$(CARGO) build $(TEST_FLAGS) --bins
+	@$(REDIS_TESTS) tests/redis/lifecycle.py $(ARGS)
+
 fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/testing.md
 	@if ! $(CARGO) fuzz --version >/dev/null 2>&1; then \
 	    echo "fuzz: cargo-fuzz is not installed; \`cargo install cargo-fuzz --locked\` installs it"; exit 1; \
@@ -124,16 +142,22 @@ fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects 
 	        -- -max_total_time=$(FUZZ_SECONDS) -timeout=10 -rss_limit_mb=2048; \
 	done
 
-check: setup ## check formatting, lints, documentation and shell scripts; changes no files
+check: setup ## check formatting, lints, documentation, shell scripts and Python; changes no files
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy $(TEST_FLAGS) --all-targets -- -D warnings
 	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(TEST_FLAGS) --no-deps --document-private-items --quiet
 	@if command -v shellcheck >/dev/null; then shellcheck $(SCRIPTS); else echo "check: no shellcheck here, scripts not checked"; fi
+	@bin/setup.sh python
+	@bin/python.sh ruff format --check --quiet $(PYTHON)
+	@bin/python.sh ruff check --quiet $(PYTHON)
+	@bin/python.sh mypy --no-error-summary $(PYTHON)
 
 fix: setup ## format the code and apply automatic lint fixes
 	@$(CARGO) fmt --all
 	@$(CARGO) clippy $(TEST_FLAGS) --all-targets --fix --allow-dirty --allow-staged
 	@$(CARGO) fmt --all
+	@bin/python.sh ruff check --quiet --fix-only $(PYTHON)
+	@bin/python.sh ruff format --quiet $(PYTHON)
 
 bench: setup ## benchmark against etcd and print the table in docs/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --bench compare -- $(ARGS)
@@ -141,6 +165,11 @@ bench: setup ## benchmark against etcd and print the table in docs/benchmarks.md
 bench-control: setup ## benchmark placement: failover, heartbeats, planner; takes minutes
 	@$(CARGO) bench --profile release --locked --bench control -- $(ARGS)
 	@$(CARGO) bench --profile release --locked --bench planner -- --large --rounds 1
+
+bench-redis: setup ## compare the failover of Redis under the agent and under Sentinel; takes minutes
+	@bin/setup.sh redis
+	@$(CARGO) build $(TEST_FLAGS) --bins
+	@$(REDIS_TESTS) tests/redis/compare.py $(ARGS)
 
 deny: ## check licenses, sources and advisories of the dependencies
 	@if $(CARGO) deny --version >/dev/null 2>&1; then \

@@ -36,7 +36,17 @@ missing_packages() {
   if ! has_libclang; then
     echo libclang-dev
   fi
+  # For bin/python.sh. `python` adds only this.
   if [ -n "$wanted" ]; then
+    python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv
+  fi
+  # `redis` adds the dependencies of example/redis and its tests.
+  if [ "$wanted" = redis ]; then
+    command -v redis-server >/dev/null || echo redis-server
+    command -v redis-sentinel >/dev/null || echo redis-sentinel
+    command -v curl >/dev/null || echo curl
+    command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+  elif [ -n "$wanted" ] && [ "$wanted" != python ]; then
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || [ -d /usr/lib/faketime ] ||
       [ -d /usr/local/lib/faketime ] || echo libfaketime
     command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
@@ -107,7 +117,7 @@ say "installing ${packages[*]}"
   apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
 
 # These packages start a server. The tests need only the binaries.
-for service in nginx etcd prometheus; do
+for service in nginx etcd prometheus redis-server redis-sentinel; do
   if [[ " ${packages[*]} " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
     "${as_root[@]}" systemctl disable --now "$service"
   fi

@@ -1,0 +1,79 @@
+#!/usr/bin/env bash
+# The program and the hooks of agent.toml. Their values come from the environment; see docs/agent.md.
+# Usage: redis.sh serve|lead|follow|stop|drop|status
+set -euo pipefail
+
+conf=$PWD/redis.conf
+cd "$PLACEMENT_DATA"
+
+# send COMMAND...: sends the commands in one write, so that Redis runs no other client's command between them.
+send() {
+    local commands
+    printf -v commands '%s\r\n' "$@"
+    redis-cli -s redis.sock --pipe <<<"$commands"
+}
+
+# Addresses become part of Redis commands, so they must be single words.
+check() {
+    local address
+    for address in "$@"; do
+        if [[ ! $address =~ ^[[:alnum:]._-]+:[0-9]+$ ]]; then
+            echo "redis.sh: \"$address\" is not HOST:PORT" >&2
+            exit 1
+        fi
+    done
+}
+
+serve() {
+    check "$PLACEMENT_ADDRESS"
+    local host=${PLACEMENT_ADDRESS%:*} port=${PLACEMENT_ADDRESS##*:}
+    exec redis-server "$conf" --bind "$host" --port "$port" --replica-announce-ip "$host"
+}
+
+# Redis cannot wait for particular replicas, so the primary tells its clients which ones, in the hash `placement`.
+lead() {
+    local followers=()
+    [[ -z $PLACEMENT_IN_SYNC ]] || mapfile -t followers <<<"$PLACEMENT_IN_SYNC"
+    check "${followers[@]}"
+    send "REPLICAOF NO ONE" \
+        "HSET placement epoch $PLACEMENT_EPOCH may_commit $PLACEMENT_MAY_COMMIT in_sync \"${followers[*]}\""
+}
+
+follow() {
+    check "$PLACEMENT_LEADER"
+    send "REPLICAOF ${PLACEMENT_LEADER%:*} ${PLACEMENT_LEADER##*:}"
+}
+
+# A replica of nobody keeps its data and refuses writes.
+stop() {
+    send "REPLICAOF 127.0.0.1 0"
+}
+
+# Flushed as a primary, which starts a new replication history. As a replica it would later resume from its old offset.
+drop() {
+    send "REPLICAOF NO ONE" "CLIENT KILL TYPE replica" FLUSHALL "REPLICAOF 127.0.0.1 0"
+}
+
+status() {
+    printf '%s\n' "INFO replication" "HGET placement epoch" | redis-cli -s redis.sock | awk -F '[:,=\r]' '
+        /^slave[0-9]+:/ && $7 == "online" { followers = followers separator "\"" $3 ":" $5 "\": " $9; separator = ", " }
+        /^[0-9]+$/ { epoch = $1 }
+        { info[$1] = $2 }
+        END {
+            if (!("role" in info)) { print "Redis gave no replication state" > "/dev/stderr"; exit 1 }
+            shard = ENVIRON["PLACEMENT_SHARDS"]
+            if (shard == "") exit
+            if (shard ~ /[\n"\\]/) { print "Redis holds one shard, with a plain name" > "/dev/stderr"; exit 1 }
+            printf "{\"shards\": {\"%s\": {\"leading\": %s, ", shard, info["role"] == "master" ? "true" : "false"
+            printf "\"position\": %s, \"epoch\": %s, ", info["master_repl_offset"], epoch == "" ? 0 : epoch
+            printf "\"followers\": {%s}}}}\n", followers
+        }'
+}
+
+case ${1:-} in
+    serve | lead | follow | stop | drop | status) "$1" ;;
+    *)
+        echo "usage: redis.sh serve|lead|follow|stop|drop|status" >&2
+        exit 2
+        ;;
+esac

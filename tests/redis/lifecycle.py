@@ -1,0 +1,159 @@
+"""Tests example/redis under confirmed writes. Each test runs in namespaces of its own, side by side."""
+
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import client
+from rig import (
+    NODES,
+    AgentRig,
+    Writer,
+    address,
+    confirming_writer,
+    isolated,
+    lost_writes,
+    send_signal,
+    set_and_wait,
+    until,
+)
+
+
+def followers(rig: AgentRig) -> list[int]:
+    primary = rig.primary()
+    return [node for node in NODES if node != primary]
+
+
+def crashed_primary_returns_empty_and_catches_up(rig: AgentRig, _: Writer) -> None:
+    for _round in range(3):
+        old = rig.primary()
+        epoch = rig.request(f"nodes/{old}")["epoch"]
+        send_signal(rig.pids(old, "redis-server"), signal.SIGKILL)
+        until("a new registration", lambda: rig.request(f"nodes/{old}")["epoch"] > epoch)  # noqa: B023
+        rig.wait_in_sync(NODES)
+
+
+def drained_primary_is_moved_and_emptied(rig: AgentRig, _: Writer) -> None:
+    old = rig.primary()
+    rig.add(4, f"rack{old}")
+    rig.ctl("node", "drain", str(old))
+    rig.wait_in_sync([node for node in (*NODES, 4) if node != old])
+    until("the drop hook", lambda: rig.local(old).dbsize() == 0)
+    # The emptied instance has to copy everything again, not resume where it was.
+    rig.ctl("node", "undrain", str(old))
+    rig.ctl("node", "drain", "4")
+    rig.wait_in_sync(NODES)
+    rig.ctl("shard", "transfer", "cache/0", "--to", str(old))
+    until("the transfer", lambda: rig.primary() == old)
+
+
+def lost_host_is_replaced(rig: AgentRig, _: Writer) -> None:
+    rig.request("limits", put=rig.request("")["limits"] | {"replace_after_ms": 2000})
+    old = rig.primary()
+    rig.add(4, f"rack{old}")
+    send_signal(rig.pids(old, "placement-agent"), signal.SIGKILL)
+    until("the end of the killed agent's Redis", lambda: not rig.pids(old))
+    rig.wait_in_sync([node for node in (*NODES, 4) if node != old])
+
+
+def rolling_restart(rig: AgentRig, _: Writer) -> None:
+    for node in NODES:
+        rig.processes[node].terminate()
+        assert rig.processes[node].wait(60) == 0
+        rig.start(node, f"rack{node}")
+        rig.wait_in_sync(NODES)
+
+
+def write_is_unconfirmed_while_an_electable_replica_lacks_it(rig: AgentRig, _: Writer) -> None:
+    primary, behind = rig.primary(), followers(rig)[0]
+    connection = client.connect(address(primary))
+    rig.set_connected(behind, False)
+    until("WAIT 1", lambda: set_and_wait(connection, "key") == 1)
+    try:
+        client.set_confirmed(connection, "key", "x", timeout_s=0.3)
+    except client.UnconfirmedError:
+        pass
+    else:
+        assert behind not in rig.shard()["isr"], "confirmed without an in-sync replica"
+    rig.wait_in_sync([node for node in NODES if node != behind])
+    rig.set_connected(behind, True)
+    rig.wait_in_sync(NODES)
+
+
+def replica_promoted_by_hand_is_restarted(rig: AgentRig, _: Writer) -> None:
+    rogue = followers(rig)[0]
+    pids = rig.pids(rogue, "redis-server")
+    rig.local(rogue).replicaof("no", "one")
+    until("a new Redis", lambda: rig.pids(rogue, "redis-server") not in ([], pids))
+    rig.wait_in_sync(NODES)
+
+
+def empty_replica_is_not_elected_after_all_have_stopped(rig: AgentRig, writer: Writer) -> None:
+    for process in rig.processes.values():
+        process.terminate()
+    assert [process.wait(60) for process in rig.processes.values()] == [0, 0, 0]
+    # Whichever replica stopped last, another one has every confirmed write too.
+    (rig.directory / "host1/dump.rdb").unlink()
+    for node in NODES:
+        rig.start(node, f"rack{node}")
+    until("all three", lambda: all(node["state"] == "serving" for node in rig.request("nodes")["nodes"]))
+    assert rig.shard()["leader"] is None
+    time.sleep(3)  # For their reports of the log ends.
+    until("the recovery", lambda: rig.ctl("shard", "recover", "cache/0", "--accept-loss"))
+    assert rig.primary() != 1
+    assert not lost_writes(rig, writer)
+
+
+TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
+    test.__name__: test
+    for test in (
+        crashed_primary_returns_empty_and_catches_up,
+        drained_primary_is_moved_and_emptied,
+        lost_host_is_replaced,
+        rolling_restart,
+        write_is_unconfirmed_while_an_electable_replica_lacks_it,
+        replica_promoted_by_hand_is_restarted,
+        empty_replica_is_not_elected_after_all_have_stopped,
+    )
+}
+
+
+def run_inside(name: str, directory: Path) -> None:
+    rig = AgentRig(directory)
+    writer = confirming_writer(rig)
+    until("confirmed writes", lambda: len(writer.written) > 20)
+    TESTS[name](rig, writer)
+    finished = time.monotonic()
+    until("confirmed writes afterwards", lambda: len(writer.times_after(finished)) > 20)
+    writer.stop()
+    assert lost_writes(rig, writer) == []
+    print(f"ok: {name}, {len(writer.written)} confirmed writes")
+
+
+def run_test(name: str) -> bool:
+    directory = tempfile.mkdtemp(prefix="redis-")
+    if subprocess.run(isolated([sys.executable, __file__, "--inside", name, directory]), check=False).returncode != 0:
+        print(f"FAILED: {name}; see {directory}")
+        return False
+    shutil.rmtree(directory)
+    return True
+
+
+def main(arguments: list[str]) -> int:
+    """Runs the tests whose names contain the argument, if there is one."""
+    if arguments[:1] == ["--inside"]:
+        run_inside(arguments[1], Path(arguments[2]))
+        return 0
+    names = [name for name in TESTS if "".join(arguments) in name]
+    with ThreadPoolExecutor(4) as pool:
+        return 0 if names and all(list(pool.map(run_test, names))) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,291 @@
+"""Redis instances on hosts of their own, under the agent or under Sentinel.
+
+A rig needs fresh network, mount and PID namespaces: `isolated` runs a command in them. Each host is a further network
+namespace on a bridge. The center or the sentinels, and the clients, are on the bridge itself.
+"""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import threading
+import time
+import urllib.request
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any, TypeVar
+
+from redis import Redis, RedisError
+
+import client
+
+ROOT = Path(__file__).resolve().parents[2]
+BINARIES = ROOT / os.environ.get("BINARIES", "target/debug")
+BRIDGE = "10.77.0.254"
+PORT = 6379
+NODES = (1, 2, 3)
+# The center's default lease, and Sentinel's down-after-milliseconds.
+DETECTION_MS = 3000
+DEADLINE_S = 60
+FAILURES = (OSError, RedisError, client.UnconfirmedError)
+
+T = TypeVar("T")
+
+
+def isolated(command: list[str]) -> list[str]:
+    """Returns a command that runs `command` in new namespaces. Everything that it starts ends with it."""
+    as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
+    # The shell is process 1, and reaps orphans.
+    init = ["bash", "-c", '"$@"; exit $?', "init"]
+    return ["unshare", *as_root, "--net", "--pid", "--fork", "--kill-child", "--mount-proc", *init, *command]
+
+
+def run(*command: str) -> str:
+    result = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    if result.returncode != 0:
+        raise ChildProcessError(f"{' '.join(command)}: {result.stderr}")
+    return result.stdout
+
+
+def until(what: str, check: Callable[[], T | None]) -> T:
+    """Polls until `check` returns something true."""
+    deadline, problem = time.monotonic() + DEADLINE_S, None
+    while time.monotonic() < deadline:
+        try:
+            if found := check():
+                return found
+        except FAILURES as error:
+            problem = error
+        time.sleep(0.1)
+    raise TimeoutError(f"{what}: not within {DEADLINE_S} s; last error: {problem}")
+
+
+def address(node: int) -> str:
+    return f"10.77.0.{node}:{PORT}"
+
+
+def send_signal(pids: Iterable[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def set_and_wait(primary: Redis, key: str) -> int:
+    """Writes a key and waits for any one replica. Returns how many have it."""
+    pipeline = primary.pipeline(transaction=False)
+    pipeline.set(key, "x")
+    pipeline.wait(1, 400)
+    return int(pipeline.execute()[1])
+
+
+class Rig(ABC):
+    """What both systems have in common. Files go into `directory`."""
+
+    def __init__(self, directory: Path) -> None:
+        if run("ip", "link", "show", "up"):
+            raise RuntimeError("a rig needs a new network namespace")
+        self.directory = directory
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        run("mount", "-t", "tmpfs", "tmpfs", "/run")
+        run("ip", "link", "set", "lo", "up")
+        run("ip", "link", "add", "switch", "up", "type", "bridge")
+        run("ip", "address", "add", f"{BRIDGE}/24", "dev", "switch")
+
+    @abstractmethod
+    def find_primary(self) -> str:
+        """Asks for the primary's address, as a client does."""
+
+    @abstractmethod
+    def set_confirmed(self, primary: Redis, key: str) -> None:
+        """Writes a key, and raises unless it is confirmed."""
+
+    def primary(self) -> int:
+        return int(until("a primary", self.find_primary).split(":")[0].rpartition(".")[2])
+
+    def add_host(self, node: int) -> None:
+        host, link = f"host{node}", f"link{node}"
+        run("ip", "netns", "add", host)
+        run("ip", "link", "add", link, "up", "master", "switch", "type", "veth", "peer", "eth0", "netns", host)
+        run("ip", "-n", host, "address", "add", f"10.77.0.{node}/24", "dev", "eth0")
+        run("ip", "-n", host, "link", "set", "eth0", "up")
+        run("ip", "-n", host, "link", "set", "lo", "up")
+        (self.directory / host).mkdir()
+
+    def spawn(self, name: str, command: list[str]) -> subprocess.Popen[bytes]:
+        with (self.directory / f"{name}.out").open("ab") as output:
+            return subprocess.Popen(command, stdout=output, stderr=output, cwd=self.directory)
+
+    def spawn_on(self, node: int, command: list[str]) -> None:
+        self.processes[node] = self.spawn(f"host{node}", ["ip", "netns", "exec", f"host{node}", *command])
+
+    def pids(self, node: int, name: str = "") -> list[int]:
+        """The processes on a host; with `name`, only those of that name."""
+        found = []
+        for pid in run("ip", "netns", "pids", f"host{node}").split():
+            with contextlib.suppress(OSError):
+                if name in ("", Path(f"/proc/{pid}/comm").read_text().strip()):
+                    found.append(int(pid))
+        return found
+
+    def set_connected(self, node: int, is_connected: bool) -> None:
+        """A host that is cut off loses its packets silently."""
+        run("ip", "link", "set", f"link{node}", *(["master", "switch"] if is_connected else ["nomaster"]))
+
+    def local(self, node: int) -> Redis:
+        """A client on the host itself, which no partition separates from its Redis. It waits out a pause."""
+        path = str(self.directory / f"host{node}/redis.sock")
+        return Redis(
+            unix_socket_path=path, socket_timeout=DEADLINE_S, retry=client.NO_RETRY, protocol=2, decode_responses=True
+        )
+
+
+class AgentRig(Rig):
+    """The files of example/redis, and a center of one member with its default timeouts."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        example = shutil.copytree(ROOT / "example/redis", directory / "example")
+        with (example / "redis.conf").open("a") as conf:
+            conf.write("protected-mode no\n")
+        center = [str(BINARIES / "placement-center"), "--addr", BRIDGE, "--data-path", "center", "--log-path", "logs"]
+        self.spawn("center", [*center, "--insecure-listen"])  # Only this rig's hosts reach the bridge.
+        until("the center", lambda: self.ctl("cluster", "create", "redis:demo"))
+        for node in NODES:
+            self.add(node, f"rack{node}")
+        until("the group", lambda: self.ctl("group", "create", "cache", "--shards", "1", "--strictness", "strict"))
+        self.wait_in_sync(NODES)
+
+    def add(self, node: int, rack: str) -> None:
+        self.add_host(node)
+        self.start(node, rack)
+
+    def start(self, node: int, rack: str) -> None:
+        flags = {"conf": "example/agent.toml", "center": f"{BRIDGE}:8871", "node": node, "rack": rack}
+        flags |= {"address": address(node), "data": f"host{node}"}
+        self.spawn_on(node, [str(BINARIES / "placement-agent"), *(f"--{key}={it}" for key, it in flags.items())])
+
+    def ctl(self, *arguments: str) -> str:
+        return run(str(BINARIES / "placement-ctl"), "--endpoint", f"{BRIDGE}:8871", *arguments)
+
+    def request(self, path: str, put: object = None) -> Any:
+        request = urllib.request.Request(f"http://{BRIDGE}:8971/v1/clusters/redis:demo/{path}".rstrip("/"))
+        if put is not None:
+            request.method, request.data = "PUT", json.dumps(put).encode()
+            request.add_header("content-type", "application/json")
+        with urllib.request.urlopen(request, timeout=10) as response:
+            return json.load(response)
+
+    def shard(self) -> Any:
+        return self.request("shards/cache/0")
+
+    def wait_in_sync(self, nodes: Iterable[int]) -> None:
+        """Waits until exactly these nodes are in sync, and a write is confirmed."""
+
+        def is_ready() -> bool:
+            shard = self.shard()
+            if sorted(shard["isr"]) != sorted(nodes):
+                return False
+            self.set_confirmed(client.connect(self.find_primary()), "ready")
+            return True
+
+        until(f"the ISR {nodes}", is_ready)
+
+    def find_primary(self) -> str:
+        return client.find_primary([f"{BRIDGE}:8971"])
+
+    def set_confirmed(self, primary: Redis, key: str) -> None:
+        client.set_confirmed(primary, key, "x")
+
+
+class SentinelRig(Rig):
+    """Three sentinels with a quorum of two. The primary refuses writes without a replica, as Redis recommends."""
+
+    PORTS = (26379, 26380, 26381)
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        for node in NODES:
+            self.add_host(node)
+            settings = ["--dir", f"host{node}", "--unixsocket", "redis.sock", "--protected-mode", "no"]
+            settings += ["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"]
+            settings += ["--min-replicas-to-write", "1", "--min-replicas-max-lag", str(DETECTION_MS // 1000)]
+            if node != 1:
+                settings += ["--replicaof", "10.77.0.1", str(PORT)]
+            self.spawn_on(node, ["redis-server", *settings])
+        until("the replicas", lambda: self.local(1).wait(2, 100) == 2)
+        for port in self.PORTS:
+            conf = directory / f"sentinel{port}.conf"
+            conf.write_text(
+                f"bind {BRIDGE}\nport {port}\nsentinel monitor cache 10.77.0.1 {PORT} 2\n"
+                f"sentinel down-after-milliseconds cache {DETECTION_MS}\n"
+                f"sentinel failover-timeout cache {2 * DETECTION_MS}\n"
+            )
+            self.spawn(f"sentinel{port}", ["redis-sentinel", str(conf)])
+        self.sentinels = [client.connect(f"{BRIDGE}:{port}") for port in self.PORTS]
+        until("the sentinels", lambda: all(map(self.knows_everyone, self.sentinels)))
+
+    @staticmethod
+    def primary_state(sentinel: Redis) -> Any:
+        return sentinel.sentinel_master("cache", return_responses=True)
+
+    def knows_everyone(self, sentinel: Redis) -> bool:
+        state = self.primary_state(sentinel)
+        return bool(state["num-slaves"] == 2 and state["num-other-sentinels"] == 2)
+
+    def find_primary(self) -> str:
+        """Asks every sentinel, and believes the one with the newest configuration."""
+        newest = max(self.sentinels, key=lambda sentinel: int(self.primary_state(sentinel)["config-epoch"]))
+        found: Any = newest.sentinel_get_master_addr_by_name("cache", return_responses=True)
+        return f"{found[0]}:{found[1]}"
+
+    def set_confirmed(self, primary: Redis, key: str) -> None:
+        if set_and_wait(primary, key) < 1:
+            raise client.UnconfirmedError("no replica has acknowledged it")
+
+
+class Writer(threading.Thread):
+    """Calls `write` with a new key every 20 ms, and records when it succeeded."""
+
+    def __init__(self, name: str, write: Callable[[str], object]) -> None:
+        super().__init__(name=name, daemon=True)
+        self.write = write
+        self.written: dict[str, float] = {}
+        self.stopping = threading.Event()
+        self.start()
+
+    def run(self) -> None:
+        number = 0
+        while not self.stopping.wait(0.02):
+            number += 1
+            with contextlib.suppress(*FAILURES):
+                self.write(f"{self.name}:{number}")
+                self.written[f"{self.name}:{number}"] = time.monotonic()
+
+    def times_after(self, start: float) -> list[float]:
+        return [at for at in list(self.written.values()) if at > start]
+
+    def stop(self) -> None:
+        if not self.is_alive():
+            raise RuntimeError(f"the writer {self.name} has crashed")
+        self.stopping.set()
+        self.join()
+
+
+def confirming_writer(rig: Rig) -> Writer:
+    """A client that looks the primary up again after every failure."""
+    connections: list[Redis] = []
+
+    def write(key: str) -> None:
+        primary = connections.pop() if connections else client.connect(rig.find_primary(), 0.5)
+        rig.set_confirmed(primary, key)
+        connections.append(primary)
+
+    return Writer("confirmed", write)
+
+
+def lost_writes(rig: Rig, *writers: Writer) -> list[str]:
+    keys = [key for writer in writers for key in list(writer.written)]
+    return client.missing_keys(client.connect(until("a primary", rig.find_primary), 10), keys)
