@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Packages the build as DIST/placement-center-VERSION-linux-ARCH.tar.gz, and as a .deb if dpkg-deb is installed.
-# Usage: bin/dist.sh    DIST (default: target/dist) receives the packages; BIN and CTL override the binaries
+# Usage: bin/dist.sh    DIST (default: target/dist) receives the packages; BIN, CTL and AGENT override the binaries
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 target=${CARGO_TARGET_DIR:-target}
 bin=${BIN:-$target/release/placement-center}
 ctl=${CTL:-$target/release/placement-ctl}
+agent=${AGENT:-$(dirname "$bin")/placement-agent}
 dist=${DIST:-$target/dist}
 version=$(sed -n 's/^version = //p' version.ini)
 machine=$(uname -m)
@@ -16,7 +17,7 @@ if [[ $# -ne 0 ]]; then
     sed -n 's/^# Usage: /usage: /p' "$0" >&2
     exit 2
 fi
-for program in "$bin" "$ctl"; do
+for program in "$bin" "$ctl" "$agent"; do
     if [[ ! -x $program ]]; then
         echo "dist.sh: $program not found; build it first: make build" >&2
         exit 1
@@ -35,6 +36,24 @@ copy() {
 programs() {
     install -D --mode=755 --strip "$bin" "$1/placement-center"
     install -D --mode=755 --strip "$ctl" "$1/placement-ctl"
+    install -D --mode=755 --strip "$agent" "$1/placement-agent"
+}
+
+# protos DIRECTORY: installs the definitions of the client APIs.
+protos() {
+    local file
+    for file in src/protocol/proto/{etcd,placement/v1}/*.proto; do
+        copy "$file" "$1/${file#src/protocol/proto/}"
+    done
+}
+
+# examples DIRECTORY: installs the Redis and Python examples.
+examples() {
+    local file
+    for file in example/redis/{agent.toml,redis.conf,client.py} example/python/worker.py; do
+        copy "$file" "$1/${file#example/}"
+    done
+    install --mode=755 example/redis/redis.sh "$1/redis/"
 }
 
 # completions BASH ZSH FISH: writes the completion files of these shells.
@@ -72,7 +91,10 @@ pack_tar() {
     programs "$root/bin"
     copy config/placement-center.toml "$root/config/placement-center.toml"
     copy config/log4rs.yaml "$root/config/log4rs.yaml"
+    copy config/placement-agent.toml "$root/config/placement-agent.toml"
     cp -r config/monitoring "$root/config/"
+    protos "$root/proto"
+    examples "$root/example"
     copy packaging/placement-center.service "$root/systemd/placement-center.service"
     completions "$root/completions/placement-ctl.bash" "$root/completions/_placement-ctl" \
         "$root/completions/placement-ctl.fish"
@@ -105,7 +127,9 @@ pack_deb() {
     documents "$documents"
     copy packaging/debian/copyright "$documents/copyright"
     mkdir "$documents/examples"
-    cp -r config/monitoring "$documents/examples/"
+    cp -r config/monitoring config/placement-agent.toml "$documents/examples/"
+    examples "$documents/examples"
+    protos "$root/usr/share/placement-center/proto"
     size=$(du --summarize --apparent-size --block-size=1024 "$root" | cut -f 1)
     depends=$(dependencies "$root")
     mkdir "$root/DEBIAN"

@@ -29,6 +29,7 @@ impl Packages {
             .env("DIST", dir.path())
             .env("BIN", binary::placement_center()?)
             .env("CTL", binary::placement_ctl()?)
+            .env("AGENT", binary::placement_agent()?)
             .output()?;
         let packages: Vec<PathBuf> = printed(&packed)?.lines().map(PathBuf::from).collect();
         let [archive, deb] = &packages[..] else {
@@ -62,7 +63,7 @@ impl Packages {
 #[test]
 fn archive_has_working_binaries_and_completions() -> Result<()> {
     let packages = Packages::build()?;
-    for program in ["placement-center", "placement-ctl"] {
+    for program in ["placement-center", "placement-ctl", "placement-agent"] {
         let version = Command::new(packages.unpacked.join("bin").join(program))
             .arg("--version")
             .output()?;
@@ -71,6 +72,12 @@ fn archive_has_working_binaries_and_completions() -> Result<()> {
     for file in ["placement-ctl.bash", "_placement-ctl", "placement-ctl.fish"] {
         let size = fs::metadata(packages.completion(file))?.len();
         ensure!(size > 1000, "{file} has only {size} bytes");
+    }
+    for file in [
+        "config/placement-agent.toml",
+        "proto/placement/v1/placement.proto",
+    ] {
+        ensure!(packages.unpacked.join(file).is_file(), "{file} is missing");
     }
     packages.check_syntax("bash", "placement-ctl.bash")
 }
