@@ -14,10 +14,11 @@ const ETCD: [&str; 4] = [
 ];
 
 /// The native client API.
-const NATIVE: [&str; 3] = [
+const NATIVE: [&str; 4] = [
     "proto/placement/v1/coordination.proto",
     "proto/placement/v1/kv.proto",
     "proto/placement/v1/placement.proto",
+    "proto/placement/v1/scheduling.proto",
 ];
 
 /// Messages that only members exchange or store. Not exposed by reflection.

@@ -213,6 +213,31 @@ pub enum Command {
     },
     /// Recreates a group, or its later shards, that a restored center does not know, under the id that brokers store.
     RecoverGroup(GroupId, NewGroup),
+    /// [`Command::CreateGroup`] with a mode and rules. This command and those after it need every member to support
+    /// scheduling by rules and load.
+    CreateGroupWithOptions(NewGroup, GroupOptions),
+    /// Replaces the rules of a group.
+    SetRules(GroupId, Rules),
+    /// Changes the load settings of a cluster. Even an empty change stores them, which lets the Raft leader propose the
+    /// following commands.
+    SetLoadSettings(ClusterId, LoadSettingsChange),
+    /// Switches a cluster from balancing counts to balancing load, unless its settings disable that.
+    StartLoadBalancing(ClusterId),
+    /// Records that a broker's disk has crossed a watermark.
+    SetWatermark(NodeKey, Watermark),
+    /// Stores a plan that balances load.
+    StoreLoadPlan(Box<LoadPlan>),
+}
+
+/// A plan that balances load.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadPlan {
+    /// The moves.
+    pub plan: NewPlan,
+    /// The load on which they were decided.
+    pub effect: LoadEffect,
+    /// Whether it starts at once, in place of a running automatic plan. Otherwise it waits for approval.
+    pub is_automatic: bool,
 }
 
 /// A change of broker configuration.

@@ -3,6 +3,7 @@
 
 use crate::constraints::{TargetCheck, Usage};
 use crate::entity::*;
+use crate::load::LoadExplanation;
 use crate::reply::{Constraint, Rejection};
 use crate::state::{NodeEntry, State};
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,17 @@ pub struct Reason {
     pub leaders: u32,
     /// Number of replicas that it hosts.
     pub replicas: u32,
+}
+
+impl Explanation {
+    /// Appends what load means for each broker to its text.
+    pub fn add_load(&mut self, load: &LoadExplanation) {
+        for reason in &mut self.nodes {
+            if let Some(text) = load.nodes.get(&reason.node) {
+                reason.text = format!("{}; {text}", reason.text);
+            }
+        }
+    }
 }
 
 impl State {
@@ -98,6 +110,7 @@ impl Explainer<'_> {
             None => self.targets.constraint(node.id),
         };
         let text = match (replica, cannot_hold) {
+            _ if self.state.options(self.group.id).is_assignment() => self.explain_owner(node.id),
             (Some(slot), _) if slot.role == Role::Learner => self.explain_replica(slot, node),
             (Some(slot), _) => {
                 let lead = match cannot_lead {
@@ -124,7 +137,20 @@ impl Explainer<'_> {
     fn leader_constraint(&self, node: NodeId) -> Option<Constraint> {
         let cluster = self.group.cluster;
         self.state
-            .leader_constraint(self.shard, NodeKey { cluster, node })
+            .leader_constraint(self.group.id, self.shard, NodeKey { cluster, node })
+    }
+
+    /// Explains a broker's relation to a shard of an assignment group.
+    fn explain_owner(&self, node: NodeId) -> String {
+        match (self.leader_constraint(node), &self.shard.handover) {
+            (Some(Constraint::LeadsAlready), Some(handover)) => {
+                let old = handover.from.node;
+                format!("owns the shard as soon as broker {old} has stopped it")
+            }
+            (Some(Constraint::LeadsAlready), None) => "owns the shard".to_owned(),
+            (Some(constraint), _) => format!("cannot own the shard: {constraint}"),
+            (None, _) => "could own the shard".to_owned(),
+        }
     }
 
     /// Explains the choice of leader.
@@ -159,6 +185,10 @@ impl Explainer<'_> {
                 "its replica is being removed by {}",
                 describe_operator(operator)
             ),
+            _ if !self.state.options(self.group.id).rules.allows(&node.labels) => {
+                "its replica must move, because the group's rules do not allow its labels"
+                    .to_owned()
+            }
             _ if self.leaving == Some(node.id) => {
                 "its replica must move to another broker".to_owned()
             }
@@ -220,6 +250,8 @@ fn describe_operator(operator: &Operator) -> String {
         (Kind::Drain, None, _) => "a broker is being drained".to_owned(),
         (Kind::Spread, ..) => "replicas share a failure domain unnecessarily".to_owned(),
         (Kind::Balance, ..) => "rebalancing".to_owned(),
+        (Kind::Rule, ..) => "the group's rules do not allow the source broker".to_owned(),
+        (Kind::Disk, ..) => "the source broker is above the high disk watermark".to_owned(),
         (Kind::Manual, ..) => "requested by an administrator".to_owned(),
     };
     format!("operator {}: {why}", operator.id.0)

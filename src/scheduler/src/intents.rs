@@ -2,6 +2,7 @@
 //! Derived from the state on request, with the functions that the checkers decide by.
 
 mod blockers;
+mod rules;
 
 use crate::availability::DownNodes;
 use crate::command::Session;
@@ -27,7 +28,7 @@ pub struct Intent {
     pub state: IntentState,
     /// What is left to do, counted in `unit`.
     pub remaining: u64,
-    /// `replicas`, `leaderships`, `moves` or `brokers`.
+    /// `replicas`, `leaderships`, `moves`, `shards` or `brokers`.
     pub unit: &'static str,
     /// The constraint that blocks it, or why it was cancelled.
     pub reason: Option<String>,
@@ -53,6 +54,10 @@ pub enum IntentKind {
     Move,
     /// Brokers restart one at a time.
     RollingRestart,
+    /// The shards of a group move to where its rules want them.
+    Rules,
+    /// Replicas leave a broker above the high disk watermark.
+    Disk,
 }
 
 /// The progress of an [`Intent`].
@@ -76,7 +81,8 @@ impl Intent {
             IntentKind::Drain | IntentKind::Repair | IntentKind::ReplicaCount => "replicas",
             IntentKind::Maintenance => "leaderships",
             IntentKind::Rebalance | IntentKind::Move => "moves",
-            IntentKind::RollingRestart => "brokers",
+            IntentKind::RollingRestart | IntentKind::Disk => "brokers",
+            IntentKind::Rules => "shards",
         };
         let state = match remaining {
             0 => IntentState::Done,
@@ -138,6 +144,8 @@ impl State {
         let nodes = nodes.flat_map(|it| [context.evacuation(it), context.maintenance(it)]);
         let mut intents: Vec<Intent> = nodes.flatten().collect();
         intents.extend(context.replica_counts());
+        intents.extend(context.rules());
+        intents.extend(context.full_disks());
         intents.extend(context.rebalance());
         intents.extend(context.moves());
         intents

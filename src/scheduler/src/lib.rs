@@ -3,8 +3,13 @@
 //!
 //! Applying a [`Command`] returns an [`Outcome`] with a [`Reply`] and the [`Key`]s of all changed records.
 
+// The simulated fleet of the tests is shared with a benchmark, which knows this crate by its name.
+#[cfg(test)]
+extern crate self as scheduler;
+
 pub mod entity;
 pub mod invariants;
+pub mod load;
 pub mod planner;
 
 mod apply;

@@ -20,14 +20,28 @@ pub struct PlannerInput {
     pub shards: Vec<ShardId>,
     /// Rack indexes by domain label.
     pub(crate) domains: BTreeMap<String, u32>,
+    /// The mode of the planned groups.
+    mode: GroupMode,
     cluster: ClusterId,
     base: u64,
 }
 
 impl PlannerInput {
-    /// Builds the input for a cluster at time `now`. Only groups spread over `domain` are planned; the others count as
-    /// load. `None` if the cluster does not exist.
+    /// Builds the input for a cluster at time `now`. Only replicated groups without rules that are spread over `domain`
+    /// are planned; the other replicated groups count as load. `None` if the cluster does not exist.
     pub fn new(state: &State, id: ClusterId, domain: Domain, now: Millis) -> Option<PlannerInput> {
+        PlannerInput::with_options(state, id, domain, &GroupOptions::default(), now)
+    }
+
+    /// Builds the input for the groups with these options. Groups with rules and assignment groups are balanced among
+    /// the brokers that they may use, regardless of other groups.
+    pub(crate) fn with_options(
+        state: &State,
+        id: ClusterId,
+        domain: Domain,
+        options: &GroupOptions,
+        now: Millis,
+    ) -> Option<PlannerInput> {
         let cluster = state.cluster(id)?;
         let nodes: Vec<&Node> = state.nodes(id).collect();
         let racks = racks(&nodes, domain);
@@ -45,16 +59,54 @@ impl PlannerInput {
             nodes: nodes.iter().map(|node| node.id).collect(),
             shards: Vec::new(),
             domains,
+            mode: options.mode,
             cluster: id,
             base: cluster.layout,
         };
+        let is_default = *options == GroupOptions::default();
         for group in state.groups().filter(|group| group.cluster == id) {
-            input.add(state, group, domain);
+            let own = state.options(group.id);
+            if own == options || is_default && !own.is_assignment() {
+                input.add(
+                    state,
+                    group,
+                    own == options && group.policy.spread == domain,
+                );
+            }
         }
+        input.restrict(state, &nodes, options);
         Some(input)
     }
 
-    fn add(&mut self, state: &State, group: &Group, domain: Domain) {
+    /// Applies the rules, the watermarks, and the room that omitted groups leave under the caps.
+    fn restrict(&mut self, state: &State, nodes: &[&Node], options: &GroupOptions) {
+        let (rules, cluster) = (&options.rules, self.cluster);
+        let is_preferred = |node: &Node| rules.allows(&node.labels) && rules.prefers(&node.labels);
+        let has_preferred = nodes
+            .iter()
+            .any(|node| node.may_receive() && is_preferred(node));
+        let included = planner::loads(&self.problem);
+        for ((row, node), included) in self.problem.nodes.iter_mut().zip(nodes).zip(included) {
+            let load = state.node_load(NodeKey {
+                cluster,
+                node: node.id,
+            });
+            if let Some(cap) = node.caps.replicas {
+                row.replicas_max = cap.saturating_sub(load.replicas - included.replicas);
+            }
+            if let Some(cap) = node.caps.leaders {
+                row.leaders_max = cap.saturating_sub(load.leaders - included.leaders);
+            }
+            row.accepts &= state.group_constraint(cluster, options, node).is_none();
+            row.leaves |= !rules.allows(&node.labels);
+            if has_preferred && !rules.prefers(&node.labels) {
+                row.leaders_max = 0;
+                row.leaves |= options.is_assignment();
+            }
+        }
+    }
+
+    fn add(&mut self, state: &State, group: &Group, is_planned: bool) {
         let number = self.problem.groups.len() as u32;
         self.problem.groups.push(planner::Group {
             replicas: u32::from(group.policy.replicas),
@@ -73,10 +125,7 @@ impl PlannerInput {
             });
             let replicas: Vec<Replica> = known.collect();
             let moves = shard.slots().iter().any(|slot| slot.role != Role::Member);
-            let busy = moves
-                || shard.recovering
-                || group.policy.spread != domain
-                || state.operator_of(id).is_some();
+            let busy = moves || shard.recovering || !is_planned || state.operator_of(id).is_some();
             self.problem.shards.push(planner::Shard {
                 replicas: &replicas,
                 leader: shard.leader.and_then(|leader| position(leader.node)),
@@ -94,6 +143,12 @@ impl PlannerInput {
             let shard = self.shards[step.shard as usize];
             let node = |at: u32| self.nodes[at as usize];
             match step.change {
+                Change::Replica { to, .. } if self.mode == GroupMode::Assignment => {
+                    Some(Move::Leader {
+                        shard,
+                        to: node(to?),
+                    })
+                }
                 Change::Replica { from, to, .. } => Some(Move::Replica {
                     shard,
                     from: node(from?),
@@ -113,6 +168,54 @@ impl PlannerInput {
             lower_bound: plan.lower_bound.min(copies(&moves)),
             moves,
         })
+    }
+}
+
+impl PlannerInput {
+    /// Scores the replica counts before and after moves that the load planner chose. Moves of assignment shards are
+    /// listed but do not affect the scores.
+    pub fn outcome_of(&self, moves: &[Move]) -> planner::Plan {
+        let mut plan = planner::Plan::default();
+        let mut leaders: BTreeMap<usize, Option<u32>> = BTreeMap::new();
+        let node = |id: NodeId| self.nodes.binary_search(&id).ok().map(|at| at as u32);
+        let mut others = Vec::new();
+        for step in moves {
+            let reason = planner::Reason::Load;
+            let Ok(at) = self.shards.binary_search(&step.shard()) else {
+                let change = Change::Leader { from: None, to: 0 };
+                others.push(planner::Move {
+                    shard: 0,
+                    change,
+                    reason,
+                });
+                continue;
+            };
+            let leader = leaders
+                .entry(at)
+                .or_insert(self.problem.shards.get(at).leader);
+            let change = match *step {
+                Move::Replica { from, to, .. } => {
+                    let (from, to) = (node(from), node(to));
+                    let leads = *leader == from;
+                    *leader = if leads { to } else { *leader };
+                    Change::Replica { from, to, leads }
+                }
+                Move::Leader { to, .. } => Change::Leader {
+                    from: std::mem::replace(leader, node(to)),
+                    to: node(to).unwrap_or_default(),
+                },
+            };
+            plan.moves.push(planner::Move {
+                shard: at as u32,
+                change,
+                reason,
+            });
+        }
+        plan.before = planner::score_of(&self.problem);
+        let after = plan.apply(&self.problem);
+        plan.after = after.map_or(plan.before, |after| planner::score_of(&after));
+        plan.moves.extend(others);
+        plan
     }
 }
 

@@ -31,6 +31,14 @@ pub enum Key {
     NodeIdentity(NodeKey),
     /// The tombstone of a group.
     DeletedGroup(ClusterId, GroupId),
+    /// The mode and rules of a group.
+    GroupOptions(GroupId),
+    /// The load balancing state of a cluster.
+    ClusterLoad(ClusterId),
+    /// The watermark that a broker's disk is above.
+    DiskPressure(NodeKey),
+    /// The load on which a plan was decided.
+    PlanLoad(PlanId),
 }
 
 /// A record: what the state holds under a [`Key`].
@@ -60,6 +68,14 @@ pub enum Record {
     NodeIdentity(NodeKey, NodeIdentity),
     /// The tombstone of a group: evidence for brokers that its replicas may be deleted.
     DeletedGroup(ClusterId, GroupId),
+    /// The mode and rules of a group, unless they are the defaults.
+    GroupOptions(GroupId, GroupOptions),
+    /// The load balancing state of a cluster.
+    ClusterLoad(ClusterId, ClusterLoad),
+    /// The watermark that a broker's disk is above, if any.
+    DiskPressure(NodeKey, DiskPressure),
+    /// The load on which a plan was decided.
+    PlanLoad(PlanId, LoadEffect),
 }
 
 /// Monotonic counters that keep ids and epochs unique.
@@ -98,6 +114,10 @@ impl Record {
             Record::ClusterIdentity(cluster, _) => Key::ClusterIdentity(*cluster),
             Record::NodeIdentity(node, _) => Key::NodeIdentity(*node),
             Record::DeletedGroup(cluster, group) => Key::DeletedGroup(*cluster, *group),
+            Record::GroupOptions(group, _) => Key::GroupOptions(*group),
+            Record::ClusterLoad(cluster, _) => Key::ClusterLoad(*cluster),
+            Record::DiskPressure(node, _) => Key::DiskPressure(*node),
+            Record::PlanLoad(plan, _) => Key::PlanLoad(*plan),
         }
     }
 }

@@ -318,4 +318,13 @@ pub enum Constraint {
     /// Registered as an observer.
     #[error("is hidden")]
     Hidden,
+    /// It lacks a label that the group requires, or has one that the group forbids.
+    #[error("has labels that the group's rules do not allow")]
+    Labels,
+    /// It would take the lead out of the group's preferred zones.
+    #[error("is outside the group's preferred zones")]
+    LeaderZone,
+    /// Its disk is above the low watermark, or would be.
+    #[error("has no room below the low disk watermark")]
+    DiskFull,
 }

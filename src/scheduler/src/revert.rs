@@ -41,7 +41,9 @@ impl State {
                     moves.push(Move::Replica { shard, from, to });
                 }
                 (Move::Leader { shard, to }, Some(before))
-                    if now.is_led_by(to) && holders.contains(&before) =>
+                    if now.is_led_by(to)
+                        && (holders.contains(&before)
+                            || self.options(shard.group).is_assignment()) =>
                 {
                     moves.push(Move::Leader { shard, to: before });
                 }

@@ -5,9 +5,10 @@ use crate::planner::{Event, Forecast, Node, forecast};
 use crate::proposal::PlannerInput;
 use crate::reply::{Missing, Rejection};
 use crate::state::State;
+use serde::{Deserialize, Serialize};
 
 /// A hypothetical event.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WhatIf {
     /// A broker is lost permanently.
     LoseNode(NodeId),

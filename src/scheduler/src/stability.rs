@@ -24,7 +24,7 @@ pub struct LoadFingerprint {
 
 impl State {
     /// Returns the cluster's fingerprint if it may be rebalanced now. `None` if moves are running or pending, a broker
-    /// is not stable, or balancing is manual.
+    /// is not stable, balancing is manual, or the cluster is balanced by load.
     pub fn stable_fingerprint(&self, id: ClusterId, now: Millis) -> Option<LoadFingerprint> {
         let cluster = self.cluster(id)?;
         let here = |operator: &Operator| {
@@ -32,6 +32,7 @@ impl State {
             group.is_some_and(|group| group.cluster == id)
         };
         let is_idle = self.balance(id) == Balance::Automatic
+            && !self.is_balanced_by_load(id)
             && self.active_plan(id).is_none()
             && !self.running().any(here)
             && self.node_entries(id).all(|at| at.is_stable(cluster, now));
@@ -46,13 +47,34 @@ impl State {
         })
     }
 
-    /// The planner's inputs for a cluster, one for each kind of failure domain that its groups are spread over.
+    /// The planner's inputs for a cluster, one for each combination of options and failure domain among its groups.
     pub fn planner_inputs(&self, id: ClusterId, now: Millis) -> Vec<PlannerInput> {
         let groups = self.groups().filter(|group| group.cluster == id);
-        let spreads: BTreeSet<Domain> = groups.map(|group| group.policy.spread).collect();
-        let inputs = spreads.into_iter();
+        let classes = groups.map(|group| (self.options(group.id), group.policy.spread));
+        let classes: BTreeSet<(&GroupOptions, Domain)> = classes.collect();
+        let inputs = classes.into_iter();
         inputs
-            .filter_map(|domain| PlannerInput::new(self, id, domain, now))
+            .filter_map(|(options, domain)| {
+                PlannerInput::with_options(self, id, domain, options, now)
+            })
+            .collect()
+    }
+
+    /// Those of the [`planner_inputs`](State::planner_inputs) that [`PlannerInput::new`] does not cover: for the groups
+    /// spread over `domain` that have rules or are assignment groups.
+    pub fn planner_inputs_with_options(
+        &self,
+        id: ClusterId,
+        domain: Domain,
+        now: Millis,
+    ) -> Vec<PlannerInput> {
+        let groups = self
+            .groups_with_options(id)
+            .filter(|(group, _)| group.policy.spread == domain);
+        let classes: BTreeSet<&GroupOptions> = groups.map(|(_, options)| options).collect();
+        let inputs = classes.into_iter();
+        inputs
+            .filter_map(|options| PlannerInput::with_options(self, id, domain, options, now))
             .collect()
     }
 }
@@ -76,7 +98,7 @@ impl PlannerInput {
 
 impl NodeEntry {
     /// Whether the broker is serving steadily, or has been down so long that it is no longer expected back.
-    fn is_stable(&self, cluster: &Cluster, now: Millis) -> bool {
+    pub(crate) fn is_stable(&self, cluster: &Cluster, now: Millis) -> bool {
         let NodeEntry { node, node_load } = self;
         let age = now.saturating_sub(node.since);
         let waited = age >= cluster.limits.replace_after;

@@ -297,6 +297,7 @@ impl Cluster {
             features: [
                 state::machine::SKIP_FEATURE,
                 state::placement::IDENTITY_FEATURE,
+                state::placement::SCHEDULING_FEATURE,
             ]
             .map(str::to_owned)
             .into(),

@@ -3,7 +3,9 @@
 use super::services::Services;
 use super::tasks::Tasks;
 use crate::lease::controller::{run_lease_expiry, write_checkpoints};
-use crate::placement::controller::{run_balancer, run_controller, run_proof_renewal};
+use crate::placement::controller::{
+    run_balancer, run_controller, run_load_balancer, run_proof_renewal,
+};
 use crate::registry::controller::RegistryController;
 use crate::registry::controller::run_registry_controller;
 use std::sync::Arc;
@@ -18,6 +20,10 @@ pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &C
     );
     tasks.spawn("lease checkpoints", write_checkpoints(leases, stop.clone()));
     tasks.spawn("balance", run_balancer(Arc::clone(&brokers), stop.clone()));
+    tasks.spawn(
+        "load",
+        run_load_balancer(Arc::clone(&brokers), stop.clone()),
+    );
     tasks.spawn(
         "proof of leadership",
         run_proof_renewal(Arc::clone(&brokers), stop.clone()),

@@ -34,6 +34,7 @@ use protocol::etcdserverpb::watch_server::WatchServer;
 use protocol::placement::v1::coordination_service_server::CoordinationServiceServer;
 use protocol::placement::v1::kv_service_server::KvServiceServer;
 use protocol::placement::v1::placement_service_server::PlacementServiceServer;
+use protocol::placement::v1::scheduling_service_server::SchedulingServiceServer;
 use protocol::v3electionpb::election_server::ElectionServer;
 use protocol::v3lockpb::lock_server::LockServer;
 use state::watch::Hub;
@@ -145,6 +146,7 @@ impl Services {
         let lock = LockServer::new(Grpc::new(front, &self.concurrency));
         let election = ElectionServer::new(Grpc::new(front, &self.concurrency));
         let placement = PlacementServiceServer::new(Grpc::new(front, &self.placement));
+        let scheduling = SchedulingServiceServer::new(Grpc::new(front, &self.placement));
         let registry = CoordinationServiceServer::new(Grpc::new(front, &self.registry));
         let routes = Routes::new(kv.clone())
             .add_service(native.clone())
@@ -152,6 +154,7 @@ impl Services {
             .add_service(lock.max_decoding_message_size(bytes_max))
             .add_service(election.max_decoding_message_size(bytes_max))
             .add_service(placement.max_decoding_message_size(bytes_max))
+            .add_service(scheduling.max_decoding_message_size(bytes_max))
             .add_service(registry.max_decoding_message_size(bytes_max))
             .add_service(LeaseServer::new(Grpc::new(front, &self.lease)))
             .add_service(AuthServer::new(Grpc::new(front, &self.auth)))

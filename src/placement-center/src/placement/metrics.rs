@@ -1,5 +1,7 @@
 //! Placement metrics.
 
+mod load;
+
 use super::controller::Brokers;
 use super::service::expired::ExpiredLeases;
 use crate::metrics::count;
@@ -45,6 +47,7 @@ pub fn brokers(page: &mut Page, published: &PlacementReader, brokers: &Brokers) 
     }
     let clusters: Vec<_> = clusters.into_iter().map(|(cluster, _)| cluster).collect();
     availability(page, published, brokers, &clusters);
+    load::write(page, published, brokers, &clusters);
     counters(page, published, brokers);
 }
 

@@ -22,7 +22,7 @@ impl State {
         let mut seen = BTreeSet::new();
         let mut window = plan.moves.iter().take(WINDOW);
         window.any(|plan_move| {
-            seen.insert(plan_move.shard()) && !self.must_wait(plan_move, &usage, moving)
+            seen.insert(plan_move.shard()) && !self.must_wait(plan.id, plan_move, &usage, moving)
         })
     }
 
@@ -32,7 +32,7 @@ impl State {
 
     /// Whether a move must wait for its shard or for the cluster's limits. While other moves of its plan are running
     /// (`moving`), it also waits for the capacity that they may free.
-    fn must_wait(&self, plan_move: &Move, usage: &Usage, moving: bool) -> bool {
+    fn must_wait(&self, plan: PlanId, plan_move: &Move, usage: &Usage, moving: bool) -> bool {
         let id = plan_move.shard();
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return false;
@@ -44,14 +44,15 @@ impl State {
         let constraint = match *plan_move {
             Move::Replica { from, to, .. } => {
                 let limit = usage.exceeded(self, cluster, Some(from), Some(to));
-                if limit.is_some() {
+                let bytes = self.planned_bytes(plan, id).unwrap_or_default();
+                if limit.is_some() || !usage.has_budget(self, cluster, to, bytes) {
                     return true;
                 }
                 self.replica_constraint(id, Some(from), to)
             }
             Move::Leader { .. } if self.is_at_handover_limit(cluster) => return true,
             Move::Leader { to: node, .. } => {
-                self.leader_constraint(shard, NodeKey { cluster, node })
+                self.leader_constraint(id.group, shard, NodeKey { cluster, node })
             }
         };
         let passes = |constraint| {
@@ -96,7 +97,8 @@ impl Edit<'_> {
         // One change per shard at a time, in plan order.
         let mut shards = BTreeSet::new();
         plan.moves.retain(|plan_move| {
-            if !shards.insert(plan_move.shard()) || self.state.must_wait(plan_move, &usage, moving)
+            if !shards.insert(plan_move.shard())
+                || self.state.must_wait(id, plan_move, &usage, moving)
             {
                 return true;
             }
@@ -109,7 +111,8 @@ impl Edit<'_> {
             }
             let plan_move = *plan_move;
             plan.started.push(StartedMove { plan_move, leader });
-            if let Move::Replica { from, to, .. } = plan_move {
+            if let Move::Replica { shard, from, to } = plan_move {
+                usage.add_bytes(to, self.state.planned_bytes(id, shard).unwrap_or_default());
                 usage.add(self.state, plan.cluster, Some(from), Some(to));
                 moving = true;
             }

@@ -73,11 +73,13 @@ impl Edit<'_> {
         for node in nodes {
             self.drop_node(NodeKey { cluster: id, node });
         }
-        let plans = self
-            .state
-            .plans
-            .extract_if(.., |_, plan| plan.cluster == id);
-        self.touched.extend(plans.map(|(plan, _)| Key::Plan(plan)));
+        let plans = self.state.plans().filter(|plan| plan.cluster == id);
+        for plan in plans.map(|plan| plan.id).collect::<Vec<_>>() {
+            self.drop_plan(plan);
+        }
+        if self.state.scheduling.clusters.remove(&id).is_some() {
+            self.touched.push(Key::ClusterLoad(id));
+        }
         let scope = ConfigScope {
             cluster: id,
             node: None,

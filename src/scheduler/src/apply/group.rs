@@ -1,6 +1,7 @@
 //! Group commands: creation with shard placement, updates and deletion.
 
 use super::cluster::check_name;
+use super::scheduling::check_rules;
 use super::{ApplyResult, Edit};
 use crate::command::{GroupChange, NewGroup, SHARDS_MAX};
 use crate::constraints::{self, DomainLimit, FailureDomain};
@@ -16,7 +17,12 @@ const REPLICAS_MAX: u8 = 32;
 
 impl Edit<'_> {
     /// Creates a group under `id`, or else under the next unused one.
-    pub(super) fn create_group(&mut self, request: NewGroup, id: Option<GroupId>) -> ApplyResult {
+    pub(super) fn create_group(
+        &mut self,
+        request: NewGroup,
+        options: GroupOptions,
+        id: Option<GroupId>,
+    ) -> ApplyResult {
         let NewGroup {
             cluster,
             name,
@@ -32,17 +38,18 @@ impl Edit<'_> {
         };
         self.cluster(cluster)?;
         check_name(&group.name)?;
-        check_policy(&group.policy)?;
+        check_policy(&group.policy, &options)?;
+        check_rules(&options.rules)?;
         check_shards(shards)?;
         if self.state.group_named(cluster, &group.name).is_some() {
             return Err(Rejection::NameTaken(group.name));
         }
         let assignment = match assignment {
             Some(assignment) => {
-                self.check_assignment(&group, shards, &assignment)?;
+                self.check_assignment(&group, &options, shards, &assignment)?;
                 assignment
             }
-            None => constraints::place(self.state, cluster, &group.policy, 0, shards)?,
+            None => constraints::place(self.state, cluster, &group.policy, &options, 0, shards)?,
         };
         if id.is_none() {
             let next = self.state.counters.groups.checked_add(1);
@@ -52,6 +59,7 @@ impl Edit<'_> {
         let id = id.unwrap_or(GroupId(self.state.counters.groups));
         group.id = id;
         self.state.insert_group(group);
+        self.set_options(id, options);
         self.touched.push(Key::Group(id));
         self.layout_changed.insert(cluster);
         self.add_shards(cluster, id, assignment);
@@ -66,7 +74,8 @@ impl Edit<'_> {
     ) -> ApplyResult {
         let old = self.group(id)?.clone();
         let policy = policy.unwrap_or_else(|| old.policy.clone());
-        check_policy(&policy)?;
+        let options = self.state.options(id);
+        check_policy(&policy, options)?;
         let has = u32::try_from(self.state.shards(id).len()).unwrap_or(u32::MAX);
         let more = match shards.unwrap_or(has).checked_sub(has) {
             Some(0) => 0,
@@ -83,7 +92,7 @@ impl Edit<'_> {
         // Without new shards, the update must not fail for lack of capacity.
         let assignment = match more {
             0 => Vec::new(),
-            more => constraints::place(self.state, old.cluster, &policy, has, more)?,
+            more => constraints::place(self.state, old.cluster, &policy, options, has, more)?,
         };
         if policy != old.policy {
             self.state.set_policy(id, &policy);
@@ -153,6 +162,7 @@ impl Edit<'_> {
             self.store_operator(operator);
         }
         let shards = self.state.remove_group(id);
+        self.set_options(id, GroupOptions::default());
         self.touched
             .extend((0..shards).map(|number| Key::Shard(ShardId { group: id, number })));
         self.touched.push(Key::Group(id));
@@ -202,6 +212,7 @@ impl Edit<'_> {
     fn check_assignment(
         &self,
         group: &Group,
+        options: &GroupOptions,
         shards: u32,
         assignment: &[Vec<NodeId>],
     ) -> Result<(), Rejection> {
@@ -212,7 +223,7 @@ impl Edit<'_> {
                 assignment.len()
             )));
         }
-        let limit = DomainLimit::of(self.state, group.cluster, policy);
+        let limit = DomainLimit::of(self.state, group.cluster, policy, &options.rules);
         let mut loads = BTreeMap::new();
         for (number, nodes) in (0..).zip(assignment) {
             if nodes.len() != usize::from(policy.replicas) {
@@ -241,7 +252,10 @@ impl Edit<'_> {
                 if nodes[..at].contains(node) {
                     return refuse(Constraint::HasReplica);
                 }
-                if let Some(constraint) = target.target_constraint() {
+                if let Some(constraint) = target
+                    .target_constraint()
+                    .or_else(|| self.state.group_constraint(group.cluster, options, target))
+                {
                     return refuse(constraint);
                 }
                 let load = loads
@@ -264,7 +278,11 @@ impl Edit<'_> {
     }
 }
 
-fn check_policy(policy: &Policy) -> Result<(), Rejection> {
+fn check_policy(policy: &Policy, options: &GroupOptions) -> Result<(), Rejection> {
+    if options.is_assignment() && policy.replicas != 1 {
+        let message = "a shard of an assignment group has one owner, so replicas must be 1";
+        return Err(Rejection::Invalid(message.to_owned()));
+    }
     if !(1..=REPLICAS_MAX).contains(&policy.replicas) {
         return Err(Rejection::Invalid(format!(
             "replicas must be from 1 to {REPLICAS_MAX}"

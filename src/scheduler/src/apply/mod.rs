@@ -12,6 +12,7 @@ mod plan;
 mod recovery;
 mod replica;
 mod restored;
+mod scheduling;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
@@ -79,7 +80,7 @@ impl Edit<'_> {
             Command::Maintenance { node, until } => self.maintain(node, until),
             Command::ExpireMaintenance { node } => self.expire_maintenance(node),
             Command::DescribeNode(description) => self.describe(description),
-            Command::CreateGroup(group) => self.create_group(group, None),
+            Command::CreateGroup(group) => self.create_group(group, GroupOptions::default(), None),
             Command::UpdateGroup {
                 group,
                 policy,
@@ -125,6 +126,14 @@ impl Edit<'_> {
             Command::MarkRestored => Ok(self.mark_restored()),
             Command::ClaimReplicas { session, shards } => self.claim_replicas(session, &shards),
             Command::RecoverGroup(id, group) => self.recover_group(id, group),
+            Command::CreateGroupWithOptions(group, options) => {
+                self.create_group(group, options, None)
+            }
+            Command::SetRules(group, rules) => self.set_rules(group, rules),
+            Command::SetLoadSettings(cluster, change) => self.set_load_settings(cluster, &change),
+            Command::StartLoadBalancing(cluster) => self.start_load_balancing(cluster),
+            Command::SetWatermark(node, watermark) => self.set_watermark(node, watermark),
+            Command::StoreLoadPlan(plan) => self.store_load_plan(*plan),
         }
     }
 

@@ -198,6 +198,9 @@ impl Edit<'_> {
         if self.state.configs.remove(&scope).is_some() {
             self.touched.push(Key::Config(scope));
         }
+        if self.state.scheduling.disks.remove(&key).is_some() {
+            self.touched.push(Key::DiskPressure(key));
+        }
         self.state.nodes.remove(&key);
         self.touched.push(Key::Node(key));
         self.nodes_changed.insert(key.cluster);

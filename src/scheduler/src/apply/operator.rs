@@ -70,6 +70,11 @@ impl Edit<'_> {
         } = *request;
         let shard = self.check_shard_epoch(id, expected)?;
         let group = self.group(id.group)?;
+        if self.state.options(id.group).is_assignment() {
+            let message =
+                "a shard of an assignment group has no replica to move: transfer it instead";
+            return Err(Rejection::Invalid(message.to_owned()));
+        }
         if let Some(operator) = self.state.operator_of(id) {
             return Err(Rejection::Busy(operator.id));
         }
@@ -226,8 +231,7 @@ impl State {
                 waiting("the new replica is not in sync")
             }
             (Step::TransferLeader, Some(from), _) if shard.is_led_by(from) => {
-                let candidate =
-                    || self.best_candidate(group.cluster, shard, InSync::Yes, Some(from));
+                let candidate = || self.best_candidate(group, shard, InSync::Yes, Some(from));
                 let candidate = self
                     .planned_leader(operator, shard, group.cluster)
                     .or_else(|| candidate().map(|candidate| candidate.leader));
@@ -259,7 +263,9 @@ impl State {
         let node = operator.plan.and(operator.to)?;
         let key = NodeKey { cluster, node };
         let epoch = self.node(key)?.epoch;
-        let fits = self.leader_constraint(shard, key).is_none();
+        let fits = self
+            .leader_constraint(operator.shard.group, shard, key)
+            .is_none();
         fits.then_some(Leader { node, epoch })
     }
 }

@@ -36,7 +36,7 @@ impl Edit<'_> {
         self.add_plan(plan, PlanState::Automatic)
     }
 
-    fn add_plan(&mut self, plan: NewPlan, state: PlanState) -> ApplyResult {
+    pub(super) fn add_plan(&mut self, plan: NewPlan, state: PlanState) -> ApplyResult {
         let NewPlan {
             cluster,
             base,
@@ -63,8 +63,7 @@ impl Edit<'_> {
             let Some(oldest) = self.state.plans().find(idle).map(|plan| plan.id) else {
                 return Err(Rejection::Limit(format!("{PLANS_MAX} active plans")));
             };
-            self.state.plans.remove(&oldest);
-            self.touched.push(Key::Plan(oldest));
+            self.drop_plan(oldest);
         }
         self.state.counters.plans += 1;
         let id = PlanId(self.state.counters.plans);

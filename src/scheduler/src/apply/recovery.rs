@@ -99,6 +99,11 @@ impl State {
         shard: &Shard,
         recovery: &Recovery,
     ) -> Result<Leader, Rejection> {
+        if self.options(group.id).is_assignment() {
+            let reason =
+                "a shard of an assignment group has no log; it needs a broker that may own it";
+            return Err(Rejection::Waiting(reason.to_owned()));
+        }
         if shard.leader.is_some() || self.after_elr_election(recovery.shard, shard).is_some() {
             return Err(Rejection::NotLost);
         }

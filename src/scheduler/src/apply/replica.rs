@@ -173,16 +173,19 @@ impl Edit<'_> {
             Some(epoch) => self.check_shard_epoch(id, epoch)?,
             None => self.shard(id)?,
         };
-        let to = to.unwrap_or(shard.preferred);
+        let group = self.group(id.group)?.clone();
+        let is_assignment = self.state.options(id.group).is_assignment();
+        let violates = is_assignment && self.state.violation(&group, shard).is_some();
+        let by_rules = || violates.then(|| self.state.leader_by_rules(&group, shard))?;
+        let to = to.or_else(by_rules).unwrap_or(shard.preferred);
         if shard.is_led_by(to) {
             return Ok(self.epochs(id));
         }
-        let group = self.group(id.group)?.clone();
         let key = NodeKey {
             cluster: group.cluster,
             node: to,
         };
-        if let Some(constraint) = self.state.leader_constraint(shard, key) {
+        if let Some(constraint) = self.state.leader_constraint(id.group, shard, key) {
             return Err(Rejection::Node {
                 node: to,
                 constraint,
@@ -192,6 +195,9 @@ impl Edit<'_> {
             node: to,
             epoch: self.node(key)?.epoch,
         };
-        Ok(self.edit_shard(id, |shard| shard.set_leader(leader, &group.policy)))
+        Ok(self.edit_shard(id, |shard| match is_assignment {
+            true => shard.set_owner(leader),
+            false => shard.set_leader(leader, &group.policy),
+        }))
     }
 }

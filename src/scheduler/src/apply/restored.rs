@@ -74,7 +74,7 @@ impl Edit<'_> {
             None if !(1..=self.state.counters.groups).contains(&id.0) => {
                 return invalid(format!("no group can have had the id {}", id.0));
             }
-            None => self.create_group(wanted, Some(id))?,
+            None => self.create_group(wanted, GroupOptions::default(), Some(id))?,
         };
         // Not `edit_shard`: no broker has seen these shards, so no handover is needed.
         let added = (0..).zip(self.state.shards(id)).skip(first);

@@ -7,11 +7,14 @@
 mod elections;
 pub(crate) mod moves;
 mod routine;
+pub(crate) mod rules;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
+use crate::load::Disks;
 use crate::state::State;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// What the Raft leader has concluded from heartbeats. Not replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -25,6 +28,8 @@ pub struct Observations {
     /// How long each broker has been out of service, on the monotonic clock. Log time alone is not enough, because it
     /// runs slow while it is ahead of the clock.
     pub away: BTreeMap<NodeKey, Millis>,
+    /// Disk space and replica sizes, for the clusters whose brokers report them.
+    pub disks: BTreeMap<ClusterId, Arc<Disks>>,
 }
 
 /// Returns the commands to propose now, most urgent first. Each is validated again when it is applied, so stale,

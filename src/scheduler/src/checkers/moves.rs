@@ -1,18 +1,23 @@
-//! Proposes replica moves within the cluster's limits: repairs first, then drains.
+//! Proposes replica moves within the cluster's limits: repairs first, then drains, full disks and rule violations.
 
 use super::Observations;
+use super::rules::Violation;
 use crate::command::{Command, MoveRequest};
-use crate::constraints::{Usage, spread};
+use crate::constraints::{TargetCheck, Usage, spread};
 use crate::entity::*;
+use crate::load::DiskLedger;
 use crate::state::{NodeEntry, State};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Most shards that one call tries to place, for repairs and for drains each. An attempt costs time proportional to the
 /// number of brokers, and blocks the apply thread.
 const ATTEMPTS_MAX: usize = 256;
 /// Interval at which the candidate list rotates; about the interval between calls.
 const ROTATION_PERIOD: Millis = 100;
+/// Most leadership transfers that one call proposes for rule violations.
+const TRANSFERS_MAX: usize = 64;
 
 pub(crate) fn propose(
     state: &State,
@@ -27,10 +32,15 @@ pub(crate) fn propose(
         observed,
         now,
         usage: Usage::of(state, cluster.id),
+        disks: DiskLedger::new(state, observed.disks.get(&cluster.id).map(Arc::as_ref)),
+        proposed: BTreeSet::new(),
         commands,
     };
+    moves.count_bytes();
     moves.repair();
     moves.drain();
+    moves.relieve_disks();
+    moves.apply_rules();
 }
 
 struct Moves<'a> {
@@ -39,10 +49,25 @@ struct Moves<'a> {
     observed: &'a Observations,
     now: Millis,
     usage: Usage,
+    disks: DiskLedger<'a>,
+    /// The shards for which this call has proposed a move.
+    proposed: BTreeSet<ShardId>,
     commands: &'a mut Vec<Command>,
 }
 
 impl Moves<'_> {
+    /// Adds the running moves whose size no plan has recorded to the byte budgets.
+    fn count_bytes(&mut self) {
+        for operator in self.state.running() {
+            let is_counted = operator
+                .plan
+                .is_some_and(|it| self.state.plan_load(it).is_some());
+            if let Some(to) = operator.to.filter(|_| !is_counted) {
+                self.usage.add_bytes(to, self.disks.size(operator.shard));
+            }
+        }
+    }
+
     /// Repairs shards with missing, lost or surplus replicas, smallest ISR first.
     fn repair(&mut self) {
         let state = self.state;
@@ -129,7 +154,8 @@ impl Moves<'_> {
                     group.policy.spread,
                 ))
             });
-            let suitable = node.is_some_and(Node::may_lead);
+            let rules = &self.state.options(group.id).rules;
+            let suitable = node.is_some_and(|node| node.may_lead() && rules.allows(&node.labels));
             let leads = shard.is_led_by(slot.node);
             (
                 slot.sync != InSync::Yes,
@@ -187,16 +213,98 @@ impl Moves<'_> {
         }
     }
 
+    /// Moves replicas off the brokers above the high watermark, the largest first that frees no more than necessary.
+    fn relieve_disks(&mut self) {
+        let (state, cluster) = (self.state, self.cluster.id);
+        let is_full = |node: &NodeId| {
+            let key = NodeKey {
+                cluster,
+                node: *node,
+            };
+            state.watermark(key) == Watermark::High
+                && self.usage.spent(state, cluster, Some(*node)).is_none()
+        };
+        let full: Vec<NodeId> = self.disks.overfull().filter(is_full).collect();
+        // One broker per call, because each costs a walk over the cluster.
+        let Some(node) = full.get(turn(self.now) % full.len().max(1)).copied() else {
+            return;
+        };
+        let excess = self.disks.excess(node);
+        let held = state
+            .walk(cluster, None)
+            .filter(|(_, shard)| shard.slot(node).is_some());
+        let candidates = held.filter_map(|(cursor, _)| {
+            let (id, size) = (cursor.shard, self.disks.size(cursor.shard));
+            let order = (size > excess, size.abs_diff(excess), id);
+            (size > 0 && !state.is_unhealthy(id)).then_some(order)
+        });
+        for (.., id) in urgent_and_others(candidates.collect(), self.now) {
+            if self.disks.excess(node) == 0 {
+                return;
+            }
+            self.start(id, Kind::Disk, Some(node), true);
+        }
+    }
+
+    /// Moves the replicas and leaders that violate their group's rules.
+    fn apply_rules(&mut self) {
+        let (state, cluster) = (self.state, self.cluster.id);
+        let mut violations = state.some_violations(cluster, turn(self.now));
+        rotate_by_time(&mut violations, self.now, ATTEMPTS_MAX);
+        let mut transfers = match state.is_at_handover_limit(cluster) {
+            true => 0,
+            false => TRANSFERS_MAX,
+        };
+        for (id, violation) in violations.into_iter().take(ATTEMPTS_MAX) {
+            let Some((group, shard)) = state.group(id.group).zip(state.shard(id)) else {
+                continue;
+            };
+            if shard.acting_leader().is_none() || state.operator_of(id).is_some() {
+                continue;
+            }
+            if let Violation::Replica(node) = violation {
+                self.start(id, Kind::Rule, Some(node), true);
+            } else if transfers > 0
+                && let Some(to) = state.leader_by_rules(group, shard)
+            {
+                transfers -= 1;
+                self.commands.push(Command::TransferLeader {
+                    shard: id,
+                    // An owner is chosen when the command is applied, so that the shards spread over the brokers.
+                    to: Some(to).filter(|_| !state.options(id.group).is_assignment()),
+                    expected: Some(shard.shard_epoch),
+                });
+            }
+        }
+    }
+
+    /// Whether a move leaves the shard's replicas spread at least as well as they need to be, or as they are.
+    fn keeps_spread(&self, shard: ShardId, from: Option<NodeId>, to: &Node) -> bool {
+        let cluster = self.cluster.id;
+        let source = from.and_then(|node| self.state.node(NodeKey { cluster, node }));
+        let check = TargetCheck::of(self.state, shard, from).zip(source);
+        check.is_some_and(|(check, source)| {
+            check.near(to) <= check.near(source) || check.near(to) < check.allowed()
+        })
+    }
+
     /// Proposes a move if the limits allow it and a target exists.
     fn start(&mut self, shard: ShardId, kind: Kind, from: Option<NodeId>, adds: bool) {
         let (state, cluster) = (self.state, self.cluster.id);
         let Some(expected) = state.shard(shard).map(|shard| shard.shard_epoch) else {
             return;
         };
+        if state.options(shard.group).is_assignment() || self.proposed.contains(&shard) {
+            return;
+        }
+        let bytes = self.disks.size(shard);
         let free = |node: &Node| {
             self.usage
                 .exceeded(state, cluster, from, Some(node.id))
                 .is_none()
+                && self.usage.has_budget(state, cluster, node.id, bytes)
+                && self.disks.has_room(node.id, bytes)
+                && (kind != Kind::Disk || self.keeps_spread(shard, from, node))
         };
         let to = if adds && self.usage.has_capacity(state, cluster) {
             state.best_target(shard, from, free)
@@ -207,6 +315,11 @@ impl Moves<'_> {
             return;
         }
         self.usage.add(state, cluster, from, to);
+        if let Some(to) = to {
+            self.usage.add_bytes(to, bytes);
+        }
+        self.disks.book(shard, from, to);
+        self.proposed.insert(shard);
         let request = MoveRequest {
             shard,
             expected,
@@ -233,7 +346,11 @@ fn urgent_and_others<T: Ord>(mut all: Vec<T>, now: Millis) -> impl Iterator<Item
 
 /// Rotates the list by `step` more for each elapsed [`ROTATION_PERIOD`].
 fn rotate_by_time<T>(list: &mut [T], now: Millis, step: usize) {
-    let turn = usize::try_from(now / ROTATION_PERIOD).unwrap_or_default();
-    let first = turn.wrapping_mul(step) % list.len().max(1);
+    let first = turn(now).wrapping_mul(step) % list.len().max(1);
     list.rotate_left(first);
+}
+
+/// The number of elapsed [`ROTATION_PERIOD`]s.
+fn turn(now: Millis) -> usize {
+    usize::try_from(now / ROTATION_PERIOD).unwrap_or_default()
 }

@@ -44,29 +44,62 @@ impl NodeEntry {
 }
 
 impl State {
-    /// Why a broker cannot become the leader of a shard; `None` if it can.
-    pub fn leader_constraint(&self, shard: &Shard, key: NodeKey) -> Option<Constraint> {
-        let Some(node) = self.node(key) else {
+    /// Why a broker gets no new shards of a group with these options: its labels or its disk.
+    pub(crate) fn group_constraint(
+        &self,
+        cluster: ClusterId,
+        options: &GroupOptions,
+        node: &Node,
+    ) -> Option<Constraint> {
+        if !options.rules.allows(&node.labels) {
+            return Some(Constraint::Labels);
+        }
+        let node = node.id;
+        let is_full = self.watermark(NodeKey { cluster, node }) != Watermark::None;
+        (is_full && !options.is_assignment()).then_some(Constraint::DiskFull)
+    }
+
+    /// Why a broker cannot become the leader or owner of a shard of `group`; `None` if it can.
+    pub fn leader_constraint(
+        &self,
+        group: GroupId,
+        shard: &Shard,
+        key: NodeKey,
+    ) -> Option<Constraint> {
+        let Some(entry) = self.nodes.get(&key) else {
             return Some(Constraint::Unknown);
-        };
-        let Some(slot) = shard
-            .slot(key.node)
-            .filter(|slot| slot.role != Role::Learner)
-        else {
-            return Some(Constraint::NoReplica);
         };
         if shard.is_led_by(key.node) {
             return Some(Constraint::LeadsAlready);
         }
-        if slot.sync != InSync::Yes {
-            return Some(Constraint::NotInSync);
-        }
+        let (NodeEntry { node, node_load }, options) = (entry, self.options(group));
+        let replica = match shard.slot(key.node) {
+            _ if options.is_assignment() => entry
+                .target_constraint()
+                .or_else(|| self.group_constraint(key.cluster, options, node)),
+            None => Some(Constraint::NoReplica),
+            Some(slot) if slot.role == Role::Learner => Some(Constraint::NoReplica),
+            Some(slot) => (slot.sync != InSync::Yes).then_some(Constraint::NotInSync),
+        };
         let full = node
             .caps
             .leaders
-            .is_some_and(|cap| self.node_load(key).leaders >= cap);
-        node.state_constraint()
+            .is_some_and(|cap| node_load.leaders >= cap);
+        let leaves_zone = !options.rules.prefers(&node.labels)
+            && self.has_preferred_leader(key.cluster, &options.rules, shard);
+        replica
+            .or(node.state_constraint())
             .or(full.then_some(Constraint::LeaderCap))
+            .or(leaves_zone.then_some(Constraint::LeaderZone))
+    }
+
+    /// Whether a shard's leader is in a preferred zone and may stay the leader.
+    fn has_preferred_leader(&self, cluster: ClusterId, rules: &Rules, shard: &Shard) -> bool {
+        let leader = shard.leader.map(|leader| leader.node);
+        let leader = leader.and_then(|node| self.node(NodeKey { cluster, node }));
+        leader.is_some_and(|it| {
+            it.may_lead() && rules.prefers(&it.labels) && rules.allows(&it.labels)
+        })
     }
 
     /// Why `to` cannot receive a replica of a shard to replace the one on `from`; `None` if it can.
@@ -92,9 +125,7 @@ impl State {
         let open = self
             .node_entries(targets.group.cluster)
             .filter_map(|entry| {
-                let has_replica = targets.shard.slot(entry.node.id).is_some();
-                let open = !has_replica && entry.target_constraint().is_none();
-                let open = open && targets.domain_constraint(&entry.node).is_none();
+                let open = targets.entry_constraint(entry).is_none();
                 open.then(|| (targets.near(&entry.node), entry))
             });
         let targets: Vec<(u32, &NodeEntry)> = open.collect();
@@ -144,11 +175,17 @@ impl<'a> TargetCheck<'a> {
         let Some(entry) = self.state.nodes.get(&NodeKey { cluster, node: to }) else {
             return Some(Constraint::Unknown);
         };
-        if self.shard.slot(to).is_some() {
+        self.entry_constraint(entry)
+    }
+
+    fn entry_constraint(&self, entry: &NodeEntry) -> Option<Constraint> {
+        if self.shard.slot(entry.node.id).is_some() {
             return Some(Constraint::HasReplica);
         }
+        let (state, group) = (self.state, self.group);
         let own = entry.target_constraint();
-        own.or_else(|| self.domain_constraint(&entry.node))
+        own.or_else(|| state.group_constraint(group.cluster, state.options(group.id), &entry.node))
+            .or_else(|| self.domain_constraint(&entry.node))
     }
 
     fn domain_constraint(&self, node: &Node) -> Option<Constraint> {
@@ -164,7 +201,8 @@ impl<'a> TargetCheck<'a> {
 
     /// Maximum replicas per domain when they are spread as evenly as possible.
     pub(crate) fn allowed(&self) -> u32 {
-        let limit = || DomainLimit::of(self.state, self.group.cluster, &self.group.policy);
+        let rules = &self.state.options(self.group.id).rules;
+        let limit = || DomainLimit::of(self.state, self.group.cluster, &self.group.policy, rules);
         *self.allowed.get_or_init(|| limit().max_replicas)
     }
 }

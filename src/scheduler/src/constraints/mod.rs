@@ -24,11 +24,17 @@ pub(crate) struct DomainLimit {
 }
 
 impl DomainLimit {
-    /// Spreads the policy's replicas evenly over the cluster's domains.
-    pub(crate) fn of(state: &State, cluster: ClusterId, policy: &Policy) -> DomainLimit {
+    /// Spreads the policy's replicas evenly over the domains of the brokers that the rules allow.
+    pub(crate) fn of(
+        state: &State,
+        cluster: ClusterId,
+        policy: &Policy,
+        rules: &Rules,
+    ) -> DomainLimit {
         let staying =
             |node: &&Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
         let nodes = state.nodes(cluster).filter(staying);
+        let nodes = nodes.filter(|node| rules.allows(&node.labels));
         let mut domains: Vec<FailureDomain<'_>> = nodes
             .map(|node| FailureDomain::of(node, policy.spread))
             .collect();

@@ -16,15 +16,32 @@ pub fn place(
     state: &State,
     cluster: ClusterId,
     policy: &Policy,
+    options: &GroupOptions,
     first: u32,
     count: u32,
 ) -> Result<Vec<Vec<NodeId>>, Rejection> {
     let node_entries = state.node_entries(cluster);
-    let targets: Vec<&NodeEntry> = node_entries
+    let open: Vec<&NodeEntry> = node_entries
         .filter(|entry| entry.node.may_receive())
         .collect();
+    let constraint = |entry: &NodeEntry| state.group_constraint(cluster, options, &entry.node);
+    let mut targets = open.clone();
+    targets.retain(|entry| constraint(entry).is_none());
+    let wanted = usize::from(policy.replicas);
+    if targets.len() < wanted
+        && let Some((entry, why)) = open.iter().find_map(|it| Some((it, constraint(it)?)))
+    {
+        let (eligible, node) = (targets.len(), entry.node.id);
+        return Err(Rejection::Waiting(format!(
+            "not enough brokers for {wanted} replicas: {eligible} eligible; broker {node} {why}"
+        )));
+    }
+    let is_preferred = |entry: &&NodeEntry| options.rules.prefers(&entry.node.labels);
+    if options.is_assignment() && targets.iter().any(is_preferred) {
+        targets.retain(is_preferred);
+    }
     let nodes: Vec<&Node> = targets.iter().map(|entry| &entry.node).collect();
-    check_domains(state, cluster, policy, &nodes)?;
+    check_domains(state, cluster, policy, &options.rules, &nodes)?;
     let candidates = targets.iter().zip(racks(&nodes, policy.spread));
     let candidates = candidates.map(|(target, rack)| Candidate {
         node: planner_node(&target.node, rack, 0, Millis::MAX),
@@ -40,7 +57,14 @@ pub fn place(
     let placed = planner::place(&candidates.collect::<Vec<_>>(), group)
         .map_err(|rejection| refuse(rejection, group, first))?;
     let shards = placed.chunks(usize::from(policy.replicas.max(1)));
-    let ids = shards.map(|shard| shard.iter().map(|at| nodes[*at as usize].id).collect());
+    let ids = shards.map(|shard| {
+        let mut replicas: Vec<&Node> = shard.iter().map(|at| nodes[*at as usize]).collect();
+        let leader = replicas
+            .iter()
+            .position(|node| options.rules.prefers(&node.labels));
+        replicas.swap(0, leader.unwrap_or(0));
+        replicas.iter().map(|node| node.id).collect()
+    });
     Ok(ids.collect())
 }
 
@@ -65,6 +89,7 @@ fn check_domains(
     state: &State,
     cluster: ClusterId,
     policy: &Policy,
+    rules: &Rules,
     nodes: &[&Node],
 ) -> Result<(), Rejection> {
     let wanted = u32::from(policy.replicas);
@@ -81,7 +106,7 @@ fn check_domains(
     let DomainLimit {
         domains,
         max_replicas,
-    } = DomainLimit::of(state, cluster, policy);
+    } = DomainLimit::of(state, cluster, policy, rules);
     let possible = sizes.values().map(|size| max_replicas.min(*size)).sum();
     if policy.strictness == Strictness::Strict && possible < wanted {
         return Err(Rejection::TooFewDomains {

@@ -18,7 +18,12 @@ impl<'a> Spread<'a> {
         Spread {
             state,
             group,
-            limit: DomainLimit::of(state, group.cluster, &group.policy),
+            limit: DomainLimit::of(
+                state,
+                group.cluster,
+                &group.policy,
+                &state.options(group.id).rules,
+            ),
         }
     }
 

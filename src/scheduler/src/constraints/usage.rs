@@ -13,6 +13,9 @@ pub(crate) struct Usage {
     away: BTreeMap<NodeId, u32>,
     racks: BTreeMap<String, u32>,
     total: u32,
+    /// Sizes of the replicas that are being copied, by target, as far as they are known.
+    bytes_into: BTreeMap<NodeId, u64>,
+    bytes_total: u64,
 }
 
 impl Usage {
@@ -25,6 +28,10 @@ impl Usage {
                 .is_some_and(|group| group.cluster == cluster)
             {
                 usage.add(state, cluster, operator.from, operator.to);
+                if let Some((plan, to)) = operator.plan.zip(operator.to) {
+                    let bytes = state.planned_bytes(plan, operator.shard);
+                    usage.add_bytes(to, bytes.unwrap_or_default());
+                }
             }
         }
         usage
@@ -49,6 +56,27 @@ impl Usage {
         if let Some(from) = from {
             *self.away.entry(from).or_default() += 1;
         }
+    }
+
+    /// Counts the size of a replica that is being copied.
+    pub(crate) fn add_bytes(&mut self, to: NodeId, bytes: u64) {
+        let into = self.bytes_into.entry(to).or_default();
+        *into = into.saturating_add(bytes);
+        self.bytes_total = self.bytes_total.saturating_add(bytes);
+    }
+
+    /// Whether the byte budgets allow copying one more replica. One that exceeds a budget by itself moves alone.
+    pub(crate) fn has_budget(
+        &self,
+        state: &State,
+        cluster: ClusterId,
+        to: NodeId,
+        bytes: u64,
+    ) -> bool {
+        let settings = state.load_settings(cluster);
+        let fits = |used: u64, budget: u64| used == 0 || used.saturating_add(bytes) <= budget;
+        let into = self.bytes_into.get(&to).copied().unwrap_or_default();
+        fits(into, settings.node_in_bytes) && fits(self.bytes_total, settings.cluster_bytes)
     }
 
     /// Describes the limit that one more move would exceed, if any.

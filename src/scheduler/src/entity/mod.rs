@@ -6,18 +6,25 @@
 mod cluster;
 mod group;
 mod identity;
+mod load;
 mod node;
 mod operator;
 mod plan;
+mod rules;
 mod shard;
 mod trailing;
 
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
 pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
+pub use load::{
+    ClusterLoad, DiskPressure, LoadEffect, LoadSettings, LoadSettingsChange, NodeEffect, Resource,
+    Resources, ShardLoad, Watermark,
+};
 pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};
 pub use plan::{Move, Plan, PlanState, StartedMove};
+pub use rules::{GroupMode, GroupOptions, Rules};
 pub use shard::{Handover, InSync, Leader, Role, Shard, Slot};
 pub use trailing::{is_default, trailing_optional};
 

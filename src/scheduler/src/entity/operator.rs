@@ -43,6 +43,10 @@ pub enum Kind {
     Balance,
     /// Requested by an administrator.
     Manual,
+    /// Moves a replica off a broker that the group's rules do not allow.
+    Rule,
+    /// Moves a replica off a broker above the high disk watermark.
+    Disk,
 }
 
 /// A step of an operator, validated against the shard epoch when it is applied.

@@ -10,7 +10,7 @@ pub(super) type Blocker = (String, String);
 
 /// Shards that are examined for one intent. Each costs a pass over all brokers while commands wait. If a later shard
 /// could move, its operator would be running, and operators are examined first.
-const SHARDS_MAX: usize = 64;
+pub(super) const SHARDS_MAX: usize = 64;
 /// Brokers that a reason names.
 const NAMED_MAX: usize = 5;
 
@@ -30,6 +30,7 @@ impl IntentContext<'_> {
         let shards = shards.take(SHARDS_MAX);
         let shards = shards.map(|(id, from)| match self.state.operator_of(id) {
             Some(operator) => self.operator_blocker(operator),
+            None if self.state.options(id.group).is_assignment() => self.target_blocker(id, from),
             None => self
                 .leader_blocker(id)
                 .or_else(|| self.target_blocker(id, from)),
@@ -147,6 +148,8 @@ fn remedy(node: NodeId, constraint: Constraint) -> Option<String> {
         Constraint::Cordoned => format!("uncordon broker {node}"),
         Constraint::Maintenance => format!("end the maintenance of broker {node}"),
         Constraint::ReplicaCap => format!("raise the replica cap of broker {node}"),
+        Constraint::Labels => format!("change the group's rules or the labels of broker {node}"),
+        Constraint::DiskFull => format!("free disk space on broker {node}"),
         Constraint::Domain => "set the group's --strictness to preferred".to_owned(),
         _ => return None,
     })

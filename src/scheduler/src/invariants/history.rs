@@ -75,6 +75,7 @@ impl Previous {
                 one,
                 format!("shard {id}: {known:?} led in this epoch of {shard:?}"),
             );
+            arrivals(state, id, self.state.shard(id), shard, &mut require);
             if let Some(old) = self.state.shard(id) {
                 compare(state, id, old, shard, &mut require);
             }
@@ -140,6 +141,35 @@ fn named(state: &State) -> impl Iterator<Item = (Name, ShardId, &Shard)> {
     })
 }
 
+/// Checks the brokers that a shard has gained. Logs that brokers claim after a restore are already on their disks.
+fn arrivals(
+    state: &State,
+    id: ShardId,
+    old: Option<&Shard>,
+    new: &Shard,
+    require: &mut impl FnMut(Rule, bool, String),
+) {
+    let (Some(group), options) = (state.group(id.group), state.options(id.group)) else {
+        return;
+    };
+    let is_new = |slot: &&Slot| old.is_none_or(|old| old.slot(slot.node).is_none());
+    let placed = new
+        .slots()
+        .iter()
+        .filter(|it| it.sync != InSync::Unverified);
+    for slot in placed.filter(is_new) {
+        let (cluster, node) = (group.cluster, slot.node);
+        let key = NodeKey { cluster, node };
+        let found = format!("shard {id} came to node {node}");
+        let is_allowed = state
+            .node(key)
+            .is_some_and(|it| options.rules.allows(&it.labels));
+        require(Rule::Labels, is_allowed, found.clone());
+        let has_room = options.is_assignment() || state.watermark(key) == Watermark::None;
+        require(Rule::Watermark, has_room, found);
+    }
+}
+
 /// Checks the transition of one shard.
 fn compare(
     state: &State,
@@ -192,6 +222,9 @@ fn compare(
             serves(node).is_some(),
             format!("shard {id}: node {node} joined"),
         );
+    }
+    if state.options(group.id).is_assignment() {
+        return;
     }
     elr_preserved(state, group, id, old, new, require);
     let before = old.isr().count();

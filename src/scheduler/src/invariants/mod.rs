@@ -51,6 +51,12 @@ pub enum Rule {
     EndsOnce,
     /// Restoring from the records gives the same state.
     Restorable,
+    /// A shard of an assignment group is on exactly one broker, and has no operator.
+    OneOwner,
+    /// A broker that gets a replica or becomes an owner has labels that the group's rules allow.
+    Labels,
+    /// A broker that gets a replica is below the low disk watermark.
+    Watermark,
 }
 
 /// Returns the violations in `state`, which one command produced from `previous`.

@@ -48,6 +48,12 @@ fn replicas(
         "two replicas on one broker",
     );
     require(Rule::Replicas, !nodes.is_empty(), "no replicas");
+    let has_one_owner = nodes.len() == 1 && state.operator_of(id).is_none();
+    require(
+        Rule::OneOwner,
+        has_one_owner || !state.options(group.id).is_assignment(),
+        "an assignment shard has several replicas or an operator",
+    );
     let pending = state.is_unhealthy(id);
     let complete = nodes.len() == usize::from(group.policy.replicas);
     require(

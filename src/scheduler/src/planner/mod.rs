@@ -39,7 +39,7 @@ pub use forecast::{Event, Forecast, Load, failover_load, forecast, loads};
 pub use lookup::shard_of;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
 pub use place::{Candidate, NewGroup, Rejection, place};
-pub use plan::{Change, Move, Plan, Stale, plan};
+pub use plan::{Change, Move, Plan, Stale, plan, score_of};
 pub use problem::{
     Group, Hold, Invalid, NODES_MAX, Node, Policy, Problem, REPLICAS_MAX, Racks, Replica, Shard,
     Shards, UNLIMITED, WEIGHT_MAX,

@@ -106,6 +106,11 @@ pub fn plan(problem: &Problem) -> Result<Plan, Invalid> {
     })
 }
 
+/// Scores a valid problem without planning.
+pub fn score_of(problem: &Problem) -> Score {
+    score(&Run::new(problem))
+}
+
 impl Plan {
     /// Number of replicas copied, which is the cost of the plan.
     pub fn copies(&self) -> u64 {

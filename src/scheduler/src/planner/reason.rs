@@ -39,6 +39,8 @@ pub enum Reason {
     },
     /// Reverts an earlier plan.
     Revert,
+    /// The measured load is unbalanced.
+    Load,
 }
 
 /// The loads and shares of two nodes before a move.
@@ -70,6 +72,7 @@ impl fmt::Display for Reason {
                 )
             }
             Reason::Revert => write!(f, "reverts an earlier plan"),
+            Reason::Load => write!(f, "the measured load is unbalanced"),
             Reason::Drain => write!(f, "the broker is being drained"),
             Reason::Room => write!(f, "makes room for a replica that fits nowhere else"),
             Reason::Replicas(unbalanced) => write!(f, "replicas are unbalanced: {unbalanced}"),

@@ -17,29 +17,23 @@ impl State {
     }
 
     /// The best live candidate among the replicas with status `sync`. Prefers one that may take on leaderships and is
-    /// below its cap, then the fewest leaderships for its weight, then the shard's preference order.
+    /// below its cap, then one in a preferred zone, then the fewest leaderships for its weight, then the shard's
+    /// preference order.
     pub(crate) fn best_candidate(
         &self,
-        cluster: ClusterId,
+        group: &Group,
         shard: &Shard,
         sync: InSync,
         except: Option<NodeId>,
     ) -> Option<Candidate> {
+        let rules = &self.options(group.id).rules;
         let slots = shard.slots().iter();
         let fitting = slots.filter(|slot| slot.sync == sync && Some(slot.node) != except);
         let candidates = fitting.filter_map(|slot| {
-            let NodeEntry { node, node_load } = self.node_entry(cluster, slot.node)?;
-            let alive = node.liveness == Liveness::Serving && !node.stopping;
-            let below = node.caps.leaders.is_none_or(|cap| node_load.leaders < cap);
-            (alive || mutant!(SuccessorUnchecked)).then_some(Candidate {
-                leader: Leader {
-                    node: node.id,
-                    epoch: node.epoch,
-                },
-                suitable: node.may_lead() && below && slot.role != Role::Removing,
-                leaders: u64::from(node_load.leaders),
-                weight: u64::from(node.weight),
-            })
+            let entry = self.node_entry(group.cluster, slot.node)?;
+            let alive = entry.node.liveness == Liveness::Serving && !entry.node.stopping;
+            (alive || mutant!(SuccessorUnchecked))
+                .then(|| Candidate::new(entry, rules, slot.role != Role::Removing))
         });
         candidates.min_by(Candidate::compare)
     }
@@ -60,7 +54,10 @@ impl State {
         if alive && node.may_lead() {
             return None;
         }
-        let candidate = self.best_candidate(group.cluster, shard, InSync::Yes, Some(leader));
+        if self.options(id.group).is_assignment() {
+            return self.after_owner_leaves(group, shard, node, alive);
+        }
+        let candidate = self.best_candidate(group, shard, InSync::Yes, Some(leader));
         let mut after = shard.clone();
         if alive {
             match candidate.filter(|candidate| candidate.suitable) {
@@ -76,7 +73,7 @@ impl State {
         after.remove_from_isr(leader, !node.unclean);
         let candidate = candidate.or_else(|| {
             self.make_leaderless(group.cluster, &mut after);
-            self.best_candidate(group.cluster, &after, InSync::Eligible, Some(leader))
+            self.best_candidate(group, &after, InSync::Eligible, Some(leader))
         });
         if let Some(candidate) = candidate {
             after.set_leader(candidate.leader, &group.policy);
@@ -119,10 +116,17 @@ impl State {
         Some(after)
     }
 
-    /// Returns a leaderless shard after electing its best eligible replica; `None` if none is alive.
+    /// Returns a leaderless shard after electing its best eligible replica, or any broker in an assignment group;
+    /// `None` if none is alive.
     pub(crate) fn after_elr_election(&self, id: ShardId, shard: &Shard) -> Option<Shard> {
         let group = self.group(id.group).filter(|_| shard.leader.is_none())?;
-        let candidate = self.best_candidate(group.cluster, shard, InSync::Eligible, None)?;
+        if self.options(id.group).is_assignment() {
+            let owner = self.best_owner(group, None)?;
+            let mut after = shard.clone();
+            after.set_owner(owner.leader);
+            return Some(after);
+        }
+        let candidate = self.best_candidate(group, shard, InSync::Eligible, None)?;
         let mut after = shard.clone();
         after.set_leader(candidate.leader, &group.policy);
         Some(after)
@@ -205,14 +209,34 @@ pub(crate) struct Candidate {
     pub(crate) leader: Leader,
     /// Whether it may take on leaderships, is below its cap and is not being removed.
     pub(crate) suitable: bool,
+    /// Whether it is in one of the group's preferred zones, or the group has none.
+    pub(crate) is_preferred: bool,
     leaders: u64,
     weight: u64,
 }
 
 impl Candidate {
+    /// `may_hold`: the broker can keep or receive the shard's replica.
+    #[inline]
+    pub(super) fn new(entry: &NodeEntry, rules: &Rules, may_hold: bool) -> Candidate {
+        let NodeEntry { node, node_load } = entry;
+        let below = node.caps.leaders.is_none_or(|cap| node_load.leaders < cap);
+        Candidate {
+            leader: Leader {
+                node: node.id,
+                epoch: node.epoch,
+            },
+            suitable: node.may_lead() && below && may_hold,
+            is_preferred: rules.prefers(&node.labels),
+            leaders: u64::from(node_load.leaders),
+            weight: u64::from(node.weight),
+        }
+    }
+
     /// Orders better candidates first.
-    fn compare(&self, other: &Candidate) -> Ordering {
+    pub(super) fn compare(&self, other: &Candidate) -> Ordering {
         let load = (self.leaders * other.weight).cmp(&(other.leaders * self.weight));
-        other.suitable.cmp(&self.suitable).then(load)
+        let zone = other.is_preferred.cmp(&self.is_preferred);
+        other.suitable.cmp(&self.suitable).then(zone).then(load)
     }
 }

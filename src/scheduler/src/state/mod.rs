@@ -1,5 +1,6 @@
 //! The in-memory placement state and its queries. Only `apply` changes it, and it can be rebuilt from its records.
 
+mod assignment;
 mod evacuation;
 mod handovers;
 mod identities;
@@ -7,6 +8,7 @@ mod index;
 mod leader_election;
 mod nodes;
 mod restore;
+mod scheduling;
 mod shard_set;
 mod unhealthy;
 mod walk;
@@ -18,6 +20,7 @@ pub use identities::StrayAction;
 pub use index::NodeLoad;
 use nodes::Nodes;
 pub use restore::RestoreError;
+use scheduling::Scheduling;
 use unhealthy::UnhealthyShards;
 
 use crate::entity::*;
@@ -39,6 +42,7 @@ pub struct State {
     pub(crate) plans: BTreeMap<PlanId, Plan>,
     pub(crate) balances: BTreeMap<ClusterId, Balance>,
     pub(crate) identities: Identities,
+    pub(crate) scheduling: Scheduling,
     /// Derived: groups by name.
     names: BTreeMap<(ClusterId, String), GroupId>,
     /// Derived: groups by cluster and descending priority.
@@ -238,6 +242,12 @@ impl State {
             Key::DeletedGroup(cluster, group) => self
                 .was_deleted(cluster, group)
                 .then_some(Record::DeletedGroup(cluster, group))?,
+            Key::GroupOptions(id) => {
+                Record::GroupOptions(id, self.scheduling.options.get(&id)?.clone())
+            }
+            Key::ClusterLoad(id) => Record::ClusterLoad(id, *self.cluster_load(id)?),
+            Key::DiskPressure(key) => Record::DiskPressure(key, *self.scheduling.disks.get(&key)?),
+            Key::PlanLoad(id) => Record::PlanLoad(id, self.plan_load(id)?.clone()),
         })
     }
 
@@ -277,6 +287,7 @@ impl State {
                     .map(|(cluster, balance)| Record::Balance(*cluster, *balance)),
             )
             .chain(self.identities.records())
+            .chain(self.scheduling.records())
     }
 
     pub(crate) fn node_entries(&self, cluster: ClusterId) -> impl Iterator<Item = &NodeEntry> {

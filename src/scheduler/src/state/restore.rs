@@ -97,6 +97,22 @@ impl State {
                 let deleted = self.identities.deleted.entry(cluster).or_default();
                 deleted.insert(group);
             }
+            Record::GroupOptions(group, options) => {
+                self.group(group)?;
+                self.scheduling.options.insert(group, options);
+            }
+            Record::ClusterLoad(cluster, load) => {
+                self.cluster(cluster)?;
+                self.scheduling.clusters.insert(cluster, load);
+            }
+            Record::DiskPressure(key, pressure) => {
+                self.node(key)?;
+                self.scheduling.disks.insert(key, pressure);
+            }
+            Record::PlanLoad(plan, effect) => {
+                self.plan(plan)?;
+                self.scheduling.plans.insert(plan, effect);
+            }
         }
         Some(())
     }

@@ -1,6 +1,6 @@
 //! Random histories preserve every invariant, and each mutant violates one.
 
-use super::model::{operations, run};
+use super::model::{operations, run, run_with_scheduling};
 use crate::mutation::{Mutation, plant};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -37,6 +37,24 @@ fn random_histories_preserve_invariants() {
     if let Err(failure) = outcome {
         panic!("{failure}");
     }
+}
+
+#[test]
+fn random_histories_keep_one_owner_and_respect_rules_and_watermarks() {
+    plant(None);
+    let changes = Cell::new(0);
+    let outcome = runner(CASES / 2).run(&operations(), |history| {
+        changes.set(changes.get() + run_with_scheduling(&history));
+        Ok(())
+    });
+    if let Err(failure) = outcome {
+        panic!("{failure}");
+    }
+    assert!(
+        changes.get() > 1_000,
+        "only {} ownership changes",
+        changes.get()
+    );
 }
 
 /// The number of histories needed to catch a mutant.

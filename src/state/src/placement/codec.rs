@@ -127,6 +127,13 @@ pub(super) fn encode_key(key: Key) -> Vec<u8> {
         Key::ClusterIdentity(id) => table(9, &[id.0]),
         Key::NodeIdentity(key) => table(10, &[key.cluster.0, key.node.0]),
         Key::DeletedGroup(cluster, group) => table(11, &[cluster.0, group.0]),
+        Key::GroupOptions(id) => table(12, &[id.0]),
+        Key::ClusterLoad(id) => table(13, &[id.0]),
+        Key::DiskPressure(key) => table(14, &[key.cluster.0, key.node.0]),
+        Key::PlanLoad(id) => {
+            table(15, &[]);
+            bytes.extend(id.0.to_be_bytes());
+        }
     }
     bytes
 }

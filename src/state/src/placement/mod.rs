@@ -30,6 +30,9 @@ const PLACEMENT: Family = Family("placement");
 /// The name under which a member reports that it can apply `Command::IdentifyCluster` and the commands after it.
 pub const IDENTITY_FEATURE: &str = "broker-identity";
 
+/// The same for `Command::CreateGroupWithOptions` and the commands after it: rules, assignment groups and load.
+pub const SCHEDULING_FEATURE: &str = "scheduling";
+
 /// The column families of this state machine.
 pub const FAMILIES: &[Family] = &[PLACEMENT];
 

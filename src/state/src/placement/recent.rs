@@ -122,7 +122,11 @@ impl ChangeHistory {
                 | Key::Balance(_)
                 | Key::ClusterIdentity(_)
                 | Key::NodeIdentity(_)
-                | Key::DeletedGroup(..) => continue,
+                | Key::DeletedGroup(..)
+                | Key::GroupOptions(_)
+                | Key::ClusterLoad(_)
+                | Key::DiskPressure(_)
+                | Key::PlanLoad(_) => continue,
             };
             let Some(cluster) = cluster else { continue };
             let change = Change {

@@ -82,6 +82,7 @@ impl Brokers {
             let has_changed = known.as_ref() != Some(&fingerprint);
             has_changed.then(|| (fingerprint, state.planner_inputs(cluster, now)))
         })?;
-        Some((fingerprint, inputs.iter().find_map(PlannerInput::rebalance)))
+        let plan = |input: &PlannerInput| self.within_watermarks(input.rebalance()?);
+        Some((fingerprint, inputs.iter().find_map(plan)))
     }
 }

@@ -2,10 +2,11 @@
 
 use super::Brokers;
 use super::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use super::load::{LoadRequest, LoadResponse};
 use super::log_ends::LogEnd;
 use bytes::Bytes;
 use scheduler::entity::{ClusterId, ShardId};
-use scheduler::{LogReport, Session};
+use scheduler::{LogReport, Rejection, Session};
 use serde::{Deserialize, Serialize};
 use state::placement::{decode_peer_message, encode_peer_message};
 use std::time::Duration;
@@ -29,6 +30,8 @@ pub(crate) enum BrokerRequest {
     LogEnds(ShardId),
     /// See [`Brokers::lapses`]. A leader of version 0.1.0 sends an empty response.
     ExpiredLeases(ClusterId),
+    /// Sent only once every member supports load reports.
+    Load(LoadRequest),
 }
 
 /// The leader's response to a [`BrokerRequest`].
@@ -44,6 +47,8 @@ pub(crate) enum BrokerResponse {
     LogEnds(Vec<LogReport>),
     /// For [`BrokerRequest::ExpiredLeases`].
     ExpiredLeases(Vec<ExpiredLease>),
+    /// For [`BrokerRequest::Load`].
+    Load(Result<LoadResponse, Rejection>),
 }
 
 impl BrokerRequest {
@@ -79,6 +84,10 @@ impl Brokers {
                 BrokerRequest::ExpiredLeases(cluster) => {
                     self.lapses(*cluster).map(BrokerResponse::ExpiredLeases)
                 }
+                BrokerRequest::Load(request) => self
+                    .handle_load_request(request)
+                    .await
+                    .map(BrokerResponse::Load),
             }
         };
         let response = timeout(RESPONSE_TIMEOUT, response).await.ok()?;

@@ -15,6 +15,7 @@
 mod balancing;
 mod forwarded;
 pub(crate) mod liveness;
+pub(crate) mod load;
 pub(crate) mod log_ends;
 mod probe;
 mod proof;
@@ -23,6 +24,7 @@ mod throttle;
 
 pub use balancing::run_balancer;
 pub(crate) use forwarded::{BrokerRequest, BrokerResponse};
+pub use load::run_load_balancer;
 pub use proof::run_proof_renewal;
 pub use reconcile::run_controller;
 
@@ -41,7 +43,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 /// Counters since process start; reads are lock-free.
@@ -57,6 +59,10 @@ pub struct Counters {
     pub passes: AtomicU64,
     /// Total duration of those passes.
     pub pass_micros: AtomicU64,
+    /// Load reports accepted as leader.
+    pub load_reports: AtomicU64,
+    /// Load reports rejected as leader.
+    pub load_reports_rejected: AtomicU64,
 }
 
 /// Tracks the brokers of all clusters. One per member, behind an `Arc`.
@@ -67,6 +73,9 @@ pub struct Brokers {
     /// Per cluster, the unresponsive brokers that the fence rate limit keeps from being fenced.
     frozen: Mutex<BTreeMap<ClusterId, usize>>,
     log_ends: Mutex<LogEnds>,
+    loads: Mutex<load::Loads>,
+    /// Allows one request at a time to plan, simulate or explain by load, since each occupies a whole core.
+    load_planning: Arc<Semaphore>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
     /// The margin that brokers subtract from their lease: [`PlacementConfig::drift`], capped to leave time for the next
@@ -102,6 +111,8 @@ impl Brokers {
             sessions: Mutex::new(Sessions::new(timeouts)),
             frozen: Mutex::default(),
             log_ends: Mutex::default(),
+            loads: Mutex::default(),
+            load_planning: Arc::new(Semaphore::new(1)),
             proof: Mutex::default(),
             lease: config.lease,
             drift_ms: u32::try_from(config.drift.min(config.lease / 4).as_millis())

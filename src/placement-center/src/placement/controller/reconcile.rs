@@ -158,6 +158,7 @@ impl Brokers {
     /// `term`.
     fn run_pass(&self, term: u64) -> Option<PassResult> {
         let (started, log_time_ms) = (Instant::now(), self.handle.time_ms());
+        let disks = self.disks();
         let mut result = self.published.read(|state| {
             let report = self.check_liveness(term, state)?;
             let liveness = Observations {
@@ -165,6 +166,7 @@ impl Brokers {
                 caught_up: report.caught_up,
                 stepped_down: report.stepped_down,
                 away: report.away,
+                disks,
             };
             let mut commands = scheduler::checkers(state, &liveness, log_time_ms);
             commands.extend(self.unclean_elections(state));
@@ -297,6 +299,22 @@ impl Brokers {
             (Command::ServeNode(session), _) => {
                 log::info!("broker {} is serving", broker_label(*session))
             }
+            (Command::StoreLoadPlan(new), scheduler::Reply::Plan(id)) => log::info!(
+                "plan {} balances the load of cluster {} with {} moves: highest utilization from {} to {} permille \
+                 (lower bound: {})",
+                id.0,
+                new.plan.cluster.0,
+                new.plan.moves.len(),
+                new.effect.before_permille,
+                new.effect.after_permille,
+                new.effect.lower_bound_permille
+            ),
+            (Command::SetWatermark(key, watermark), _) => log::info!(
+                "disk watermark of broker {} of cluster {}: {}",
+                key.node,
+                key.cluster.0,
+                watermark.name()
+            ),
             (Command::Rebalance(plan), scheduler::Reply::Plan(id)) => log::info!(
                 "plan {} rebalances cluster {} with {} moves (lower bound: {})",
                 id.0,

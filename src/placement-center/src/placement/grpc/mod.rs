@@ -1,5 +1,6 @@
 //! `placement.v1.PlacementService`: shard placement, for brokers and their administrators.
 
+mod scheduling;
 mod watch;
 
 use super::service::PlacementService;

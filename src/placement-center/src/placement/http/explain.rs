@@ -8,7 +8,7 @@ use crate::server::http::decode::Query;
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
-use scheduler::entity::{InSync, NodeId, OperatorId, Role};
+use scheduler::entity::{InSync, NodeId, OperatorId, Resources, Role};
 use scheduler::{LogReport, Reason};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -23,6 +23,21 @@ pub(super) struct ExplanationView {
     waits_for: Option<String>,
     /// The limit that keeps the cluster from starting more moves.
     limit: Option<String>,
+    /// Null without load reports.
+    load: Option<ShardLoadView>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ShardLoad)]
+struct ShardLoadView {
+    /// The smoothed load on the leader.
+    leader: Resources,
+    /// The same on each follower.
+    follower: Resources,
+    /// Whether it exceeds the capacity of every broker that may hold it.
+    too_hot: bool,
+    /// Whether it stays where it is because a plan has moved it recently.
+    cooling: bool,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -79,9 +94,13 @@ pub(super) async fn explain(
 ) -> Result<Json<ExplanationView>, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, group, number) = named(name)?;
+    let find = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
+    let id = shared.read_state(find).await?;
+    let load = shared.service.explain_load(id, shared.deadline()).await;
     let read = |state: &scheduler::State| {
         let (id, shard) = find_shard(state, &cluster, &group, number)?;
-        let explained = state.explain(id).expect("the shard was just found");
+        let mut explained = state.explain(id).expect("the shard was just found");
+        load.iter().for_each(|load| explained.add_load(load));
         let nodes = explained.nodes.into_iter();
         let (operator, waits) = explained.operator.unzip();
         let lost = shard.leader.is_none().then_some(id);
@@ -91,10 +110,16 @@ pub(super) async fn explain(
             operator,
             waits_for: waits.flatten().map(|refusal| refusal.to_string()),
             limit: explained.limit,
+            load: load.as_ref().map(|it| ShardLoadView {
+                leader: it.load.leader,
+                follower: it.load.follower,
+                too_hot: it.too_hot,
+                cooling: it.cooling,
+            }),
         };
-        Ok((view, lost))
+        Ok::<_, ApiError>((view, lost))
     };
-    let (mut view, lost) = shared.read_state(read).await?;
+    let (mut view, lost) = shared.service.placement().read(read)?;
     if let Some(shard) = lost {
         // Log ends need the center's leader; the rest is useful without them.
         let logs = shared.log_ends(shard).await.unwrap_or_default();

@@ -17,7 +17,10 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::{StatusCode, Uri};
-use scheduler::entity::{Domain, Group, GroupId, NodeId, Policy, Strictness, Unclean};
+use scheduler::entity::{
+    Domain, Group, GroupId, GroupMode, GroupOptions, NodeId, Policy, Rules, Strictness, Unclean,
+    is_default,
+};
 use scheduler::{GroupChange, NewGroup, Rejection, ShardCounts};
 use serde::{Deserialize, Serialize};
 use state::placement::{Placed, Scan, count_shards};
@@ -28,6 +31,8 @@ const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, optional
      such as {\"replicas\": 3, \"spread\": \"rack\"}";
 const HINT_UPDATE: &str = "send {\"shards\": 24}, {\"policy\": {\"priority\": 5}}, or both; \"expected\" lists values that the \
      current policy must have";
+const HINT_RULES: &str = "send {\"require\": [\"tier=ssd\"], \"forbid\": [\"tenant=a\"], \"leader_zones\": [\"eu-1\"]}; \
+     omitted lists are empty";
 /// Maximum attempts of a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 16;
 
@@ -67,6 +72,16 @@ pub(super) fn routes() -> Api<Shared> {
             .takes::<Update>(HINT_UPDATE)
             .returns::<Changed>(200),
         )
+        .put(
+            "/v1/clusters/{cluster}/groups/{group}/rules",
+            set_rules,
+            about(
+                "set_rules",
+                "Replaces the rules of a group. Shards that violate them are then moved.",
+            )
+            .takes::<Rules>(HINT_RULES)
+            .returns::<Changed>(200),
+        )
         .delete(
             group,
             delete,
@@ -82,6 +97,14 @@ struct GroupView {
     /// Number of shards.
     shards: usize,
     policy: Policy,
+    /// Absent for replicated logs.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(required = false)]
+    mode: GroupMode,
+    /// Absent if there are none.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(required = false)]
+    rules: Rules,
     /// Shard counts by condition; only in the list of groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     health: Option<ShardCounts>,
@@ -101,6 +124,8 @@ impl GroupView {
             id: group.id,
             shards: state.shards(group.id).len(),
             policy: group.policy.clone(),
+            mode: state.options(group.id).mode,
+            rules: state.options(group.id).rules.clone(),
             health: None,
         }
     }
@@ -195,6 +220,9 @@ struct Creation {
     name: String,
     shards: u32,
     policy: Option<PolicyPatch>,
+    /// Default: replicated. The policy of an assignment group has one replica.
+    mode: Option<GroupMode>,
+    rules: Option<Rules>,
     /// The brokers of each shard, preferred leader first.
     assignment: Option<Vec<Vec<NodeId>>>,
     /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
@@ -223,16 +251,22 @@ async fn create(
         "create group {:?} of {} shards in cluster {cluster:?}",
         creation.name, creation.shards
     );
+    let options = GroupOptions {
+        mode: creation.mode.unwrap_or_default(),
+        rules: creation.rules.unwrap_or_default(),
+    };
+    let mut policy = creation.policy.unwrap_or_default();
+    policy.replicas = policy.replicas.or(options.is_assignment().then_some(1));
     let group = NewGroup {
         cluster: shared.cluster(&cluster).await?,
         name: creation.name.clone(),
-        policy: creation.policy.unwrap_or_default().new_policy(),
+        policy: policy.new_policy(),
         shards: creation.shards,
         assignment: creation.assignment,
     };
     let adding = shared
         .service
-        .add_group(group, creation.recover_id, shared.deadline());
+        .add_group(group, options, creation.recover_id, shared.deadline());
     let (id, revision) = audited(&what, adding).await?;
     let created = Created {
         name: creation.name,
@@ -320,6 +354,26 @@ async fn propose_with_retry(
         }
         attempt += 1;
     }
+}
+
+async fn set_rules(
+    State(shared): State<Shared>,
+    name: Named<(String, String)>,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    Query::parse(request.uri(), &[])?;
+    let (cluster, name) = named(name)?;
+    let body = json_body::read(request, &shared.limits).await?;
+    let rules: Rules = json_body::parse(&body, HINT_RULES)?;
+    let read = |state: &scheduler::State| {
+        let cluster = find_cluster(state, &cluster)?.id;
+        Ok(find_group(state, cluster, &name)?.id)
+    };
+    let group = shared.read_state(read).await?;
+    let values = wording::value(&rules);
+    let what = format!("set the rules of group {name:?} of cluster {cluster:?} to {values}");
+    let changing = shared.service.change_rules(group, rules, shared.deadline());
+    Ok(revision(&audited(&what, changing).await?))
 }
 
 async fn delete(

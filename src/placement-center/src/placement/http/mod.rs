@@ -6,6 +6,7 @@ mod explain;
 mod groups;
 mod health;
 mod intents;
+mod load;
 mod moves;
 pub(crate) mod names;
 mod nodes;
@@ -108,6 +109,7 @@ pub(crate) fn routes() -> Api<Shared> {
         )
         .merge(health::routes())
         .merge(intents::routes())
+        .merge(load::routes())
         .merge(settings::routes())
         .merge(nodes::routes())
         .merge(owners::routes())

@@ -3,7 +3,9 @@
 
 use super::Shared;
 use super::audited;
+use super::load::EffectView;
 use super::names::{Named, named, shard_name};
+use crate::error::ServiceError;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::json_body;
@@ -11,9 +13,9 @@ use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::StatusCode;
-use scheduler::entity::{Domain, NodeId, PlanId};
+use scheduler::entity::{Domain, LoadEffect, NodeId, PlanId};
 use scheduler::planner::{self, Plan, Score};
-use scheduler::{PlannerInput, WhatIf};
+use scheduler::{PlannerInput, Rejection, WhatIf};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -56,6 +58,9 @@ struct Outcome {
     after: PlacementQuality,
     /// Problems that the plan cannot fix, and why.
     blocked: Vec<Blocked>,
+    /// The effect on the measured load. Null for a plan that balances counts, and for a simulation without fresh load
+    /// reports.
+    load: Option<EffectView>,
 }
 
 /// Placement quality of a cluster.
@@ -167,7 +172,12 @@ async fn make(
     let planning = service.plan(cluster, spread, shared.deadline());
     let planned = audited(&format!("plan for cluster {name:?}"), planning).await?;
     let response = CreatedPlan {
-        outcome: outcome(&shared, &planned.outline, &planned.plan),
+        outcome: outcome(
+            &shared,
+            &planned.outline,
+            &planned.plan,
+            planned.load.as_ref(),
+        ),
         id: planned.id,
         moves: planned.moves,
         left: scheduler::omitted_moves(&planned.plan),
@@ -241,10 +251,17 @@ async fn simulate(
         return Err(ApiError::bad_request(many, "send fewer events"));
     }
     let (cluster, spread) = (shared.cluster(&name).await?, spread.unwrap_or(Domain::Rack));
-    let events = events.into_iter().map(WhatIf::from).collect();
+    let events: Vec<WhatIf> = events.into_iter().map(WhatIf::from).collect();
     let service = &shared.service;
-    let foreseen = service.simulate_events(cluster, spread, events, shared.deadline());
+    let foreseen = service.simulate_events(cluster, spread, events.clone(), shared.deadline());
     let foreseen = foreseen.await?;
+    let load = match service
+        .simulate_by_load(cluster, spread, events, shared.deadline())
+        .await
+    {
+        Err(ServiceError::Placement(Rejection::Waiting(_))) => None,
+        load => Some(load?),
+    };
     let (outline, forecast) = (&foreseen.outline, &foreseen.forecast);
     let name_of = |at: usize| outline.nodes.get(at).copied();
     let loads = forecast.loads.iter().enumerate();
@@ -254,13 +271,22 @@ async fn simulate(
         leaders: load.leaders,
     });
     Ok(Json(SimulationResult {
-        outcome: outcome(&shared, outline, &forecast.plan),
+        outcome: outcome(&shared, outline, &forecast.plan, load.as_ref()),
         nodes: nodes.collect(),
         one_more_lost: WorstLoss::of(&forecast.failover_load, &outline.nodes),
     }))
 }
 
-fn outcome(shared: &Shared, outline: &PlannerInput, plan: &Plan) -> Outcome {
+fn outcome(
+    shared: &Shared,
+    outline: &PlannerInput,
+    plan: &Plan,
+    load: Option<&LoadEffect>,
+) -> Outcome {
+    let load = shared
+        .service
+        .placement()
+        .read(|state| load.map(|it| EffectView::of(state, it)));
     let blocked = shared.service.placement().read(|state| {
         let blocked = plan.blocked.iter().map(|blocked| {
             let example = usize::try_from(blocked.example).ok();
@@ -280,6 +306,7 @@ fn outcome(shared: &Shared, outline: &PlannerInput, plan: &Plan) -> Outcome {
         before: quality(&plan.before),
         after: quality(&plan.after),
         blocked,
+        load,
     }
 }
 

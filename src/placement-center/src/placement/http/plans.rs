@@ -1,6 +1,7 @@
 //! Routes for plans: sets of moves that are reviewed before they run.
 
 use super::Shared;
+use super::load::EffectView;
 use super::names::{Named, find_cluster, missing, named, shard_name};
 use super::{AFTER, audited, next_page, page, planning};
 use crate::placement::service::admin::Decision;
@@ -65,6 +66,8 @@ struct PlanView {
     #[serde(flatten)]
     plan: Summary,
     moves: Vec<MoveView>,
+    /// Null unless the plan balances load.
+    load: Option<EffectView>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -79,6 +82,8 @@ struct Summary {
     /// Revision of the brokers and groups from which it was computed.
     base: u64,
     created_ms: Millis,
+    /// Whether it balances load and not replica counts.
+    by_load: bool,
 }
 
 /// A replica move, or a leadership transfer if `from` is null.
@@ -89,10 +94,12 @@ struct MoveView {
     shard: String,
     from: Option<NodeId>,
     to: NodeId,
+    /// The size of the replica that is copied, in a plan that balances load.
+    bytes: Option<u64>,
 }
 
 impl Summary {
-    fn of(plan: &Plan) -> Summary {
+    fn of(state: &scheduler::State, plan: &Plan) -> Summary {
         Summary {
             id: plan.id,
             state: plan.state,
@@ -100,18 +107,25 @@ impl Summary {
             lower_bound: plan.lower_bound,
             base: plan.base,
             created_ms: plan.created,
+            by_load: state.plan_load(plan.id).is_some(),
         }
     }
 }
 
 impl MoveView {
-    fn of(state: &scheduler::State, part: &Move) -> MoveView {
+    fn of(state: &scheduler::State, plan: PlanId, part: &Move) -> MoveView {
         let (shard, from, to) = match *part {
             Move::Replica { shard, from, to } => (shard, Some(from), to),
             Move::Leader { shard, to } => (shard, None, to),
         };
+        let bytes = from.and(state.planned_bytes(plan, shard));
         let shard = shard_name(state, shard);
-        MoveView { shard, from, to }
+        MoveView {
+            shard,
+            from,
+            to,
+            bytes,
+        }
     }
 }
 
@@ -129,7 +143,10 @@ async fn list(
             .plans()
             .rev()
             .filter(|plan| plan.cluster == cluster && after.is_none_or(|after| plan.id.0 < after));
-        Ok(plans.map(Summary::of).take(limit + 1).collect())
+        Ok(plans
+            .map(|plan| Summary::of(state, plan))
+            .take(limit + 1)
+            .collect())
     };
     let plans = shared.read_state(read).await?;
     let next = |last: &Summary| next_page(&uri, &last.id.0.to_string());
@@ -153,9 +170,13 @@ async fn one(
     let (cluster, id) = named(name)?;
     let read = |state: &scheduler::State| {
         let plan = find(state, &cluster, id)?;
-        let moves = plan.moves.iter().map(|part| MoveView::of(state, part));
+        let moves = plan
+            .moves
+            .iter()
+            .map(|part| MoveView::of(state, plan.id, part));
         Ok(PlanView {
-            plan: Summary::of(plan),
+            plan: Summary::of(state, plan),
+            load: state.plan_load(plan.id).map(|it| EffectView::of(state, it)),
             moves: moves.collect(),
         })
     };

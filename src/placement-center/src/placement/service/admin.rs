@@ -80,10 +80,21 @@ impl PlacementService {
     pub(crate) async fn add_group(
         &self,
         group: NewGroup,
+        options: GroupOptions,
         recover_id: Option<GroupId>,
         deadline: Deadline,
     ) -> Result<(GroupId, u64)> {
+        let has_options = options != GroupOptions::default();
         let command = match recover_id {
+            Some(_) if has_options => {
+                return Err(ServiceError::Invalid(
+                    "a group is recovered without a mode or rules; set its rules afterwards",
+                ));
+            }
+            None if has_options => {
+                self.require_scheduling(deadline).await?;
+                Command::CreateGroupWithOptions(group, options)
+            }
             Some(id) => {
                 self.require_identities(deadline).await?;
                 Command::RecoverGroup(id, group)

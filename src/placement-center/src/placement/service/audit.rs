@@ -1,6 +1,8 @@
 //! Audit log descriptions of placement requests. The HTTP API logs the same texts.
 
+use super::load_messages::settings_from;
 use super::names::cluster;
+use super::rules::rules_from;
 use super::translate::{caps_from, labels_from, limits_from};
 use crate::audit::wording;
 use protocol::placement::v1::*;
@@ -21,6 +23,22 @@ pub(crate) fn unregister_node(request: &UnregisterNodeRequest) -> String {
 pub(crate) fn create_group(request: &CreateGroupRequest) -> String {
     let of = cluster(&request.cluster);
     format!("create group {:?} of cluster {of:?}", request.name)
+}
+
+pub(crate) fn create_group_with_rules(request: &CreateGroupWithRulesRequest) -> String {
+    create_group(&request.group.clone().unwrap_or_default())
+}
+
+pub(crate) fn set_rules(request: &SetRulesRequest) -> String {
+    let (group, of) = (&request.group, cluster(&request.cluster));
+    let rules = wording::value(&rules_from(request.rules.clone()));
+    format!("set the rules of group {group:?} of cluster {of:?} to {rules}")
+}
+
+pub(crate) fn set_load_settings(request: &SetLoadSettingsRequest) -> String {
+    let of = cluster(&request.cluster);
+    let values = wording::value(&request.settings.map(settings_from));
+    format!("change the load settings of cluster {of:?}: {values}")
 }
 
 pub(crate) fn update_group(request: &UpdateGroupRequest) -> String {

@@ -6,7 +6,7 @@ use super::translate;
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use protocol::placement::v1::*;
-use scheduler::entity::{GroupId, NodeId};
+use scheduler::entity::{GroupId, GroupOptions, NodeId};
 use scheduler::{Command, GroupChange, NewGroup};
 
 /// Default page size.
@@ -28,7 +28,18 @@ impl PlacementService {
         request: CreateGroupRequest,
         deadline: Deadline,
     ) -> Result<CreateGroupResponse, ServiceError> {
+        self.create_group_with(request, GroupOptions::default(), deadline)
+            .await
+    }
+
+    pub(super) async fn create_group_with(
+        &self,
+        request: CreateGroupRequest,
+        options: GroupOptions,
+        deadline: Deadline,
+    ) -> Result<CreateGroupResponse, ServiceError> {
         let policy = translate::policy_from(request.policy.as_ref())?;
+        let mode = options.mode;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let assignment = request
             .assignment
@@ -42,12 +53,12 @@ impl PlacementService {
             shards: request.shards,
             assignment: (!assignment.is_empty()).then_some(assignment),
         };
-        let (id, revision) = self.add_group(group, None, deadline).await?;
+        let (id, revision) = self.add_group(group, options, None, deadline).await?;
         Ok(CreateGroupResponse {
             group: Some(Group {
                 name: request.name,
                 id: id.0,
-                policy: Some(translate::policy(&policy)),
+                policy: Some(translate::policy(&policy, mode)),
                 shards: request.shards,
             }),
             revision,

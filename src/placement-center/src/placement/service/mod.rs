@@ -8,6 +8,8 @@ pub(crate) mod expired;
 mod groups;
 pub(crate) mod heartbeats;
 mod identity;
+pub(crate) mod load;
+mod load_messages;
 pub(crate) mod moves;
 pub(crate) mod names;
 mod nodes;
@@ -17,6 +19,7 @@ mod owners;
 mod planning;
 mod plans;
 mod recovery;
+mod rules;
 mod shards;
 pub(crate) mod translate;
 

@@ -5,8 +5,8 @@ use super::names::node_id;
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use protocol::placement::v1::{MoveReplicaRequest, MoveReplicaResponse};
-use scheduler::entity::{Kind, NodeId, OperatorId, ShardId};
-use scheduler::{Command, Missing, MoveRequest, Rejection, Reply, State};
+use scheduler::entity::{Kind, Move, NodeId, OperatorId, ShardId};
+use scheduler::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, Reply, State};
 
 impl PlacementService {
     pub(crate) async fn move_replica(
@@ -40,6 +40,7 @@ impl PlacementService {
     ) -> Result<(OperatorId, u64), ServiceError> {
         let current = |state: &State| state.shard(shard).map(|shard| shard.shard_epoch);
         let expected = expected.or_else(|| self.placement().read(current));
+        self.check_room(shard, from, to, deadline).await?;
         let request = MoveRequest {
             shard,
             expected: expected.ok_or(Rejection::Unknown(Missing::Shard(shard)))?,
@@ -55,5 +56,33 @@ impl PlacementService {
             Reply::Operator(operator) => Ok((operator, placed.revision)),
             _ => Err(ServiceError::unexpected_reply()),
         }
+    }
+
+    /// Refuses a move that would take its target above the low watermark. Only the Raft leader knows the sizes.
+    async fn check_room(
+        &self,
+        shard: ShardId,
+        from: NodeId,
+        to: NodeId,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        let cluster = self
+            .placement()
+            .read(|state| state.group(shard.group).map(|it| it.cluster));
+        let plan = NewPlan {
+            cluster: cluster.ok_or(Rejection::Unknown(Missing::Shard(shard)))?,
+            base: 0,
+            moves: vec![Move::Replica { shard, from, to }],
+            lower_bound: 0,
+        };
+        let constraint = Constraint::DiskFull;
+        let kept = self.within_watermarks(plan, deadline).await?;
+        kept.map(drop).ok_or(
+            Rejection::Node {
+                node: to,
+                constraint,
+            }
+            .into(),
+        )
     }
 }

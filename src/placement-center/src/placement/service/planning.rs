@@ -5,9 +5,11 @@ use super::PlacementService;
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use crate::raft::not_applied;
-use scheduler::entity::{ClusterId, Domain, PlanId};
+use scheduler::entity::{ClusterId, Domain, LoadEffect, PlanId};
 use scheduler::planner::{self, Forecast, Plan};
-use scheduler::{Command, Missing, NewPlan, PlannerInput, Rejection, Reply, State, WhatIf};
+use scheduler::{
+    Command, LoadPlan, Missing, NewPlan, PlannerInput, Rejection, Reply, State, WhatIf,
+};
 use std::sync::Arc;
 
 /// Retries of a plan that became stale while it was computed, which is common on a busy cluster.
@@ -25,6 +27,8 @@ pub(crate) struct PlanResult {
     pub(crate) moves: usize,
     /// The placement revision after the plan was stored.
     pub(crate) revision: u64,
+    /// The predicted load, if the cluster is balanced by load.
+    pub(crate) load: Option<LoadEffect>,
 }
 
 /// The result of a simulation.
@@ -61,17 +65,34 @@ impl PlacementService {
         spread: Domain,
         deadline: Deadline,
     ) -> Result<PlanResult, ServiceError> {
-        let planning = self.run_planner(cluster, spread, deadline, |outline| {
-            let plan = planner::plan(&outline.problem)
-                .map_err(|invalid| Rejection::Invalid(invalid.to_string()))?;
-            let proposal = outline.proposal(&plan);
-            Ok((outline, plan, proposal))
-        });
-        let (outline, plan, proposal) = planning.await?;
+        let by_load = |state: &State| state.is_balanced_by_load(cluster);
+        let (outline, plan, proposal, load) = match self.read_placement(deadline, by_load).await? {
+            true => {
+                let (proposal, effect) = self.plan_by_load(cluster, deadline).await?;
+                let moves = proposal
+                    .as_ref()
+                    .map(|it| it.moves.clone())
+                    .unwrap_or_default();
+                let scoring = self.run_planner(cluster, spread, deadline, move |outline, _| {
+                    Ok((outline.outcome_of(&moves), outline))
+                });
+                let (plan, outline) = scoring.await?;
+                (outline, plan, proposal, Some(effect))
+            }
+            false => {
+                let planning = self.run_planner(cluster, spread, deadline, plan_by_count);
+                let (outline, plan) = planning.await?;
+                let proposal = match outline.proposal(&plan) {
+                    Some(proposal) => self.within_watermarks(proposal, deadline).await?,
+                    None => None,
+                };
+                (outline, plan, proposal, None)
+            }
+        };
         let moves = proposal.as_ref().map_or(0, |proposal| proposal.moves.len());
         let (id, revision) = match proposal {
             Some(proposal) => {
-                let (id, revision) = self.store_plan(proposal, deadline).await?;
+                let (id, revision) = self.store_plan(proposal, load.clone(), deadline).await?;
                 (Some(id), revision)
             }
             None => (None, self.placement().revision()),
@@ -82,6 +103,7 @@ impl PlacementService {
             id,
             moves,
             revision,
+            load,
         })
     }
 
@@ -99,17 +121,24 @@ impl PlacementService {
             check_plan(state, cluster, plan)?;
             state.revert(plan)
         });
-        self.store_plan(reverse.await??, deadline).await
+        self.store_plan(reverse.await??, None, deadline).await
     }
 
     async fn store_plan(
         &self,
         plan: NewPlan,
+        load: Option<LoadEffect>,
         deadline: Deadline,
     ) -> Result<(PlanId, u64), ServiceError> {
-        let placed = self
-            .propose_placement(&Command::StorePlan(plan), deadline)
-            .await?;
+        let command = match load {
+            Some(effect) => Command::StoreLoadPlan(Box::new(LoadPlan {
+                plan,
+                effect,
+                is_automatic: false,
+            })),
+            None => Command::StorePlan(plan),
+        };
+        let placed = self.propose_placement(&command, deadline).await?;
         match placed.reply {
             Reply::Plan(id) => Ok((id, placed.revision)),
             _ => Err(ServiceError::unexpected_reply()),
@@ -127,20 +156,21 @@ impl PlacementService {
         events: Vec<WhatIf>,
         deadline: Deadline,
     ) -> Result<Simulation, ServiceError> {
-        self.run_planner(cluster, spread, deadline, move |outline| {
+        self.run_planner(cluster, spread, deadline, move |outline, _| {
             let forecast = outline.simulate(&events)?;
             Ok(Simulation { outline, forecast })
         })
         .await
     }
 
-    /// Takes a snapshot of a cluster and runs `work` on it, on a blocking thread.
+    /// Takes a snapshot of a cluster and runs `work` on it, on a blocking thread. `work` gets the input for the
+    /// groups without options, and those for the other groups.
     async fn run_planner<T: Send + 'static>(
         &self,
         cluster: ClusterId,
         spread: Domain,
         deadline: Deadline,
-        work: impl FnOnce(PlannerInput) -> Result<T, Rejection> + Send + 'static,
+        work: impl FnOnce(PlannerInput, Vec<PlannerInput>) -> Result<T, Rejection> + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.raft.read_barrier(deadline).await?;
         let now = self.raft.handle.time_ms();
@@ -153,10 +183,15 @@ impl PlacementService {
             let working = tokio::task::spawn_blocking(move || {
                 // Held until the work ends, even if the request was abandoned.
                 let _permit = permit;
-                let outline =
-                    placement.read(|state| PlannerInput::new(state, cluster, spread, now));
+                let (outline, others) = placement.read(|state| {
+                    let outline = PlannerInput::new(state, cluster, spread, now);
+                    (
+                        outline,
+                        state.planner_inputs_with_options(cluster, spread, now),
+                    )
+                });
                 let unknown = || Rejection::Unknown(Missing::Cluster(cluster));
-                work(outline.ok_or_else(unknown)?)
+                work(outline.ok_or_else(unknown)?, others)
             });
             working.await
         };
@@ -167,6 +202,26 @@ impl PlacementService {
             .map_err(|error| ServiceError::internal(error))?;
         Ok(result?)
     }
+}
+
+/// Plans for `outline`, or if nothing has to move there, for the first of the `others` that needs it.
+fn plan_by_count(
+    outline: PlannerInput,
+    others: Vec<PlannerInput>,
+) -> Result<(PlannerInput, Plan), Rejection> {
+    let compute = |input: &PlannerInput| {
+        planner::plan(&input.problem).map_err(|invalid| Rejection::Invalid(invalid.to_string()))
+    };
+    let plan = compute(&outline)?;
+    if outline.proposal(&plan).is_none() {
+        for other in others {
+            let plan = compute(&other)?;
+            if other.proposal(&plan).is_some() {
+                return Ok((other, plan));
+            }
+        }
+    }
+    Ok((outline, plan))
 }
 
 /// Checks that a plan exists and belongs to `cluster`.

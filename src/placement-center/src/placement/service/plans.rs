@@ -8,7 +8,7 @@ use super::translate::{domain_from, shard};
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use protocol::placement::v1::*;
-use scheduler::entity::PlanId;
+use scheduler::entity::{Domain as Spread, PlanId};
 use scheduler::planner::FailoverLoad;
 use scheduler::{Missing, Rejection, WhatIf as Event};
 
@@ -124,14 +124,7 @@ impl PlacementService {
         request: SimulateRequest,
         deadline: Deadline,
     ) -> Result<SimulateResponse, ServiceError> {
-        let spread = domain_from(request.spread)?;
-        if request.events.len() > EVENTS_MAX {
-            return Err(ServiceError::Invalid(
-                "a simulation has at most 1000 events",
-            ));
-        }
-        let events = request.events.into_iter().map(event);
-        let events = events.collect::<Result<_, _>>()?;
+        let (spread, events) = simulation_from(request.spread, request.events)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let simulation = self
             .simulate_events(cluster, spread, events, deadline)
@@ -173,9 +166,11 @@ impl PlacementService {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let id = self.shard_named(cluster, &request.group, request.number, deadline);
         let id = id.await?;
+        let load = self.explain_load(id, deadline).await;
         self.read_placement(deadline, |state| {
             let known = state.explain(id).zip(state.shard(id));
-            let (explanation, found) = known.ok_or(Rejection::Unknown(Missing::Shard(id)))?;
+            let (mut explanation, found) = known.ok_or(Rejection::Unknown(Missing::Shard(id)))?;
+            load.iter().for_each(|load| explanation.add_load(load));
             let nodes = explanation.nodes.into_iter().map(|reason| NodeReason {
                 node: reason.node.0,
                 has_copy: reason.replica.is_some(),
@@ -196,6 +191,21 @@ impl PlacementService {
         })
         .await?
     }
+}
+
+/// Validates the failure domain and the events of a simulation.
+pub(super) fn simulation_from(
+    spread: i32,
+    events: Vec<WhatIf>,
+) -> Result<(Spread, Vec<Event>), ServiceError> {
+    let spread = domain_from(spread)?;
+    if events.len() > EVENTS_MAX {
+        return Err(ServiceError::Invalid(
+            "a simulation has at most 1000 events",
+        ));
+    }
+    let events = events.into_iter().map(event);
+    Ok((spread, events.collect::<Result<_, _>>()?))
 }
 
 fn event(event: WhatIf) -> Result<Event, ServiceError> {

@@ -148,7 +148,7 @@ pub(super) fn load_from(load: Option<wire::Load>) -> Load {
     }
 }
 
-pub(super) fn policy(policy: &Policy) -> wire::Policy {
+pub(super) fn policy(policy: &Policy, mode: GroupMode) -> wire::Policy {
     let spread = match policy.spread {
         Domain::Rack => wire::Domain::Rack,
         Domain::Host => wire::Domain::Host,
@@ -161,7 +161,10 @@ pub(super) fn policy(policy: &Policy) -> wire::Policy {
     };
     wire::Policy {
         replicas: policy.replicas.into(),
-        min_isr: policy.min_isr.into(),
+        min_isr: match mode {
+            GroupMode::Replicated => policy.min_isr.into(),
+            GroupMode::Assignment => 0,
+        },
         spread: spread.into(),
         strict: policy.strictness == Strictness::Strict,
         unclean: unclean.into(),
@@ -232,7 +235,7 @@ pub(crate) fn group(state: &State, group: &Group) -> wire::Group {
     wire::Group {
         name: group.name.clone(),
         id: group.id.0,
-        policy: Some(policy(&group.policy)),
+        policy: Some(policy(&group.policy, state.options(group.id).mode)),
         shards: u32::try_from(state.shards(group.id).len()).unwrap_or(u32::MAX),
     }
 }
@@ -297,6 +300,8 @@ pub(super) fn operator(operator: &Operator) -> wire::Operator {
         Kind::Drain => "drain",
         Kind::Balance => "balance",
         Kind::Manual => "manual",
+        Kind::Rule => "rule",
+        Kind::Disk => "disk",
     };
     let step = |step: &Step| match step {
         Step::CatchUp => "catch up",

@@ -8,6 +8,7 @@ mod owners;
 mod plans;
 mod removal;
 pub(crate) mod rig;
+mod scheduling;
 mod watching;
 
 use crate::testing::{bounded, error_of, not_applied, until};

@@ -120,6 +120,16 @@ rpcs! {
         CancelPlan: Root, Unary;
         RevertPlan: Root, Unary;
     }
+    "placement.v1.SchedulingService" {
+        ReportLoad: Broker, Unary;
+        GetRules: User, Unary;
+        GetLoad: User, Unary;
+        GetPlanLoad: User, Unary;
+        CreateGroupWithRules: Root, Unary;
+        SetRules: Root, Unary;
+        SetLoadSettings: Root, Unary;
+        SimulateLoad: Root, Query;
+    }
     "placement.v1.CoordinationService" {
         Acquire: User, Waiting;
         Release: User, Unary;

@@ -48,6 +48,7 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/clusters/{cluster}", User, Root),
     ("/v1/clusters/{cluster}/health", User, Root),
     ("/v1/clusters/{cluster}/intents", User, Root),
+    ("/v1/clusters/{cluster}/load", User, Root),
     ("/v1/clusters/{cluster}/recovery", User, Root),
     ("/v1/clusters/{cluster}/nodes", User, Root),
     ("/v1/clusters/{cluster}/nodes/{node}", User, Root),

@@ -4,7 +4,9 @@
 mod data;
 mod disasters;
 mod history;
+mod scheduling;
 mod world;
 
 pub use history::{operations, run};
+pub use scheduling::run_with_scheduling;
 pub use world::World;

@@ -117,8 +117,10 @@ impl World {
         }));
     }
 
+    /// The shards that are logs.
     pub fn shard_ids(&self) -> Vec<ShardId> {
         let groups = self.state.groups().map(|group| group.id);
+        let groups = groups.filter(|id| !self.state.options(*id).is_assignment());
         groups
             .flat_map(|group| (0..2).map(move |number| ShardId { group, number }))
             .collect()
@@ -337,7 +339,7 @@ impl World {
     }
 
     /// Asserts that at most one broker with a lease believes that it leads a shard.
-    fn check_single_leader(&self, id: ShardId) {
+    pub(super) fn check_single_leader(&self, id: ShardId) {
         let leads = |(node, broker): &(&NodeId, &Broker)| {
             let (node, epoch) = (**node, broker.epoch);
             let known = self

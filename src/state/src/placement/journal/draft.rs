@@ -93,6 +93,36 @@ impl Draft {
                 let text = format!("{scope}: {} settings were changed", change.values.len());
                 Some(draft(change.scope.cluster, "settings", text))
             }
+            SetWatermark(node, Watermark::None) => {
+                broker(node, "watermark", "is below the disk watermarks")
+            }
+            SetWatermark(node, watermark) => {
+                let text = format!("is above the {} disk watermark", watermark.name());
+                broker(node, "watermark", &text)
+            }
+            SetLoadSettings(cluster, change) if *change != LoadSettingsChange::default() => {
+                let text = "the load settings were changed".to_owned();
+                Some(draft(*cluster, "limits", text))
+            }
+            StartLoadBalancing(cluster) => {
+                let text = "the cluster is now balanced by load".to_owned();
+                Some(draft(*cluster, "plan", text))
+            }
+            StoreLoadPlan(new) => {
+                let (before, after) = (
+                    new.effect.before_permille / 10,
+                    new.effect.after_permille / 10,
+                );
+                let state = if new.is_automatic {
+                    "started"
+                } else {
+                    "is waiting for approval"
+                };
+                let moves = moves(&new.plan);
+                let text =
+                    format!("with {moves} {state}: highest load from {before} % to {after} %");
+                Some(draft(new.plan.cluster, "plan", text).with_suffix(Suffix::NewPlan))
+            }
             command => Draft::of_shards(state, command),
         }
     }
@@ -100,7 +130,7 @@ impl Draft {
     fn of_shards(state: &State, command: &Command) -> Option<Draft> {
         use Command::*;
         match command {
-            CreateGroup(group) => {
+            CreateGroup(group) | CreateGroupWithOptions(group, _) => {
                 let text = format!(
                     "group {} was created with {}",
                     group.name,
@@ -112,7 +142,9 @@ impl Draft {
                 let text = format!("group {} was recovered from the brokers' logs", group.name);
                 Some(draft(group.cluster, "group", text))
             }
-            UpdateGroup { group, .. } | ReviseGroup(GroupChange { group, .. }) => {
+            UpdateGroup { group, .. }
+            | ReviseGroup(GroupChange { group, .. })
+            | SetRules(group, _) => {
                 let group = state.group(*group)?;
                 let text = format!("group {} was changed", group.name);
                 Some(draft(group.cluster, "group", text))

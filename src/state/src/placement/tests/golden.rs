@@ -34,6 +34,7 @@ fn commands() -> Vec<(Command, &'static str)> {
     let log = LogReport { node: NodeId(1), node_epoch: 300, last_epoch: 4, end: 5 };
     let (operator, plan) = (OperatorId(8), PlanId(9));
     let claim = IdentityClaim { directory: "d".to_owned(), cluster_uuid: "u".to_owned(), last_epoch: 7, has_replicas: true, durable: false, adopt: true, user: "a".to_owned() };
+    let change = LoadSettingsChange { enabled: Some(true), low_watermark_percent: Some(2), high_watermark_percent: Some(3), tolerance_percent: Some(4), idle_percent: Some(5), cooldown_ms: Some(6), report_interval_ms: Some(7), node_in_bytes: Some(8), cluster_bytes: Some(9) };
     vec![
         (Command::CreateCluster { name: "a".to_owned(), kind: "b".to_owned() }, "010001610162"),
         (Command::SetLimits { cluster, limits: Limits::default() }, "0101010408208001c0cf2480dddb01"),
@@ -78,7 +79,27 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::MarkRestored, "0128"),
         (Command::ClaimReplicas { session: session(), shards: vec![SHARD] }, "01290101ac02010203"),
         (Command::RecoverGroup(GroupId(2), NewGroup { cluster, name: "g".to_owned(), policy: Policy::default(), shards: 1, assignment: None }), "012a020101670302010101000100"),
+        (Command::CreateGroupWithOptions(group("g", 1), options()), "012b0101670302010101000100010103613d620103633d6401017a"),
+        (Command::SetRules(GroupId(2), options().rules), "012c020103613d620103633d6401017a"),
+        (Command::SetLoadSettings(cluster, change), "012d01010101020103010401050106010701080109"),
+        (Command::StartLoadBalancing(cluster), "012e01"),
+        (Command::SetWatermark(node, Watermark::High), "012f010102"),
+        (Command::StoreLoadPlan(Box::new(LoadPlan { plan: NewPlan { cluster, base: 6, moves: Vec::new(), lower_bound: 0 }, effect: effect(), is_automatic: true })), "01300106000009080706010101101112132021222330313233010203404142435051525301020301"),
     ]
+}
+
+#[rustfmt::skip]
+fn options() -> GroupOptions {
+    let rules = Rules { require: vec!["a=b".to_owned()], forbid: vec!["c=d".to_owned()], leader_zones: vec!["z".to_owned()] };
+    GroupOptions { mode: GroupMode::Assignment, rules }
+}
+
+#[rustfmt::skip]
+fn effect() -> LoadEffect {
+    let from = |first: u64| Resources::from_fn(|resource| first + resource as u64);
+    let nodes = vec![NodeEffect { node: Some(NodeId(1)), capacity: from(0x10), before: from(0x20), after: from(0x30) }];
+    let shards = [(SHARD, ShardLoad { leader: from(0x40), follower: from(0x50) })].into();
+    LoadEffect { before_permille: 9, after_permille: 8, lower_bound_permille: 7, bytes_moved: 6, nodes, shards, too_hot: vec![SHARD] }
 }
 
 /// Index of a command in the list. Has no wildcard arm, so a new command does not compile without golden bytes.
@@ -127,6 +148,12 @@ fn variant_index(command: &Command) -> usize {
         Command::MarkRestored => 40,
         Command::ClaimReplicas { .. } => 41,
         Command::RecoverGroup(..) => 42,
+        Command::CreateGroupWithOptions(..) => 43,
+        Command::SetRules(..) => 44,
+        Command::SetLoadSettings(..) => 45,
+        Command::StartLoadBalancing(_) => 46,
+        Command::SetWatermark(..) => 47,
+        Command::StoreLoadPlan(_) => 48,
     }
 }
 
@@ -303,6 +330,23 @@ fn identity_record_encoding_is_stable() {
             "010a0102016401070161",
         ),
         (Record::DeletedGroup(ClusterId(1), GroupId(2)), "010b0102"),
+    ] {
+        let bytes = encode_record(&record);
+        assert_eq!(hex(&bytes), golden);
+        assert_eq!(decode_record(&bytes).ok(), Some(record));
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn scheduling_record_encoding_is_stable() {
+    let settings = LoadSettings { cooldown_ms: 6, report_interval_ms: 7, node_in_bytes: 8, cluster_bytes: 9, idle_percent: 5, ..LoadSettings::default() };
+    let pressure = DiskPressure { watermark: Watermark::Low, since: 7 };
+    for (record, golden) in [
+        (Record::GroupOptions(GroupId(2), options()), "010c02010103613d620103633d6401017a"),
+        (Record::ClusterLoad(ClusterId(1), ClusterLoad { settings, by_load: false }), "010d0101505a0a050607080900"),
+        (Record::DiskPressure(node_key(2), pressure), "010e01020107"),
+        (Record::PlanLoad(PlanId(9), effect()), "010f09090807060101011011121320212223303132330102034041424350515253010203"),
     ] {
         let bytes = encode_record(&record);
         assert_eq!(hex(&bytes), golden);

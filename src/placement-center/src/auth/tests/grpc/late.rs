@@ -9,11 +9,12 @@ use tonic::client::Grpc;
 use tonic_prost::ProstCodec;
 
 /// One `root` RPC of each service that has any.
-const ROOT: [&str; 5] = [
+const ROOT: [&str; 6] = [
     "/etcdserverpb.Maintenance/Snapshot",
     "/etcdserverpb.Cluster/MemberRemove",
     "/etcdserverpb.Auth/UserList",
     "/placement.v1.PlacementService/CreateCluster",
+    "/placement.v1.SchedulingService/SetRules",
     "/placement.v1.CoordinationService/StartRestart",
 ];
 /// RPCs for any user.

@@ -1,0 +1,207 @@
+//! Routes for the measured load of a cluster and its load settings.
+
+use super::names::{Named, named, shard_name};
+use super::{Shared, audited, revision};
+use crate::audit::wording;
+use crate::placement::service::load::{HOTTEST_DEFAULT, LoadStatus};
+use crate::server::http::ApiError;
+use crate::server::http::decode::Query;
+use crate::server::http::json_body;
+use crate::server::http::reference::{Api, Parameter, Values, about};
+use crate::server::http::shared::Changed;
+use axum::Json;
+use axum::extract::{Request, State};
+use http::Uri;
+use scheduler::entity::*;
+use scheduler::load::{Freshness, HOTTEST_MAX};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+const HINT_SETTINGS: &str = "send the settings to change, such as {\"low_watermark_percent\": 80, \
+                             \"high_watermark_percent\": 90}";
+
+const HOTTEST: Parameter = Parameter::new(
+    "limit",
+    Values::Number(0, HOTTEST_MAX as u64),
+    "Number of hottest shards. Default: 20.",
+);
+
+pub(super) fn routes() -> Api<Shared> {
+    Api::section("clusters")
+        .get(
+            "/v1/clusters/{cluster}/load",
+            read,
+            about(
+                "get_load",
+                "Shows the load of each broker, the hottest shards and the load settings.",
+            )
+            .query(&[HOTTEST])
+            .returns::<LoadView>(200),
+        )
+        .patch(
+            "/v1/clusters/{cluster}/load/settings",
+            change,
+            about(
+                "change_load_settings",
+                "Changes the load settings. Omitted settings are unchanged.",
+            )
+            .takes::<LoadSettingsChange>(HINT_SETTINGS)
+            .returns::<Changed>(200),
+        )
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ClusterLoad)]
+struct LoadView {
+    /// Whether the cluster is balanced by load and not by replica counts.
+    by_load: bool,
+    /// Why no load decision can be made now.
+    waiting: Option<String>,
+    /// The highest utilization of any resource on any broker, in thousandths.
+    peak_permille: u64,
+    /// A highest utilization that no placement can beat; 0 while `waiting`.
+    lower_bound_permille: u64,
+    /// The serving brokers.
+    nodes: Vec<UsageView>,
+    /// The shards that use most of their leader, hottest first.
+    hottest: Vec<HotShardView>,
+    settings: LoadSettings,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = NodeUsage)]
+struct UsageView {
+    node: NodeId,
+    rack: String,
+    reports: Freshness,
+    watermark: Watermark,
+    /// What it can sustain; 0 if it did not say.
+    capacity: Resources,
+    /// The disk usage that it reported, and the smoothed rates of its shards.
+    used: Resources,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = HotShard)]
+struct HotShardView {
+    /// Shard name: `group/number`.
+    shard: String,
+    leader: NodeId,
+    /// Its load on the leader.
+    load: Resources,
+    /// The resource of the leader that it uses most.
+    resource: Resource,
+    /// How much of that it uses, in thousandths.
+    permille: u64,
+    /// Whether it exceeds the capacity of every broker that may hold it.
+    too_hot: bool,
+}
+
+/// The load on which moves were decided, and their predicted effect.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = LoadEffect)]
+pub(super) struct EffectView {
+    /// The highest utilization of any resource on any broker before the moves, in thousandths.
+    before_permille: u64,
+    /// The same after the moves.
+    after_permille: u64,
+    /// A highest utilization that no placement can beat.
+    lower_bound_permille: u64,
+    /// Total size of the replicas that are copied.
+    bytes_moved: u64,
+    nodes: Vec<NodeEffect>,
+    /// Up to 20 shards that exceed the capacity of every broker that may hold them.
+    too_hot: Vec<String>,
+}
+
+impl EffectView {
+    pub(super) fn of(state: &scheduler::State, effect: &LoadEffect) -> EffectView {
+        EffectView {
+            before_permille: effect.before_permille,
+            after_permille: effect.after_permille,
+            lower_bound_permille: effect.lower_bound_permille,
+            bytes_moved: effect.bytes_moved,
+            nodes: effect.nodes.clone(),
+            too_hot: effect
+                .too_hot
+                .iter()
+                .map(|id| shard_name(state, *id))
+                .collect(),
+        }
+    }
+}
+
+impl LoadView {
+    fn of(state: &scheduler::State, cluster: ClusterId, status: LoadStatus) -> LoadView {
+        let LoadStatus { load, summary } = status;
+        let nodes = summary.nodes.iter().map(|usage| {
+            let node = usage.node;
+            let known = state.node(NodeKey { cluster, node });
+            UsageView {
+                node,
+                rack: known.map(|it| it.labels.rack.clone()).unwrap_or_default(),
+                reports: usage.reports,
+                watermark: usage.watermark,
+                capacity: usage.capacity,
+                used: usage.used,
+            }
+        });
+        let hottest = summary.hottest.iter().map(|hot| HotShardView {
+            shard: shard_name(state, hot.shard),
+            leader: hot.leader,
+            load: hot.load,
+            resource: hot.resource,
+            permille: hot.permille,
+            too_hot: hot.too_hot,
+        });
+        LoadView {
+            by_load: load.by_load,
+            peak_permille: summary.peak_permille,
+            lower_bound_permille: summary.lower_bound_permille,
+            nodes: nodes.collect(),
+            hottest: hottest.collect(),
+            settings: load.settings,
+            waiting: summary.waiting,
+        }
+    }
+}
+
+async fn read(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    uri: Uri,
+) -> Result<Json<LoadView>, ApiError> {
+    let hottest = Query::parse(&uri, &[HOTTEST])?.number(HOTTEST)?;
+    let hottest = hottest.map_or(HOTTEST_DEFAULT, |limit| limit as usize);
+    let cluster = shared.cluster(&named(name)?).await?;
+    let service = &shared.service;
+    let status = service
+        .load_status(cluster, hottest, shared.deadline())
+        .await?;
+    let view = |state: &scheduler::State| LoadView::of(state, cluster, status);
+    Ok(Json(service.placement().read(view)))
+}
+
+async fn change(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    Query::parse(request.uri(), &[])?;
+    let name = named(name)?;
+    let body = json_body::read(request, &shared.limits).await?;
+    let change: LoadSettingsChange = json_body::parse(&body, HINT_SETTINGS)?;
+    if change == LoadSettingsChange::default() {
+        return Err(ApiError::bad_request(
+            "the request changes nothing",
+            HINT_SETTINGS,
+        ));
+    }
+    let cluster = shared.cluster(&name).await?;
+    let values = wording::value(&change);
+    let what = format!("change the load settings of cluster {name:?}: {values}");
+    let changing = shared
+        .service
+        .change_load_settings(cluster, change, shared.deadline());
+    Ok(revision(&audited(&what, changing).await?))
+}

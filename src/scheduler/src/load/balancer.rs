@@ -1,0 +1,77 @@
+//! Decides, sample by sample, when a cluster is rebalanced by load.
+
+use super::layout::Layout;
+use super::reports::Reports;
+use super::smoothing::Smoother;
+use super::snapshot::Snapshot;
+use crate::command::Command;
+use crate::entity::Millis;
+
+/// Consecutive samples in which a cluster must be unbalanced before it gets a plan.
+const UNBALANCED_SAMPLES: u32 = 3;
+/// The same while a plan is running, which the new one replaces.
+const REPLAN_SAMPLES: u32 = 6;
+
+/// The load balancer of one cluster, for one term of the Raft leader.
+#[derive(Debug, Default)]
+pub struct Balancer {
+    smoother: Smoother,
+    /// The time of the first sample and of the last.
+    sampled: Option<(Millis, Millis)>,
+    /// Consecutive samples in which the cluster was unbalanced.
+    unbalanced: u32,
+}
+
+impl Balancer {
+    /// Adds the reports to the smoothed load. Call it once per report interval; `now` is on the clock of the reports.
+    pub fn sample(&mut self, layout: Layout, reports: &Reports, now: Millis) -> Snapshot {
+        self.sampled = Some((self.sampled.map_or(now, |(first, _)| first), now));
+        self.smoother.sample(&layout, reports, now);
+        self.snapshot(layout, reports, now)
+    }
+
+    /// Combines a layout with the load as of the last sample.
+    pub fn snapshot(&self, layout: Layout, reports: &Reports, now: Millis) -> Snapshot {
+        let loads = self.smoother.loads(&layout);
+        Snapshot::new(layout, loads, reports, now)
+    }
+
+    /// The commands to propose after a sample. Planning takes up to a second for 100,000 shards.
+    pub fn decide(&mut self, snapshot: &Snapshot) -> Vec<Command> {
+        let tenure = self
+            .sampled
+            .map_or(0, |(first, last)| last.saturating_sub(first));
+        let crossings = snapshot.watermark_changes(tenure);
+        // A crossing changes the layout, so a plan made now would be rejected.
+        if !crossings.is_empty() {
+            return crossings;
+        }
+        self.rebalance(snapshot).into_iter().collect()
+    }
+
+    fn rebalance(&mut self, snapshot: &Snapshot) -> Option<Command> {
+        let layout = &snapshot.layout;
+        let streak = std::mem::take(&mut self.unbalanced) + 1;
+        if !layout.load.settings.enabled || snapshot.waiting().is_some() {
+            return None;
+        }
+        if !layout.load.by_load {
+            self.unbalanced = if snapshot.is_loaded() { streak } else { 0 };
+            let starts = self.unbalanced >= UNBALANCED_SAMPLES;
+            return starts.then_some(Command::StartLoadBalancing(layout.cluster));
+        }
+        self.unbalanced = if snapshot.is_unbalanced() { streak } else { 0 };
+        let balances = match layout.has_active_plan {
+            true => self.unbalanced >= REPLAN_SAMPLES,
+            false => self.unbalanced >= UNBALANCED_SAMPLES,
+        };
+        if !layout.may_rebalance || layout.has_active_plan && !balances {
+            return None;
+        }
+        if balances {
+            self.unbalanced = 0;
+        }
+        let plan = snapshot.automatic_plan(balances)?;
+        Some(Command::StoreLoadPlan(Box::new(plan)))
+    }
+}

@@ -1,0 +1,175 @@
+//! A copy of one cluster's placement, so that smoothing and planning do not block the apply thread.
+
+use crate::entity::*;
+use crate::state::State;
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The placement of a cluster once its running moves are complete. Brokers are referred to by index.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    pub(super) cluster: ClusterId,
+    /// See [`Plan::base`].
+    pub(super) base: u64,
+    pub(super) load: ClusterLoad,
+    /// The newest operator that the layout reflects.
+    pub(super) last_operator: OperatorId,
+    /// By id.
+    pub(super) nodes: Vec<Node>,
+    /// One per broker.
+    pub(super) watermarks: Vec<Watermark>,
+    pub(super) classes: Vec<Class>,
+    /// By id.
+    pub(super) shards: Vec<ShardLayout>,
+    /// Whether an automatic plan may start: balancing is automatic, the brokers are stable, and no approved plan runs.
+    pub(super) may_rebalance: bool,
+    pub(super) has_active_plan: bool,
+    /// Whether repairs, drains or manual moves are running. A plan then leaves the copying to them.
+    pub(super) is_repairing: bool,
+}
+
+/// What the groups with the same placement constraints have in common.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Class {
+    pub(super) options: GroupOptions,
+    pub(super) spread: Domain,
+    pub(super) replicas: u8,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ShardLayout {
+    pub(super) id: ShardId,
+    pub(super) class: u32,
+    /// Includes learners, and omits replicas that are being removed.
+    pub(super) replicas: SmallVec<[u32; 4]>,
+    /// One of `replicas`.
+    pub(super) leader: Option<u32>,
+    pub(super) leader_epoch: u64,
+    /// Bit `n` is set if `replicas[n]` is in sync.
+    pub(super) in_sync: u64,
+    /// Whether its rates are typical: `leader` leads now, and no new replica is being copied.
+    pub(super) is_steady: bool,
+    /// Whether all replicas are in sync and none is moving.
+    pub(super) is_healthy: bool,
+    /// Whether a load plan has moved it within the cooldown.
+    pub(super) is_cooling: bool,
+}
+
+impl Layout {
+    /// Copies a cluster at log time `now`. `None` if it does not exist or has no [`ClusterLoad`].
+    pub fn of(state: &State, id: ClusterId, now: Millis) -> Option<Layout> {
+        let (cluster, load) = (state.cluster(id)?, *state.cluster_load(id)?);
+        let nodes: Vec<Node> = state.nodes(id).cloned().collect();
+        let watermark = |node: &Node| {
+            state.watermark(NodeKey {
+                cluster: id,
+                node: node.id,
+            })
+        };
+        let plan = state.active_plan(id);
+        let is_repair = |operator: &Operator| {
+            let group = state.group(operator.shard.group);
+            operator.plan.is_none() && group.is_some_and(|group| group.cluster == id)
+        };
+        let mut layout = Layout {
+            cluster: id,
+            base: cluster.layout,
+            load,
+            last_operator: OperatorId(state.counters.operators),
+            watermarks: nodes.iter().map(watermark).collect(),
+            nodes,
+            classes: Vec::new(),
+            shards: Vec::new(),
+            may_rebalance: state.balance(id) == Balance::Automatic
+                && plan.is_none_or(|plan| plan.state == PlanState::Automatic)
+                && state.node_entries(id).all(|it| it.is_stable(cluster, now)),
+            has_active_plan: plan.is_some(),
+            is_repairing: state.running().any(is_repair),
+        };
+        layout.add_shards(state, &cooling(state, id, now));
+        Some(layout)
+    }
+
+    fn add_shards(&mut self, state: &State, cooling: &BTreeSet<ShardId>) {
+        let mut numbers = BTreeMap::new();
+        let cluster = self.cluster;
+        let ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
+        for group in state.groups().filter(|group| group.cluster == cluster) {
+            let class = Class {
+                options: state.options(group.id).clone(),
+                spread: group.policy.spread,
+                replicas: group.policy.replicas,
+            };
+            let class = *numbers.entry(class).or_insert_with_key(|class| {
+                self.classes.push(class.clone());
+                self.classes.len() as u32 - 1
+            });
+            for (number, shard) in (0..).zip(state.shards(group.id)) {
+                let id = ShardId {
+                    group: group.id,
+                    number,
+                };
+                self.shards.push(ShardLayout {
+                    is_healthy: !state.is_unhealthy(id),
+                    is_cooling: cooling.contains(&id),
+                    ..ShardLayout::new(id, class, shard, &ids)
+                });
+            }
+        }
+    }
+
+    /// The index of a shard.
+    pub(super) fn position(&self, id: ShardId) -> Option<usize> {
+        self.shards.binary_search_by_key(&id, |shard| shard.id).ok()
+    }
+
+    /// Whether a shard belongs to an assignment group.
+    pub(super) fn is_assignment(&self, shard: &ShardLayout) -> bool {
+        self.classes[shard.class as usize].options.is_assignment()
+    }
+}
+
+impl ShardLayout {
+    /// `nodes` are the cluster's brokers, sorted.
+    fn new(id: ShardId, class: u32, shard: &Shard, nodes: &[NodeId]) -> ShardLayout {
+        let index = |node: NodeId| nodes.binary_search(&node).ok().map(|at| at as u32);
+        let (mut replicas, mut in_sync) = (SmallVec::new(), 0);
+        let staying = shard.slots().iter().filter(|it| it.role != Role::Removing);
+        for slot in staying.take(u64::BITS as usize) {
+            in_sync |= u64::from(slot.sync == InSync::Yes) << replicas.len();
+            replicas.extend(index(slot.node));
+        }
+        let current = shard.leader.and_then(|leader| index(leader.node));
+        let staying = current.filter(|leader| replicas.contains(leader));
+        // Leadership follows a replica that moves, and the new replica is the last.
+        let leader = staying.or_else(|| current.and(replicas.last().copied()));
+        ShardLayout {
+            id,
+            class,
+            replicas,
+            leader,
+            leader_epoch: shard.leader_epoch,
+            in_sync,
+            is_steady: staying.is_some()
+                && shard.handover.is_none()
+                && shard.adding().next().is_none(),
+            is_healthy: false,
+            is_cooling: false,
+        }
+    }
+}
+
+/// The shards that load plans have moved within the cooldown. Derived from replicated state, so it survives a change
+/// of the Raft leader.
+fn cooling(state: &State, cluster: ClusterId, now: Millis) -> BTreeSet<ShardId> {
+    let cooldown = state.load_settings(cluster).cooldown_ms;
+    let is_recent = |time: Millis| now.saturating_sub(time) < cooldown;
+    let is_by_load = |plan: PlanId| state.plan_load(plan).is_some();
+    let plans = state.plans().filter(|plan| plan.cluster == cluster);
+    let plans = plans.filter(|plan| is_by_load(plan.id) && is_recent(plan.created));
+    let started = plans.flat_map(|plan| plan.started.iter().map(|it| it.plan_move.shard()));
+    // A copy can start long after its plan was made.
+    let operators = state.operators();
+    let operators = operators.filter(|it| it.plan.is_some_and(is_by_load) && is_recent(it.created));
+    started.chain(operators.map(|it| it.shard)).collect()
+}

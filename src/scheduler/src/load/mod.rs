@@ -1,0 +1,49 @@
+//! Load balancing. Everything here is soft state of the Raft leader, and pure: callers pass in the time.
+//!
+//! 1. [`Reports`] holds the latest report of each broker.
+//! 2. Once per report interval the caller copies a [`Layout`] out of the placement state. [`Balancer::sample`] smooths
+//!    the reports into a load per shard, and returns a [`Snapshot`].
+//! 3. [`Balancer::decide`] turns the snapshot into commands: watermark crossings and plans. The checkers use its
+//!    [`Disks`] to size their moves.
+//!
+//! Planning works on a `Model`. It first gives each large replica a broker with room for it (`large`), then moves small
+//! ones off the brokers above their goal (`shed`). The goals come from the lower bound (`bound`).
+//!
+//! Utilization is in parts per million of a broker's capacity, unless a name says otherwise.
+
+mod balancer;
+mod bound;
+mod disks;
+mod large;
+mod layout;
+mod model;
+mod plan;
+mod repair;
+mod reports;
+mod shed;
+mod smoothing;
+mod snapshot;
+mod summary;
+
+pub use balancer::Balancer;
+pub(crate) use disks::DiskLedger;
+pub use disks::Disks;
+pub use layout::Layout;
+pub use reports::{Freshness, REPORT_SHARDS_MAX, Report, Reports};
+pub use snapshot::Snapshot;
+pub use summary::{HOTTEST_MAX, HotShard, LoadExplanation, NodeUsage, Summary};
+
+/// A utilization of 100 %.
+const FULL: u64 = 1_000_000;
+/// A utilization of 1 %.
+const PERCENT: u64 = FULL / 100;
+
+/// `percent` percent of an amount, rounded down.
+fn percent_of(amount: u64, percent: u32) -> u64 {
+    u64::try_from(u128::from(amount) * u128::from(percent) / 100).unwrap_or(u64::MAX)
+}
+
+/// Converts a utilization to thousandths, rounded down.
+fn permille(utilization: u64) -> u64 {
+    utilization / (FULL / 1_000)
+}

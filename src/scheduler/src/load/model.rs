@@ -1,0 +1,326 @@
+//! The placement that the load planner changes, with the load of each broker and the constraints on each change.
+
+use super::FULL;
+use super::layout::Class;
+use super::snapshot::Snapshot;
+use crate::entity::*;
+use crate::proposal::racks;
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Binary digits after the point in [`Scale`].
+const SCALE_BITS: u32 = 44;
+
+/// Converts amounts to utilization without dividing.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scale(Resources);
+
+impl Scale {
+    /// A resource with capacity 0 has utilization 0.
+    pub(super) fn new(capacity: Resources) -> Scale {
+        let factor = |it| (FULL << SCALE_BITS).checked_div(capacity[it]);
+        Scale(Resources::from_fn(|it| factor(it).unwrap_or(0)))
+    }
+
+    /// The utilization that an amount causes. Capped, so that sums of a few cannot overflow.
+    #[inline]
+    pub(super) fn utilization(&self, amount: Resources) -> Resources {
+        Resources::from_fn(|it| {
+            let product = (u128::from(amount[it]) * u128::from(self.0[it])) >> SCALE_BITS;
+            product.min(1 << 48) as u64
+        })
+    }
+}
+
+pub(super) struct Model<'a> {
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) brokers: Vec<Broker>,
+    pub(super) classes: Vec<Eligibility>,
+    pub(super) shards: Vec<Placement>,
+    /// The replica moves of each shard, in order, as source and target.
+    pub(super) copies: BTreeMap<u32, Vec<(u32, u32)>>,
+    /// Changes made so far.
+    pub(super) steps: usize,
+    /// Whether shards in their cooldown stay where they are.
+    pub(super) respects_cooldown: bool,
+}
+
+pub(super) struct Broker {
+    /// 0 for the resources that some broker does not measure.
+    pub(super) capacity: Resources,
+    pub(super) scale: Scale,
+    pub(super) used: Resources,
+    /// Whether it is serving and not draining. Only such brokers are balanced.
+    pub(super) is_member: bool,
+    pub(super) may_lead: bool,
+    /// Whether it takes new shards, given room.
+    pub(super) may_receive: bool,
+    /// Bytes that it may still receive; `None` above the low watermark. Departures do not add to it, so that the moves
+    /// are safe in any order.
+    room: Option<u64>,
+    /// What its caps leave.
+    spare_replicas: i64,
+    spare_leaders: i64,
+    /// The shards that it holds or has held, by index.
+    pub(super) hosted: Vec<u32>,
+}
+
+/// A [`Class`] evaluated for each broker.
+pub(super) struct Eligibility {
+    pub(super) is_assignment: bool,
+    pub(super) is_allowed: Vec<bool>,
+    pub(super) is_preferred: Vec<bool>,
+    pub(super) domains: Vec<u32>,
+    /// Most replicas of a shard in one domain.
+    pub(super) per_domain: usize,
+}
+
+pub(super) struct Placement {
+    pub(super) replicas: SmallVec<[u32; 4]>,
+    pub(super) leader: Option<u32>,
+}
+
+/// A change of one shard between two brokers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shift {
+    pub(super) shard: u32,
+    pub(super) from: u32,
+    pub(super) to: u32,
+    /// Whether only the leadership moves, between two replicas. Otherwise a replica moves with its role.
+    pub(super) is_transfer: bool,
+}
+
+impl<'a> Model<'a> {
+    pub(super) fn new(snapshot: &'a Snapshot) -> Model<'a> {
+        let layout = &snapshot.layout;
+        let brokers = brokers(snapshot);
+        let classes = layout.classes.iter();
+        let classes = classes.map(|class| Eligibility::new(class, &layout.nodes));
+        let shards = layout.shards.iter().map(|shard| Placement {
+            replicas: shard.replicas.clone(),
+            leader: shard.leader,
+        });
+        let mut model = Model {
+            snapshot,
+            brokers,
+            classes: classes.collect(),
+            shards: shards.collect(),
+            copies: BTreeMap::new(),
+            steps: 0,
+            respects_cooldown: false,
+        };
+        for (shard, row) in (0..).zip(&layout.shards) {
+            for node in &row.replicas {
+                let load = model.load_on(shard, *node);
+                let broker = &mut model.brokers[*node as usize];
+                broker.used = broker.used + load;
+                broker.spare_replicas -= 1;
+                broker.spare_leaders -= i64::from(row.leader == Some(*node));
+                broker.hosted.push(shard);
+            }
+        }
+        model
+    }
+
+    #[inline]
+    pub(super) fn broker(&self, node: u32) -> &Broker {
+        &self.brokers[node as usize]
+    }
+
+    /// The brokers that are balanced.
+    pub(super) fn members(&self) -> impl Iterator<Item = u32> {
+        (0..self.brokers.len() as u32).filter(|node| self.broker(*node).is_member)
+    }
+
+    #[inline]
+    pub(super) fn class(&self, shard: u32) -> &Eligibility {
+        &self.classes[self.snapshot.layout.shards[shard as usize].class as usize]
+    }
+
+    #[inline]
+    pub(super) fn load(&self, shard: u32) -> &ShardLoad {
+        &self.snapshot.loads[shard as usize]
+    }
+
+    #[inline]
+    pub(super) fn leads(&self, shard: u32, node: u32) -> bool {
+        self.shards[shard as usize].leader == Some(node)
+    }
+
+    #[inline]
+    pub(super) fn holds(&self, shard: u32, node: u32) -> bool {
+        self.shards[shard as usize].replicas.contains(&node)
+    }
+
+    /// The load of a shard on a broker that holds it.
+    #[inline]
+    pub(super) fn load_on(&self, shard: u32, node: u32) -> Resources {
+        match self.leads(shard, node) {
+            true => self.load(shard).leader,
+            false => self.load(shard).follower,
+        }
+    }
+
+    /// Whether a plan may change the shard at all.
+    #[inline]
+    pub(super) fn is_movable(&self, shard: u32) -> bool {
+        let row = &self.snapshot.layout.shards[shard as usize];
+        row.is_healthy && !(row.is_cooling && self.respects_cooldown)
+    }
+
+    /// Whether the shift keeps the rules, caps, watermarks and spread.
+    pub(super) fn allows(&self, shift: Shift) -> bool {
+        let Shift {
+            shard, from, to, ..
+        } = shift;
+        let (class, target) = (self.class(shard), self.broker(to));
+        let keeps_zone = class.is_preferred[to as usize] || !class.is_preferred[from as usize];
+        let may_lead = target.may_lead && target.spare_leaders > 0 && keeps_zone;
+        if !class.is_allowed[to as usize] || self.leads(shard, from) && !may_lead {
+            return false;
+        }
+        if shift.is_transfer {
+            return from != to;
+        }
+        let size = self.load(shard).leader.disk;
+        let has_room = class.is_assignment || target.room.is_some_and(|room| size <= room);
+        target.may_receive
+            && target.spare_replicas > 0
+            && has_room
+            && !self.holds(shard, to)
+            && (class.is_assignment || self.may_copy(shift))
+    }
+
+    /// Whether a replica move keeps the spread, and neither repeats nor undoes a copy.
+    fn may_copy(
+        &self,
+        Shift {
+            shard, from, to, ..
+        }: Shift,
+    ) -> bool {
+        let (layout, class) = (&self.snapshot.layout, self.class(shard));
+        let original = &layout.shards[shard as usize].replicas;
+        let domain = class.domains[to as usize];
+        let is_spread = domain == class.domains[from as usize]
+            || self.in_domain(shard, domain) < class.per_domain;
+        is_spread && !layout.is_repairing && original.contains(&from) && !original.contains(&to)
+    }
+
+    /// The number of a shard's replicas in a failure domain.
+    pub(super) fn in_domain(&self, shard: u32, domain: u32) -> usize {
+        let domains = &self.class(shard).domains;
+        let replicas = self.shards[shard as usize].replicas.iter();
+        replicas
+            .filter(|it| domains[**it as usize] == domain)
+            .count()
+    }
+
+    /// The load of the source and of the target after a shift.
+    #[inline]
+    pub(super) fn used_after(&self, shift: Shift) -> [Resources; 2] {
+        let given = self.load_on(shift.shard, shift.from);
+        let taken = match shift.is_transfer {
+            true => self.load(shift.shard).follower,
+            false => Resources::default(),
+        };
+        let (source, target) = (self.broker(shift.from), self.broker(shift.to));
+        [source.used + taken - given, target.used + given - taken]
+    }
+
+    pub(super) fn apply(&mut self, shift: Shift) {
+        let Shift {
+            shard, from, to, ..
+        } = shift;
+        let (source, target) = (from as usize, to as usize);
+        [self.brokers[source].used, self.brokers[target].used] = self.used_after(shift);
+        self.steps += 1;
+        if self.leads(shard, from) {
+            self.shards[shard as usize].leader = Some(to);
+            self.brokers[source].spare_leaders += 1;
+            self.brokers[target].spare_leaders -= 1;
+        }
+        if shift.is_transfer {
+            return;
+        }
+        let replicas = self.shards[shard as usize].replicas.iter_mut();
+        replicas.filter(|it| **it == from).for_each(|it| *it = to);
+        let size = self.load(shard).leader.disk;
+        let broker = &mut self.brokers[target];
+        broker.room = broker.room.map(|room| room.saturating_sub(size));
+        broker.spare_replicas -= 1;
+        broker.hosted.push(shard);
+        if !self.class(shard).is_assignment {
+            self.copies.entry(shard).or_default().push((from, to));
+        }
+    }
+
+    /// The highest utilization of each balanced broker, in descending order.
+    pub(super) fn peaks(&self) -> Vec<u64> {
+        let peaks = self
+            .members()
+            .map(|it| self.broker(it).utilization().peak());
+        let mut peaks: Vec<u64> = peaks.collect();
+        peaks.sort_unstable_by(|a, b| b.cmp(a));
+        peaks
+    }
+}
+
+impl Broker {
+    #[inline]
+    pub(super) fn utilization(&self) -> Resources {
+        self.scale.utilization(self.used)
+    }
+}
+
+/// The brokers without their shards.
+fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
+    let layout = &snapshot.layout;
+    let rows = || layout.nodes.iter().zip(&snapshot.brokers);
+    let is_member = |node: &Node| node.liveness == Liveness::Serving && !node.draining;
+    // A broker without a capacity for a resource would attract all of it.
+    let is_measured = Resources::from_fn(|resource| {
+        let mut reporting = rows().filter(|(node, it)| is_member(node) && it.silence.is_some());
+        u64::from(reporting.all(|(_, broker)| broker.capacity[resource] > 0))
+    });
+    let brokers = rows()
+        .zip(&layout.watermarks)
+        .map(|((node, broker), watermark)| {
+            let capacity = Resources::from_fn(|it| broker.capacity[it] * is_measured[it]);
+            Broker {
+                capacity,
+                scale: Scale::new(capacity),
+                used: Resources {
+                    disk: broker.disk_other,
+                    ..Resources::default()
+                },
+                is_member: is_member(node),
+                may_lead: node.may_lead(),
+                may_receive: node.may_receive(),
+                room: (*watermark == Watermark::None).then(|| broker.room(snapshot.settings())),
+                spare_replicas: node.caps.replicas.map_or(i64::MAX / 2, i64::from),
+                spare_leaders: node.caps.leaders.map_or(i64::MAX / 2, i64::from),
+                hosted: Vec::new(),
+            }
+        });
+    brokers.collect()
+}
+
+impl Eligibility {
+    fn new(class: &Class, nodes: &[Node]) -> Eligibility {
+        let rules = &class.options.rules;
+        let is_allowed: Vec<bool> = nodes.iter().map(|it| rules.allows(&it.labels)).collect();
+        let domains = racks(&nodes.iter().collect::<Vec<_>>(), class.spread);
+        // The domains that `DomainLimit` counts.
+        let stays =
+            |node: &Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
+        let usable = (0..nodes.len()).filter(|at| is_allowed[*at] && stays(&nodes[*at]));
+        let usable: BTreeSet<u32> = usable.map(|at| domains[at]).collect();
+        Eligibility {
+            is_assignment: class.options.is_assignment(),
+            is_preferred: nodes.iter().map(|it| rules.prefers(&it.labels)).collect(),
+            per_domain: usize::from(class.replicas).div_ceil(usable.len().max(1)),
+            is_allowed,
+            domains,
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! The latest load report of each broker in a cluster.
+
+use crate::entity::*;
+use crate::reply::Rejection;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+/// Most shards in one report.
+pub const REPORT_SHARDS_MAX: usize = 65_536;
+/// Most shards that the partial reports of one broker may add up to.
+const BROKER_SHARDS_MAX: usize = 1 << 20;
+/// Largest plausible amount of any resource: 1 PiB, or as much per second.
+const AMOUNT_MAX: u64 = 1 << 50;
+/// A broker whose rates exceed its capacity this many times is taken to report nonsense.
+const OVERLOAD_MAX: u64 = 10;
+/// Consecutive reports before a broker's load is trusted. A single odd report cannot outweigh the others.
+const WARM_UP_REPORTS: usize = 3;
+/// A report is stale after this many intervals.
+const STALE_INTERVALS: u64 = 3;
+
+/// What a broker reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// What it can sustain; 0 for a resource that it does not measure.
+    pub capacity: Resources,
+    /// Bytes used on its disk, by anything.
+    pub disk_used: u64,
+    /// The load that each replica puts on it.
+    pub shards: Vec<(ShardId, Resources)>,
+    /// Whether the shards that are not listed have the load that was last reported, or none.
+    pub is_partial: bool,
+}
+
+/// The state of a broker's reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Freshness {
+    /// Decisions can be based on them.
+    Fresh,
+    /// There are too few yet.
+    WarmingUp,
+    /// The last plausible one is too old.
+    Stale,
+    /// This process of the broker has sent none to this leader of the center.
+    Missing,
+}
+
+impl Freshness {
+    /// Its name in the APIs and in metric labels.
+    pub fn name(self) -> &'static str {
+        match self {
+            Freshness::Fresh => "fresh",
+            Freshness::WarmingUp => "warming_up",
+            Freshness::Stale => "stale",
+            Freshness::Missing => "missing",
+        }
+    }
+}
+
+/// The latest reports of one cluster. A clone shares the shards, so it is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct Reports(BTreeMap<NodeId, Reported>);
+
+/// What is known from one broker's reports.
+#[derive(Clone, Debug)]
+pub(super) struct Reported {
+    epoch: NodeEpoch,
+    received: Millis,
+    pub(super) capacity: Resources,
+    /// Sorted by shard.
+    pub(super) shards: Arc<Vec<(ShardId, Resources)>>,
+    /// The last [`WARM_UP_REPORTS`] consecutive readings, oldest first.
+    pub(super) disk: Vec<DiskReading>,
+}
+
+/// The disk usage in one report, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskReading {
+    pub(super) used: u64,
+    /// The part that no reported replica accounts for.
+    pub(super) other: u64,
+}
+
+impl Reports {
+    /// Records a report that arrived at `now`, on a monotonic clock. Returns false, and ignores it, if it is partial
+    /// and there is no recent report of the same process to apply it to.
+    ///
+    /// # Errors
+    /// [`Rejection::Invalid`] if the report is implausible. It is ignored.
+    pub fn record(
+        &mut self,
+        node: NodeId,
+        epoch: NodeEpoch,
+        mut report: Report,
+        interval: Millis,
+        now: Millis,
+    ) -> Result<bool, Rejection> {
+        report.shards.sort_unstable_by_key(|(id, _)| *id);
+        if let Some(pair) = report.shards.windows(2).find(|it| it[0].0 == it[1].0) {
+            let id = pair[0].0;
+            return Err(Rejection::Invalid(format!("shard {id} is listed twice")));
+        }
+        let known = self.0.get(&node);
+        let known = known.filter(|known| known.epoch == epoch && !known.is_stale(interval, now));
+        let shards = match (report.is_partial, known) {
+            (true, None) => return Ok(false),
+            (true, Some(known)) => merged(&known.shards, &report.shards),
+            (false, _) => std::mem::take(&mut report.shards),
+        };
+        let loads = shards.iter().map(|(_, load)| *load);
+        let total = loads.fold(Resources::default(), |total, load| total + load);
+        check_plausible(&report, total, shards.len()).map_err(Rejection::Invalid)?;
+        // A changed capacity has to be confirmed like a first one.
+        let continued = known.filter(|known| is_similar(known.capacity, report.capacity));
+        let mut disk = continued.map_or(Vec::new(), |known| known.disk.clone());
+        disk.drain(..disk.len().saturating_sub(WARM_UP_REPORTS - 1));
+        disk.push(DiskReading {
+            used: report.disk_used,
+            other: report.disk_used.saturating_sub(total.disk),
+        });
+        let reported = Reported {
+            epoch,
+            received: now,
+            capacity: report.capacity,
+            shards: Arc::new(shards),
+            disk,
+        };
+        self.0.insert(node, reported);
+        Ok(true)
+    }
+
+    /// Forgets the brokers for which `exists` is false.
+    pub fn retain(&mut self, exists: impl Fn(NodeId) -> bool) {
+        self.0.retain(|node, _| exists(*node));
+    }
+
+    /// The reports of a broker's current process.
+    pub(super) fn of(&self, node: &Node) -> Option<&Reported> {
+        self.0.get(&node.id).filter(|it| it.epoch == node.epoch)
+    }
+}
+
+impl Reported {
+    pub(super) fn freshness(&self, interval: Millis, now: Millis) -> Freshness {
+        if self.is_stale(interval, now) {
+            Freshness::Stale
+        } else if self.disk.len() < WARM_UP_REPORTS {
+            Freshness::WarmingUp
+        } else {
+            Freshness::Fresh
+        }
+    }
+
+    pub(super) fn age(&self, now: Millis) -> Millis {
+        now.saturating_sub(self.received)
+    }
+
+    pub(super) fn is_stale(&self, interval: Millis, now: Millis) -> bool {
+        self.age(now) > STALE_INTERVALS * interval
+    }
+}
+
+/// Applies sorted changes to sorted loads, and drops the shards without load.
+fn merged(
+    old: &[(ShardId, Resources)],
+    changes: &[(ShardId, Resources)],
+) -> Vec<(ShardId, Resources)> {
+    let mut all = [changes, old].concat();
+    // Stable, so a change comes before the load that it replaces. Two sorted runs are merged in linear time.
+    all.sort_by_key(|(id, _)| *id);
+    all.dedup_by_key(|(id, _)| *id);
+    all.retain(|(_, load)| *load != Resources::default());
+    all
+}
+
+/// Whether no capacity has changed by more than a tenth.
+fn is_similar(old: Resources, new: Resources) -> bool {
+    let mut resources = Resource::ALL.into_iter();
+    resources.all(|it| old[it].abs_diff(new[it]) <= old[it] / 10)
+}
+
+/// `total` is the load of all the broker's `shards`, including those of earlier reports.
+fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(), String> {
+    if shards > BROKER_SHARDS_MAX {
+        return Err(format!("a broker may report {BROKER_SHARDS_MAX} shards"));
+    }
+    let (used, disk) = (report.disk_used, report.capacity.disk);
+    if used > disk && disk > 0 || used > AMOUNT_MAX {
+        return Err(format!("{used} bytes cannot be used on a disk of {disk}"));
+    }
+    for resource in Resource::ALL {
+        let (name, total, capacity) = (resource.name(), total[resource], report.capacity[resource]);
+        if total.max(capacity) > AMOUNT_MAX {
+            return Err(format!("{name}: loads and capacities must be at most 2^50"));
+        }
+        if capacity > 0 && total > capacity * OVERLOAD_MAX {
+            return Err(format!(
+                "{name}: the load of {total} is more than {OVERLOAD_MAX} times the capacity of {capacity}"
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,207 @@
+//! Smooths the brokers' reports into a load per shard. The load belongs to the shard and not to a broker, so the
+//! effect of a move is known before the brokers have measured it.
+
+use super::layout::{Layout, ShardLayout};
+use super::reports::Reports;
+use crate::entity::*;
+use std::collections::BTreeMap;
+
+/// A sample has a weight of one in this many.
+const WINDOW: u8 = 8;
+/// After this many consecutive outliers on the same side, the load has really changed and the average restarts.
+const OUTLIERS_MAX: u8 = 3;
+/// Samples that are skipped after a leader change, because their measurement may span both roles.
+const SETTLING_SAMPLES: u8 = 2;
+/// Binary digits after the point in an average.
+const FRACTION_BITS: u32 = 8;
+
+/// The smoothed loads of a cluster's shards, by group and number.
+#[derive(Debug, Default)]
+pub(super) struct Smoother(BTreeMap<GroupId, Vec<Smoothed>>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Smoothed {
+    /// The largest replica, in bytes. Not smoothed: it is not noisy, and watermarks need it promptly.
+    size: u64,
+    leader: Rates,
+    follower: Rates,
+    leader_epoch: u64,
+    /// Samples still to skip.
+    settling: u8,
+}
+
+/// Moving averages of bytes in, bytes out and requests. They damp noise and brief spikes, but follow a lasting change
+/// after [`OUTLIERS_MAX`] samples.
+#[derive(Clone, Copy, Debug, Default)]
+struct Rates {
+    averages: [u64; 3],
+    /// Samples in each average, at most [`WINDOW`].
+    samples: [u8; 3],
+    /// Consecutive outliers; negative if they were below the average.
+    outliers: [i8; 3],
+}
+
+/// Looks up what each broker has reported, for shards in ascending order.
+pub(super) struct ReportCursors<'a>(Vec<Option<&'a [(ShardId, Resources)]>>);
+
+impl<'a> ReportCursors<'a> {
+    /// Omits stale reports.
+    pub(super) fn new(layout: &Layout, reports: &'a Reports, now: Millis) -> ReportCursors<'a> {
+        let interval = layout.load.settings.report_interval_ms;
+        let cursors = layout.nodes.iter().map(|node| {
+            let reported = reports.of(node).filter(|it| !it.is_stale(interval, now));
+            reported.map(|reported| reported.shards.as_slice())
+        });
+        ReportCursors(cursors.collect())
+    }
+
+    /// The load of a shard on a broker; `None` if the broker has no recent report.
+    pub(super) fn load(&mut self, node: u32, shard: ShardId) -> Option<Resources> {
+        let rest = self.0[node as usize].as_mut()?;
+        while rest.first().is_some_and(|(id, _)| *id < shard) {
+            *rest = &rest[1..];
+        }
+        let listed = rest.first().filter(|(id, _)| *id == shard);
+        Some(listed.map(|(_, load)| *load).unwrap_or_default())
+    }
+}
+
+impl Smoother {
+    /// Takes one sample of every shard, and forgets deleted groups.
+    pub(super) fn sample(&mut self, layout: &Layout, reports: &Reports, now: Millis) {
+        let mut cursors = ReportCursors::new(layout, reports, now);
+        let mut old = std::mem::take(&mut self.0);
+        for shards in layout.shards.chunk_by(|a, b| a.id.group == b.id.group) {
+            let group = shards[0].id.group;
+            let mut smoothed = old.remove(&group).unwrap_or_default();
+            smoothed.resize(shards.len(), Smoothed::default());
+            for (smoothed, shard) in smoothed.iter_mut().zip(shards) {
+                smoothed.sample(shard, &mut cursors);
+            }
+            self.0.insert(group, smoothed);
+        }
+    }
+
+    /// The load of each shard of the layout; none for a shard that was never sampled.
+    pub(super) fn loads(&self, layout: &Layout) -> Vec<ShardLoad> {
+        let load = |shard: &ShardLayout| {
+            let smoothed = self.0.get(&shard.id.group)?.get(shard.id.number as usize)?;
+            // Whatever an owner stores stays behind when the shard moves.
+            let size = if layout.is_assignment(shard) {
+                0
+            } else {
+                smoothed.size
+            };
+            Some(ShardLoad {
+                leader: smoothed.leader.with_size(size),
+                follower: smoothed.follower.with_size(size),
+            })
+        };
+        let loads = layout.shards.iter().map(load);
+        loads.map(Option::unwrap_or_default).collect()
+    }
+}
+
+impl Smoothed {
+    fn sample(&mut self, shard: &ShardLayout, cursors: &mut ReportCursors<'_>) {
+        let known_epoch = std::mem::replace(&mut self.leader_epoch, shard.leader_epoch);
+        if known_epoch != 0 && known_epoch != shard.leader_epoch {
+            self.settling = SETTLING_SAMPLES;
+        }
+        let (mut size, mut leader) = (None, None);
+        let (mut followers, mut count) = (Resources::default(), 0);
+        for (at, node) in shard.replicas.iter().enumerate() {
+            let is_in_sync = shard.in_sync >> at & 1 == 1;
+            let Some(load) = cursors.load(*node, shard.id).filter(|_| is_in_sync) else {
+                continue;
+            };
+            size = size.max(Some(load.disk));
+            if shard.leader == Some(*node) {
+                leader = Some(load);
+            } else {
+                (followers, count) = (followers + load, count + 1);
+            }
+        }
+        if self.settling > 0 {
+            self.settling -= 1;
+            // A new replica may not have been reported yet.
+            self.size = self.size.max(size.unwrap_or_default());
+            return;
+        }
+        self.size = size.unwrap_or(self.size);
+        if let Some(leader) = leader.filter(|_| shard.is_steady) {
+            self.leader.add(leader);
+            if count > 0 {
+                self.follower
+                    .add(Resources::from_fn(|it| followers[it] / count));
+            }
+        }
+    }
+}
+
+impl Rates {
+    fn add(&mut self, sample: Resources) {
+        let rates = [sample.bytes_in, sample.bytes_out, sample.requests];
+        for (at, rate) in rates.into_iter().enumerate() {
+            let (sample, average) = (rate << FRACTION_BITS, self.averages[at]);
+            // An outlier differs from the average by more than a factor of 1.5.
+            let clamped = sample.clamp(average - average / 3, average + average / 2);
+            let side = sample.cmp(&clamped) as i8;
+            let continues = self.outliers[at].signum() == side;
+            self.outliers[at] = side + if continues { self.outliers[at] } else { 0 };
+            if self.samples[at] == 0 || self.outliers[at].unsigned_abs() == OUTLIERS_MAX {
+                (self.averages[at], self.samples[at], self.outliers[at]) = (sample, 1, 0);
+                continue;
+            }
+            self.samples[at] = WINDOW.min(self.samples[at] + 1);
+            let weight = u64::from(self.samples[at]);
+            self.averages[at] = (average * (weight - 1) + clamped) / weight;
+        }
+    }
+
+    fn with_size(&self, disk: u64) -> Resources {
+        let rounded = |average: u64| (average + (1 << (FRACTION_BITS - 1))) >> FRACTION_BITS;
+        let [bytes_in, bytes_out, requests] = self.averages.map(rounded);
+        Resources {
+            disk,
+            bytes_in,
+            bytes_out,
+            requests,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn averaged(samples: impl IntoIterator<Item = u64>) -> u64 {
+        let mut rates = Rates::default();
+        for requests in samples {
+            rates.add(Resources {
+                requests,
+                ..Resources::default()
+            });
+        }
+        rates.with_size(0).requests
+    }
+
+    #[test]
+    fn brief_spike_barely_moves_the_average() {
+        let average = averaged([100; 8].into_iter().chain([100_000; 2]));
+        assert!((101..=115).contains(&average), "{average}");
+    }
+
+    #[test]
+    fn lasting_change_is_followed_after_three_samples() {
+        assert_eq!(averaged([100; 8].into_iter().chain([900; 3])), 900);
+        assert_eq!(averaged([100; 8].into_iter().chain([0; 3])), 0);
+        assert_eq!(averaged([0; 8].into_iter().chain([7; 3])), 7);
+    }
+
+    #[test]
+    fn noise_is_averaged_out() {
+        let average = averaged([90, 110].into_iter().cycle().take(40));
+        assert!((99..=101).contains(&average), "{average}");
+    }
+}

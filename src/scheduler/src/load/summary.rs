@@ -1,0 +1,203 @@
+//! The load of a cluster as it is shown to people.
+
+use super::bound::Bound;
+use super::model::{Model, Scale};
+use super::permille;
+use super::reports::Freshness;
+use super::snapshot::Snapshot;
+use crate::entity::*;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Most shards that a summary lists.
+pub const HOTTEST_MAX: usize = 1_000;
+
+/// The load of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// Why no load decision can be made now.
+    pub waiting: Option<String>,
+    /// The highest utilization of any resource on any broker, in thousandths.
+    pub peak_permille: u64,
+    /// A highest utilization that no placement can beat; 0 while `waiting`.
+    pub lower_bound_permille: u64,
+    /// The serving brokers, by id.
+    pub nodes: Vec<NodeUsage>,
+    /// The shards that use most of their leader, hottest first.
+    pub hottest: Vec<HotShard>,
+    /// The number of shards that are too hot for any broker.
+    pub too_hot: u64,
+}
+
+/// The load of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeUsage {
+    /// The broker.
+    pub node: NodeId,
+    /// The state of its reports.
+    pub reports: Freshness,
+    /// The watermark that its disk is above.
+    pub watermark: Watermark,
+    /// What it can sustain; 0 if it did not say.
+    pub capacity: Resources,
+    /// The disk usage that it reported, and the smoothed rates of its shards.
+    pub used: Resources,
+}
+
+/// A shard with its load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HotShard {
+    /// The shard.
+    pub shard: ShardId,
+    /// Its leader.
+    pub leader: NodeId,
+    /// Its load on the leader.
+    pub load: Resources,
+    /// The resource of the leader that it uses most.
+    pub resource: Resource,
+    /// How much of that it uses, in thousandths.
+    pub permille: u64,
+    /// Whether it exceeds the capacity of every broker that may hold it.
+    pub too_hot: bool,
+}
+
+/// The part that load plays in a shard's placement.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadExplanation {
+    /// The shard's load.
+    pub load: ShardLoad,
+    /// Whether it exceeds the capacity of every broker that may hold it.
+    pub too_hot: bool,
+    /// Whether it stays where it is because a plan has moved it recently.
+    pub cooling: bool,
+    /// For each broker with reports: its utilization, and what the shard adds or would add.
+    pub nodes: BTreeMap<NodeId, String>,
+}
+
+impl NodeUsage {
+    /// The utilization of each resource, in thousandths; 0 where the capacity is unknown.
+    pub fn permille(&self) -> Resources {
+        let utilization = Scale::new(self.capacity).utilization(self.used);
+        // Rounded, so that an exact share does not show as one thousandth less.
+        Resources::from_fn(|it| permille(utilization[it] + 500))
+    }
+}
+
+impl Snapshot {
+    /// Summarizes the load.
+    pub fn summary(&self) -> Summary {
+        let model = Model::new(self);
+        let waiting = self.waiting();
+        // Without every capacity, the bound would be wrong.
+        let bound = waiting.is_none().then(|| Bound::of(&model));
+        let too_hot = bound.as_ref().map_or(&[][..], |bound| &bound.too_hot);
+        let nodes = self.layout.nodes.iter().enumerate();
+        let serving = nodes.filter(|(_, node)| node.liveness == Liveness::Serving);
+        let nodes = serving.map(|(at, node)| NodeUsage {
+            node: node.id,
+            reports: self.brokers[at].reports,
+            watermark: self.layout.watermarks[at],
+            capacity: self.brokers[at].capacity,
+            used: Resources {
+                disk: self.brokers[at].disk_used,
+                ..model.brokers[at].used
+            },
+        });
+        let nodes: Vec<NodeUsage> = nodes.collect();
+        Summary {
+            waiting,
+            peak_permille: nodes
+                .iter()
+                .map(|it| it.permille().peak())
+                .max()
+                .unwrap_or(0),
+            lower_bound_permille: bound.as_ref().map_or(0, |bound| permille(bound.peak)),
+            nodes,
+            hottest: self.hottest(too_hot),
+            too_hot: too_hot.len() as u64,
+        }
+    }
+
+    fn hottest(&self, too_hot: &[u32]) -> Vec<HotShard> {
+        let scales: Vec<Scale> = self
+            .brokers
+            .iter()
+            .map(|it| Scale::new(it.capacity))
+            .collect();
+        let utilization =
+            |at: usize, leader: u32| scales[leader as usize].utilization(self.loads[at].leader);
+        let ranked = self
+            .layout
+            .shards
+            .iter()
+            .enumerate()
+            .filter_map(|(at, shard)| {
+                let leader = shard.leader?;
+                let peak = utilization(at, leader).peak();
+                (peak > 0).then_some((Reverse(peak), at, leader))
+            });
+        let mut ranked: Vec<_> = ranked.collect();
+        if ranked.len() > HOTTEST_MAX {
+            ranked.select_nth_unstable(HOTTEST_MAX);
+            ranked.truncate(HOTTEST_MAX);
+        }
+        ranked.sort_unstable();
+        let hottest = ranked
+            .into_iter()
+            .map(|(Reverse(peak), at, leader)| HotShard {
+                shard: self.layout.shards[at].id,
+                leader: self.layout.nodes[leader as usize].id,
+                load: self.loads[at].leader,
+                resource: utilization(at, leader).dominant(),
+                permille: permille(peak),
+                too_hot: too_hot.contains(&(at as u32)),
+            });
+        hottest.collect()
+    }
+
+    /// Explains a shard in terms of load; `None` if the snapshot does not have it.
+    pub fn explain(&self, id: ShardId) -> Option<LoadExplanation> {
+        let at = self.layout.position(id)?;
+        let model = Model::new(self);
+        let reporting = (0..)
+            .zip(&self.brokers)
+            .filter(|(_, it)| it.silence.is_some());
+        let nodes = reporting.map(|(node, _)| {
+            let id = self.layout.nodes[node as usize].id;
+            (id, self.explain_broker(&model, at as u32, node))
+        });
+        Some(LoadExplanation {
+            load: self.loads[at],
+            too_hot: self.waiting().is_none() && Bound::of(&model).too_hot.contains(&(at as u32)),
+            cooling: self.layout.shards[at].is_cooling,
+            nodes: nodes.collect(),
+        })
+    }
+
+    fn explain_broker(&self, model: &Model<'_>, shard: u32, node: u32) -> String {
+        let (broker, load) = (model.broker(node), model.load(shard));
+        let peak = |used: Resources| {
+            let utilization = broker.scale.utilization(used);
+            let percent = (permille(utilization.peak()) + 5) / 10;
+            format!("{percent} % ({})", utilization.dominant().name())
+        };
+        let now = peak(broker.used);
+        let fits = load.leader.disk <= self.brokers[node as usize].room(self.settings());
+        if model.leads(shard, node) {
+            format!("load {now}, of which this shard {}", peak(load.leader))
+        } else if model.holds(shard, node) {
+            let as_leader = peak(broker.used + load.leader - load.follower);
+            format!("load {now}, as leader {as_leader}")
+        } else if model.class(shard).is_assignment {
+            format!("load {now}, as owner {}", peak(broker.used + load.leader))
+        } else if fits {
+            format!(
+                "load {now}, with a replica {}",
+                peak(broker.used + load.follower)
+            )
+        } else {
+            format!("load {now}; a replica would take it above the low disk watermark")
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Chooses the owners of the shards of assignment groups.
+//!
+//! Such a shard is stored as a log with one replica, whose leader is the owner, so leases, handovers and epochs work as
+//! for any leader. It has no data: instead of electing another replica, the center replaces the replica.
+
+use super::leader_election::Candidate;
+use super::{NodeEntry, State};
+use crate::entity::*;
+
+impl State {
+    /// The best broker to own a shard of `group`, other than `except`; `None` if no broker may.
+    pub(crate) fn best_owner(&self, group: &Group, except: Option<NodeId>) -> Option<Candidate> {
+        let rules = &self.options(group.id).rules;
+        let is_eligible = |entry: &&NodeEntry| {
+            let node = &entry.node;
+            Some(node.id) != except && node.may_receive() && rules.allows(&node.labels)
+        };
+        let eligible = self.node_entries(group.cluster).filter(is_eligible);
+        let candidates = eligible.map(|entry| {
+            let has_room = entry.target_constraint().is_none();
+            Candidate::new(entry, rules, has_room)
+        });
+        candidates.min_by(Candidate::compare)
+    }
+
+    /// Returns the shard after its owner, which may not lead any more, is replaced. A live owner that is not stopping
+    /// keeps the shard until a broker within its caps can take it: `None`.
+    pub(super) fn after_owner_leaves(
+        &self,
+        group: &Group,
+        shard: &Shard,
+        owner: &Node,
+        is_alive: bool,
+    ) -> Option<Shard> {
+        let must_leave = !is_alive || owner.stopping;
+        let successor = self.best_owner(group, Some(owner.id));
+        let mut after = shard.clone();
+        match successor.filter(|successor| must_leave || successor.suitable) {
+            Some(successor) => after.set_owner(successor.leader),
+            None if must_leave => {
+                after.leader = None;
+                after.slots.iter_mut().for_each(|it| it.sync = InSync::No);
+            }
+            None => return None,
+        }
+        Some(after)
+    }
+}
+
+impl Shard {
+    /// Makes a broker the owner of an assignment shard.
+    pub(crate) fn set_owner(&mut self, owner: Leader) {
+        self.slots.clear();
+        self.slots.push(Slot {
+            node: owner.node,
+            role: Role::Member,
+            sync: InSync::Yes,
+        });
+        self.leader = Some(owner);
+        self.preferred = owner.node;
+    }
+}
