@@ -19,7 +19,10 @@ const HEARTBEATS_MAX: u32 = 10;
 /// What the next heartbeat reports.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
-    pub(super) revision: u64,
+    /// The revision applied to the broker's logs, once it has reported one.
+    pub(super) revision: Option<u64>,
+    /// The revision applied to its assignments, if it takes any.
+    pub(super) assigned: Option<u64>,
     pub(super) config_version: u64,
     pub(super) load: Option<Load>,
 }
@@ -129,11 +132,12 @@ impl Heartbeater {
     fn send(&self, requests: &mpsc::Sender<HeartbeatRequest>, sequence: u64) -> Instant {
         let sent = Instant::now();
         let report = self.report.borrow().clone();
+        let applied = report.revision.into_iter().chain(report.assigned);
         // Fails only if the stream has ended, which the next read detects.
         let _ = requests.try_send(HeartbeatRequest {
             session: (sequence == 1).then(|| self.session.clone()),
             sequence,
-            applied_revision: report.revision,
+            applied_revision: applied.min().unwrap_or(0),
             config_version: report.config_version,
             load: report.load,
         });

@@ -39,6 +39,11 @@ impl LeadershipLease {
         until.is_some_and(|until| now < until)
     }
 
+    /// When the lease ends or ended, unless it is renewed; `None` if it was never granted or was ended early.
+    pub fn expires(&self) -> Option<Instant> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Extends the lease after the heartbeat sent at `sent` was acknowledged. It counts from the send time because the
     /// center counts from the later arrival time. For brokers that send their own heartbeats.
     pub fn renew(&self, sent: Instant, length: Duration) {

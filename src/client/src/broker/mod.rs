@@ -27,15 +27,19 @@
 //! # }
 //! ```
 
+mod assignments;
 mod directory;
 mod heartbeat;
 mod lease;
+mod load;
 mod registration;
 mod reports;
 mod shutdown;
 
+pub use assignments::{Assignment, Assignments, OwnedShard, Stopping};
 pub use directory::DataDirectory;
 pub use lease::LeadershipLease;
+pub use load::{LoadReport, LoadReporter};
 pub use registration::Registration;
 pub use shutdown::{Shutdown, ShutdownEnd};
 
@@ -228,8 +232,8 @@ impl Broker {
     pub fn acted_on(&self, revision: u64, config_version: u64) {
         self.report.send_if_modified(|report| {
             let before = (report.revision, report.config_version);
-            (report.revision, report.config_version) = (revision, config_version);
-            before != (revision, config_version)
+            (report.revision, report.config_version) = (Some(revision), config_version);
+            before != (Some(revision), config_version)
         });
     }
 
@@ -245,9 +249,12 @@ impl Broker {
     /// Returns when the center no longer knows this registration: another incarnation has the id, or the broker was
     /// removed. The process must then exit.
     pub async fn ended(&self) -> Error {
-        let mut end = self.end.clone();
-        let ended = end.wait_for(Option::is_some).await;
-        let error = ended.ok().and_then(|error| error.clone());
-        error.unwrap_or_else(|| Error::Lost("the heartbeat task has stopped".to_owned()))
+        ended(self.end.clone()).await
     }
+}
+
+async fn ended(mut end: watch::Receiver<Option<Error>>) -> Error {
+    let ended = end.wait_for(Option::is_some).await;
+    let error = ended.ok().and_then(|error| error.clone());
+    error.unwrap_or_else(|| Error::Lost("the heartbeat task has stopped".to_owned()))
 }

@@ -3,12 +3,15 @@
 
 mod groups;
 mod layout;
+mod scheduling;
 
 pub use layout::{Layout, shard_of};
 pub use protocol::placement::v1::{
-    Caps, ClusterName, Config, Group, IsrMember, Labels, Load, Node, NodeState, Policy, Shard,
-    ShardId, ShardLogEnd,
+    Caps, ClusterName, Config, GetLoadResponse, Group, IsrMember, Labels, Load, LoadSettings, Node,
+    NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLogEnd,
 };
+pub use scheduling::is_assignment_group;
+pub(crate) use scheduling::scheduling;
 
 use crate::Error;
 use crate::backoff::Backoff;
