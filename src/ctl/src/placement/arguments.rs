@@ -2,12 +2,13 @@
 
 mod policy;
 
-pub use policy::{Policy, Spread};
+pub use policy::{Mode, Policy, Rules, Spread};
 
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::coordination::arguments::CoordinationCommand;
 use super::intents::Wait;
+use super::load::Load;
 use super::names::{NewCluster, NodeName, ShardName};
 use super::owner;
 use super::plans::Rebalance;
@@ -52,6 +53,9 @@ pub enum PlacementCommand {
         after_help = "Examples:\n  placement-ctl simulate --fail rack=b\n  placement-ctl simulate --fail node=3 --add rack=a --add rack=c"
     )]
     Simulate(Simulate),
+    /// Show the measured load, and change how it is balanced
+    #[command(after_help = "Example:\n  placement-ctl load show")]
+    Load(Load),
     /// Coordination commands
     #[command(flatten)]
     Coordination(CoordinationCommand),
@@ -235,6 +239,11 @@ pub enum GroupCommand {
         shards: u32,
         #[command(flatten)]
         policy: Policy,
+        /// What the shards are [default: replicated]
+        #[arg(long, value_enum, value_name = "WHAT")]
+        mode: Option<Mode>,
+        #[command(flatten)]
+        rules: Rules,
         /// After a restore from an older backup: recreate the group, or its later shards, that brokers store under
         /// this id
         #[arg(long, value_name = "ID")]
@@ -252,6 +261,21 @@ pub enum GroupCommand {
         shards: Option<u32>,
         #[command(flatten)]
         policy: Policy,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Show a group's rules, or replace all of them with those that are given
+    #[command(
+        after_help = "Example:\n  placement-ctl group rules orders --require tier=ssd --wait"
+    )]
+    Rules {
+        /// Group name
+        name: String,
+        #[command(flatten)]
+        rules: Rules,
+        /// Remove all rules
+        #[arg(long, conflicts_with_all = ["require", "forbid", "leader_zones"])]
+        clear: bool,
         #[command(flatten)]
         wait: Wait,
     },

@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::{Group, GroupCommand, Policy};
-use super::{ClusterApi, listed, segment};
+use super::arguments::{Group, GroupCommand, Policy, Rules};
+use super::{ClusterApi, facts, listed, segment};
 
 /// Runs a `group` subcommand.
 pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
@@ -26,6 +26,8 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                     ("STRICTNESS", "/policy/strictness"),
                     ("PRIORITY", "/policy/priority"),
                     ("WRITABLE", "/health/writable"),
+                    ("MODE", "/mode"),
+                    ("RULES", "/rules"),
                 ];
                 listed(&groups["groups"], &columns)
             })?;
@@ -35,12 +37,21 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             name,
             shards,
             policy,
+            mode,
+            rules,
             recover_id,
         } => {
             let mut body =
                 json!({ "name": name, "shards": shards, "policy": policy_patch(policy) });
             if let Some(id) = recover_id {
                 body["recover_id"] = json!(id);
+            }
+            // Only if given, because version 0.1.0 refuses these fields.
+            if let Some(mode) = mode {
+                body["mode"] = word(*mode);
+            }
+            if *rules != Rules::default() {
+                body["rules"] = json!(rules);
             }
             let created = client.post(&format!("{}/groups", cluster_api.path), Some(&body))?;
             cluster_api.done(&created, &format!("group {name} created"))
@@ -60,6 +71,23 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             let group: Value = client.get(&path(name))?;
             cluster_api
                 .started(updated, &accepted, ("replica_count", &group["id"]), *wait)
+                .await
+        }
+        GroupCommand::Rules {
+            name,
+            rules,
+            clear,
+            wait,
+        } => {
+            let group: Value = client.get(&path(name))?;
+            if *rules == Rules::default() && !clear {
+                let shown = group.get("rules").cloned().unwrap_or_else(|| json!(rules));
+                return Ok(output.print(&shown, facts)?);
+            }
+            let changed = client.put(&format!("{}/rules", path(name)), Some(&json!(rules)))?;
+            let accepted = format!("rules of group {name} replaced");
+            cluster_api
+                .started(changed, &accepted, ("rules", &group["id"]), *wait)
                 .await
         }
         GroupCommand::Delete { name } => {

@@ -1,11 +1,12 @@
-//! The placement commands: `cluster`, `node`, `group`, `shard`, `operator`, `plan` and `simulate`. They print the HTTP
-//! API's response in full as JSON, or summarized as a table.
+//! The placement commands: `cluster`, `node`, `group`, `shard`, `operator`, `plan`, `simulate` and `load`. They print
+//! the HTTP API's response in full as JSON, or summarized as a table.
 
 pub mod arguments;
 mod coordination;
 mod groups;
 mod health;
 mod intents;
+mod load;
 mod names;
 mod nodes;
 mod owner;
@@ -40,6 +41,7 @@ pub async fn run(
         PlacementCommand::Plan(plan) => plans::plans(client, output, plan).await,
         PlacementCommand::Rebalance(flags) => plans::rebalance(client, output, flags).await,
         PlacementCommand::Simulate(scenario) => simulate::run(client, output, scenario),
+        PlacementCommand::Load(load) => load::run(client, output, load),
         PlacementCommand::Coordination(command) => coordination::run(client, output, command).await,
     }
 }

@@ -9,7 +9,7 @@ use super::super::output::Output;
 use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
 use super::groups::word;
 use super::intents::Wait;
-use super::{ClusterApi, cell, entries, listed};
+use super::{ClusterApi, cell, entries, listed, load};
 
 /// Runs an `operator` subcommand.
 pub fn operators(
@@ -60,6 +60,7 @@ pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) ->
                     ("STATE", "/state"),
                     ("MOVES LEFT", "/moves_left"),
                     ("AT LEAST", "/lower_bound"),
+                    ("BY LOAD", "/by_load"),
                 ];
                 listed(&plans["plans"], &columns)
             })?;
@@ -70,10 +71,10 @@ pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) ->
                 let moves = [("SHARD", "/shard"), ("FROM", "/from"), ("TO", "/to")];
                 let state = cell(&plan["state"]);
                 let left = cell(&plan["moves_left"]);
-                format!(
-                    "{state}, {left} moves left\n{}",
-                    listed(&plan["moves"], &moves)
-                )
+                let mut lines = vec![format!("{state}, {left} moves left")];
+                lines.extend(load::effect(plan));
+                lines.push(listed(&plan["moves"], &moves));
+                lines.join("\n")
             })?;
             Ok(())
         }
@@ -143,11 +144,15 @@ fn plan_summary(created: &Value) -> String {
     let text_of = |field: &str| cell(&created[field]);
     let left = created["left"].as_u64().unwrap_or_default();
     let (moves, copies, bound) = (text_of("moves"), text_of("copies"), text_of("lower_bound"));
+    let by_load = !created["load"].is_null();
     let mut lines = match created["id"].as_u64() {
         Some(id) => vec![
-            format!(
-                "plan {id}: {moves} moves, {copies} of them copy a replica (lower bound: {bound})"
-            ),
+            match by_load {
+                true => format!("plan {id}: {moves} moves, {copies} of them copy a replica"),
+                false => format!(
+                    "plan {id}: {moves} moves, {copies} of them copy a replica (lower bound: {bound})"
+                ),
+            },
             format!("to run it: placement-ctl plan approve {id}"),
         ],
         None => vec!["nothing has to be moved".to_owned()],
@@ -161,6 +166,7 @@ fn plan_summary(created: &Value) -> String {
             "make another plan for the other {left} when this one is done"
         ));
     }
+    lines.splice(1..1, load::effect(created));
     lines.extend(obstacles(created));
     lines.join("\n")
 }

@@ -117,5 +117,19 @@ fn explanation(explained: &Value) -> String {
         .iter()
         .filter(|(_, field)| !explained[field].is_null());
     lines.extend(notes.map(|(words, field)| format!("{words}: {}", cell(&explained[field]))));
+    let remarks = [
+        (
+            "too_hot",
+            "the shard is too hot for any broker: split it, or throttle its clients",
+        ),
+        (
+            "cooling",
+            "the shard was moved recently, and stays until its cooldown has passed",
+        ),
+    ];
+    let remarks = remarks
+        .iter()
+        .filter(|(field, _)| explained["load"][field] == true);
+    lines.extend(remarks.map(|(_, text)| (*text).to_owned()));
     lines.join("\n")
 }

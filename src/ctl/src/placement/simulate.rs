@@ -11,7 +11,7 @@ use super::super::output::Output;
 use super::arguments::Spread;
 use super::groups::word;
 use super::plans::obstacles;
-use super::{ClusterApi, cell, listed};
+use super::{ClusterApi, cell, listed, load};
 
 /// `simulate`
 #[derive(Debug, Args)]
@@ -113,6 +113,7 @@ fn summary(outcome: &Value) -> String {
             cell(&next["most_leaders"])
         ),
     ];
+    lines.extend(load::effect(outcome));
     lines.extend(obstacles(outcome));
     lines.join("\n")
 }

@@ -1,6 +1,7 @@
 //! The flags that set the policy of a group.
 
 use clap::{Args, ValueEnum};
+use serde::Serialize;
 
 /// The replication and placement policy of a group.
 #[derive(Debug, Args)]
@@ -23,6 +24,29 @@ pub struct Policy {
     /// Groups with a higher priority get new leaders first [default: 0]
     #[arg(long, value_name = "N")]
     pub priority: Option<u8>,
+}
+
+/// Where the shards of a group may be. The fields are those of the API.
+#[derive(Debug, Default, PartialEq, Args, Serialize)]
+pub struct Rules {
+    /// Use only brokers with this label; repeatable, and values of one name are alternatives
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub require: Vec<String>,
+    /// Use no broker with this label; repeatable
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub forbid: Vec<String>,
+    /// Keep leaders in this zone whenever possible; repeatable
+    #[arg(long = "leader-zone", value_name = "ZONE")]
+    pub leader_zones: Vec<String>,
+}
+
+/// What the shards of a group are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Mode {
+    /// Replicated logs
+    Replicated,
+    /// Work without data: each shard has one owner, and any broker can take it over
+    Assignment,
 }
 
 /// A kind of failure domain.
