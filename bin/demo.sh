@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Local placement demo: a three-member center and six example brokers in three racks.
-# Usage: bin/demo.sh start|stop | broker N RACK | stop N | kill N
+# Usage: bin/demo.sh start|stop | broker N RACK | stop N | kill N | fill N
 #   start: start everything with empty data   broker: start or restart example broker N
 #   stop N: controlled shutdown, which first moves its leaderships   kill N: kill -9
+#   fill N: write a file that takes the disk of broker N above the high watermark
 # SHARDS (default: 1000) is the size of the group that start creates. All files are kept under run/demo.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -13,6 +14,9 @@ ctl=${CTL:-$target/placement-ctl}
 demo=run/demo
 group=orders
 racks=(a b c a b c)
+# Small capacities, so that a thousand records a second load the brokers visibly.
+disk_mib=64
+capacities=(--disk-mib "$disk_mib" --network-kib 48 --requests 300)
 export RUN_DIR=$demo DATA_DIR=$demo/data LOG_DIR=$demo/logs
 
 usage() {
@@ -36,7 +40,7 @@ start_broker() {
         return 1
     fi
     nohup "$broker" serve --node "$node" --rack "$rack" --listen "127.0.0.1:$((9200 + node))" \
-        --data "$demo/broker$node" >>"$demo/broker$node.out" 2>&1 </dev/null &
+        --data "$demo/broker$node" "${capacities[@]}" >>"$demo/broker$node.out" 2>&1 </dev/null &
     echo $! >"$(pid_file "$node")"
     echo "broker $node in rack $rack: pid $!, output in $demo/broker$node.out"
 }
@@ -67,22 +71,25 @@ start() {
     "$broker" create --group "$group" --shards "${SHARDS:-1000}" --brokers "${#racks[@]}"
     cat <<END
 
-Three placement centers and ${#racks[@]} brokers are running. Write records and track acknowledgements until Ctrl-C:
-  $broker load --group $group --acknowledged $demo/acknowledged
+Three placement centers and ${#racks[@]} brokers are running. Write records, most of them to a few shards, and
+track acknowledgements until Ctrl-C:
+  $broker load --group $group --rate 1000 --skew 1 --acknowledged $demo/acknowledged
 Meanwhile, in another terminal:
   $ctl node list
+  $ctl load show                # uneven at first, and even within a minute
   bin/demo.sh kill 3                       # its shards fail over after about 3 seconds
   $ctl shard explain $group/0
   bin/demo.sh broker 3 c                   # it restarts, catches up and rejoins the ISR
-  bin/demo.sh broker 7 a; bin/demo.sh broker 8 b    # new brokers get shards after 10 seconds
-  $ctl plan list                # shows the lower bound on replica moves
+  bin/demo.sh broker 7 a; bin/demo.sh broker 8 b    # new brokers get shards within a minute
+  $ctl plan list                # plan show N has the lower bound and the predicted load
+  bin/demo.sh fill 1                       # its disk fills up, and replicas move away
   $ctl node drain 2             # moves all its replicas away
   $ctl leader transfer          # changes the center's leader, even during moves
 Was anything lost?
   $broker check --acknowledged $demo/acknowledged
 
 See it in a browser: $(sed -n 's/^The console, in a browser: //p' "$demo/cluster.out")
-docs/placement.md explains what happens. Stop it all with: make demo-stop
+docs/placement.md and docs/load-balancing.md explain what happens. Stop it all with: make demo-stop
 END
 }
 
@@ -122,11 +129,24 @@ end_broker() {
     exit 1
 }
 
+# Writes a file that takes 91 % of the disk together with the replicas.
+fill() {
+    local node=$1 used
+    used=$("$ctl" load show | awk -v node="$node" '$1 == node { print int($3); exit }')
+    if [[ -z $used || -e $demo/broker$node/filler ]]; then
+        echo "demo.sh: broker $node reports no load, or $demo/broker$node/filler exists" >&2
+        exit 1
+    fi
+    head -c "$((disk_mib * 1024 * 1024 * (used < 91 ? 91 - used : 0) / 100))" /dev/zero >"$demo/broker$node/filler"
+    echo "the disk of broker $node is 91 % full; remove $demo/broker$node/filler to free it"
+}
+
 [[ $# -eq 1 || $# -ge 2 && $2 =~ ^[1-9][0-9]{0,3}$ ]] || usage
 case $1/$# in
     start/1 | stop/1) "$1" ;;
     broker/3) start_broker "$2" "$3" ;;
     stop/2) end_broker "$2" TERM ;;
     kill/2) end_broker "$2" KILL ;;
+    fill/2) fill "$2" ;;
     *) usage ;;
 esac

@@ -6,14 +6,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use placement_client::broker::LeadershipLease;
-use placement_client::cluster::{IsrMember, Layout, ShardId};
+use placement_client::cluster::{IsrMember, Layout, ShardId, is_assignment_group};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::journal::{Change, Journal};
-use crate::log::Log;
+use crate::log::{Log, bytes_of};
 use crate::replica::Replica;
 use crate::strays::Strays;
+use crate::usage::Traffic;
 use crate::wire::{
     Consume, Consumed, Fetch, Fetched, Position, Produce, Produced, RESPONSE_BYTES_MAX, ShardUpdate,
 };
@@ -34,6 +35,8 @@ pub struct Broker {
     replicas: Mutex<HashMap<ShardId, Replica>>,
     /// Replicas on disk that the center does not assign to this broker. Lock order: `replicas`, then `strays`.
     pub strays: Strays,
+    /// Counted for the load reports.
+    pub traffic: Traffic,
     /// Wakes followers that wait for records.
     appended: watch::Sender<()>,
     /// Wakes clients that wait for their records to be committed.
@@ -57,6 +60,7 @@ impl Broker {
             journal,
             replicas: Mutex::new(replicas.collect()),
             strays: Strays::default(),
+            traffic: Traffic::default(),
             appended: watch::Sender::new(()),
             committed: watch::Sender::new(()),
         }
@@ -77,7 +81,10 @@ impl Broker {
             self.strays.insert(id, replica);
         }
         for (id, shard) in &layout.shards {
-            let group = layout.groups.get(&id.group);
+            let group = layout
+                .groups
+                .get(&id.group)
+                .filter(|it| !is_assignment_group(it));
             let Some(policy) = group.and_then(|group| group.policy.as_ref()) else {
                 continue;
             };
@@ -128,6 +135,10 @@ impl Broker {
                 Err(reason) => return refused(&reason.to_string(), false),
             };
             let epoch = record.epoch;
+            self.traffic.count(id, |counts| {
+                counts.requests += 1;
+                counts.bytes_in += bytes_of(std::slice::from_ref(&record));
+            });
             self.journal.append(id, Change::Append(record));
             (offset, epoch)
         };
@@ -179,6 +190,12 @@ impl Broker {
             };
             replica.leads().then(records)
         });
+        if let Some(records) = &records {
+            self.traffic.count(request.shard, |counts| {
+                counts.requests += 1;
+                counts.bytes_out += bytes_of(records);
+            });
+        }
         // Check the lease last: the read is valid only if the lease covered all of it.
         match records.filter(|_| self.lease.holds()) {
             Some(records) => Consumed {
@@ -214,6 +231,10 @@ impl Broker {
             news.retain(|news| !known(news));
             news
         });
+        for update in &news {
+            self.traffic
+                .count(update.shard, |it| it.bytes_out += bytes_of(&update.records));
+        }
         Fetched { news }
     }
 
@@ -277,6 +298,8 @@ impl Broker {
             let Some(replica) = replicas.get_mut(&id) else {
                 continue;
             };
+            self.traffic
+                .count(id, |it| it.bytes_in += bytes_of(&news.records));
             for change in replica.received(news) {
                 self.journal.append(id, change);
             }

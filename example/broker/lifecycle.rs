@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use placement_client::Client;
 use placement_client::broker::{Broker as Registered, DataDirectory, Registration, ShutdownEnd};
-use placement_client::cluster::{ClusterName, ClusterView};
+use placement_client::cluster::{ClusterName, ClusterView, Labels};
 use placement_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::broker::Broker;
 use crate::journal::Journal;
 use crate::signals::Signals;
-use crate::{fleet, follow, marker, report, serve, strays};
+use crate::{fleet, follow, marker, report, serve, strays, usage};
 
 /// The flags of `serve`.
 #[derive(Args)]
@@ -29,6 +29,14 @@ pub struct Serve {
     /// Rack (failure domain) of the broker.
     #[arg(long, default_value = "")]
     rack: String,
+    /// Zone of the broker.
+    #[arg(long, default_value = "")]
+    zone: String,
+    /// A label for the rules of groups; repeatable.
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = label)]
+    labels: Vec<(String, String)>,
+    #[command(flatten)]
+    capacity: usage::Capacity,
     /// Address to listen on for clients and other brokers.
     #[arg(long)]
     listen: SocketAddr,
@@ -53,6 +61,11 @@ pub struct Serve {
     no_fleet_commands: bool,
 }
 
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
 /// What to do after a clean shutdown.
 pub enum Exit {
     /// Exit the process.
@@ -65,7 +78,12 @@ impl Serve {
     fn registration(&self, cluster: ClusterName) -> Result<Registration> {
         let mut registration = Registration::new(cluster, self.node)?
             .address(self.listen.to_string())
-            .rack(&self.rack);
+            .labels(Labels {
+                rack: self.rack.clone(),
+                zone: self.zone.clone(),
+                others: self.labels.iter().cloned().collect(),
+                ..Labels::default()
+            });
         if !self.not_durable {
             registration = registration.durable();
         }
@@ -124,6 +142,13 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
         lag,
     ));
     tasks.spawn(strays::collect(broker.clone(), registered.clone()));
+    let reporter = registered.load_reporter();
+    tasks.spawn(usage::report(
+        broker.clone(),
+        reporter,
+        options.capacity,
+        data.clone(),
+    ));
     let registry = (!options.no_fleet_commands).then_some(registry);
     if let Some(registry) = registry.clone() {
         tasks.spawn(fleet::handle_broadcasts(registry, registered.clone()));

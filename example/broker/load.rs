@@ -16,6 +16,7 @@ use tokio::time::sleep;
 
 use crate::client::{Client, shards};
 use crate::wire::{Consume, Consumed, Operation, Produce, Produced};
+use crate::workload::{Shape, Workload};
 
 /// Backoff after a failed request.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -37,11 +38,11 @@ struct Stats {
     last_error: String,
 }
 
-/// Writes to all shards of a group round-robin until `end` completes.
+/// Writes to the shards of a group until `end` completes.
 pub async fn run(
     view: &ClusterView,
     group: &str,
-    clients: usize,
+    shape: Shape,
     path: &Path,
     end: impl Future<Output = ()>,
 ) -> Result<()> {
@@ -50,6 +51,7 @@ pub async fn run(
         found = shards(view, group) => Arc::new(found?),
         () = &mut end => bail!("there is no group {group} yet"),
     };
+    let (clients, workload) = (shape.clients, Arc::new(Workload::new(shape, shards.len())));
     println!("{} shards, {clients} clients", shards.len());
     let stats = Arc::new(Mutex::new(Stats {
         file: BufWriter::new(
@@ -67,7 +69,7 @@ pub async fn run(
     for _ in 0..clients {
         let (shards, stats, next) = (shards.clone(), stats.clone(), next.clone());
         let client = Client::new(view);
-        workers.spawn(write(client, shards, stats, next));
+        workers.spawn(write(client, shards, workload.clone(), stats, next, start));
     }
     tokio::select! {
         () = &mut end => {}
@@ -104,12 +106,17 @@ fn lock(stats: &Mutex<Stats>) -> MutexGuard<'_, Stats> {
 async fn write(
     mut client: Client,
     shards: Arc<Vec<ShardId>>,
+    workload: Arc<Workload>,
     stats: Arc<Mutex<Stats>>,
     next: Arc<AtomicU64>,
+    start: Instant,
 ) -> Result<()> {
     loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
-        let shard = shards[(number % shards.len() as u64) as usize];
+        if let Some(due) = workload.due(number) {
+            sleep(due.saturating_sub(start.elapsed())).await;
+        }
+        let shard = shards[workload.shard(number)];
         let value = format!("record-{number}");
         let produce = Produce {
             shard,

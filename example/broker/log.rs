@@ -26,47 +26,66 @@ pub struct Split {
 
 /// Records by offset. Epochs never decrease.
 #[derive(Clone, Debug, Default)]
-pub struct Log(Vec<Record>);
+pub struct Log {
+    records: Vec<Record>,
+    bytes: u64,
+}
+
+/// The space that records take on disk or on the network, with an allowance for their headers.
+pub fn bytes_of(records: &[Record]) -> u64 {
+    records
+        .iter()
+        .map(|record| record.value.len() as u64 + 16)
+        .sum()
+}
 
 impl Log {
     /// The offset that the next record gets.
     pub fn end(&self) -> u64 {
-        self.0.len() as u64
+        self.records.len() as u64
+    }
+
+    /// The size of the records; see [`bytes_of`].
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Epoch of the last record; 0 if there is none.
     pub fn last_epoch(&self) -> u64 {
-        self.0.last().map_or(0, |record| record.epoch)
+        self.records.last().map_or(0, |record| record.epoch)
     }
 
     /// Epoch of the record at an offset; 0 if there is none.
     pub fn epoch(&self, offset: u64) -> u64 {
         let record = usize::try_from(offset)
             .ok()
-            .and_then(|offset| self.0.get(offset));
+            .and_then(|offset| self.records.get(offset));
         record.map_or(0, |record| record.epoch)
     }
 
     /// Adds a record.
     pub fn append(&mut self, record: Record) {
-        self.0.push(record);
+        self.bytes += bytes_of(std::slice::from_ref(&record));
+        self.records.push(record);
     }
 
     /// Removes the records from `end` on.
     pub fn truncate(&mut self, end: u64) {
-        self.0.truncate(usize::try_from(end).unwrap_or(usize::MAX));
+        self.records
+            .truncate(usize::try_from(end).unwrap_or(usize::MAX));
+        self.bytes = bytes_of(&self.records);
     }
 
     /// Reads the records in `begin..end`, up to about `bytes`. Returns at least one if the range is not empty.
     pub fn read(&self, begin: u64, end: u64, bytes: usize) -> Vec<Record> {
         let index = |offset: u64| {
-            self.0
+            self.records
                 .len()
                 .min(usize::try_from(offset).unwrap_or(usize::MAX))
         };
         let range = index(begin)..index(end).max(index(begin));
         let mut left = bytes;
-        let fitting = self.0[range].iter().take_while(|record| {
+        let fitting = self.records[range].iter().take_while(|record| {
             let fits = left > 0;
             left = left.saturating_sub(record.value.len() + 16);
             fits
@@ -76,8 +95,12 @@ impl Log {
 
     /// Compares the leader's log with a follower's last epoch and end offset. `None` if the follower's log is a prefix.
     pub fn split(&self, last_epoch: u64, end: u64) -> Option<Split> {
-        let until = self.0.partition_point(|record| record.epoch <= last_epoch);
-        let epoch = self.0[..until].last().map_or(0, |record| record.epoch);
+        let until = self
+            .records
+            .partition_point(|record| record.epoch <= last_epoch);
+        let epoch = self.records[..until]
+            .last()
+            .map_or(0, |record| record.epoch);
         let until = until as u64;
         // A leader writes each offset once per epoch, so the same epoch and no greater length imply a prefix.
         let same = epoch == last_epoch && end <= until;
@@ -87,7 +110,9 @@ impl Log {
     /// The offset to which a follower truncates after a divergence. It must fetch again, as the logs may diverge
     /// earlier.
     pub fn truncation_offset(&self, split: Split) -> u64 {
-        let until = self.0.partition_point(|record| record.epoch <= split.epoch);
+        let until = self
+            .records
+            .partition_point(|record| record.epoch <= split.epoch);
         split.end.min(until as u64)
     }
 }
@@ -101,7 +126,9 @@ mod tests {
             epoch: *epoch,
             value: Bytes::new(),
         };
-        Log(epochs.iter().map(record).collect())
+        let mut log = Log::default();
+        epochs.iter().for_each(|epoch| log.append(record(epoch)));
+        log
     }
 
     /// Truncates a follower's log until the leader accepts it, and returns the remaining epochs.
@@ -112,7 +139,7 @@ mod tests {
             assert!(end < follower.end(), "each round removes something");
             follower.truncate(end);
         }
-        follower.0.iter().map(|record| record.epoch).collect()
+        follower.records.iter().map(|record| record.epoch).collect()
     }
 
     #[test]

@@ -20,7 +20,9 @@ mod report;
 mod serve;
 mod signals;
 mod strays;
+mod usage;
 mod wire;
+mod workload;
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -68,9 +70,8 @@ enum Command {
         /// The group.
         #[arg(long)]
         group: String,
-        /// Number of concurrent clients.
-        #[arg(long, default_value_t = 32)]
-        clients: usize,
+        #[command(flatten)]
+        shape: workload::Shape,
         /// Duration in seconds [default: until SIGTERM or Ctrl-C].
         #[arg(long)]
         seconds: Option<u64>,
@@ -115,7 +116,7 @@ async fn main() -> Result<()> {
         } => create::create(&center, cluster, &group, shards, brokers).await,
         Command::Load {
             group,
-            clients,
+            shape,
             seconds,
             acknowledged,
         } => {
@@ -125,7 +126,7 @@ async fn main() -> Result<()> {
                 let time = seconds.map_or(Duration::MAX, Duration::from_secs);
                 let _ = timeout(time, signals.next()).await;
             };
-            load::run(&view, &group, clients, &acknowledged, end).await
+            load::run(&view, &group, shape, &acknowledged, end).await
         }
         Command::Probe { group } => probe::run(&center.follow(cluster), &group).await,
         Command::Check { acknowledged } => {

@@ -43,6 +43,14 @@ impl Strays {
         }
     }
 
+    /// The size of each replica, in bytes.
+    pub fn sizes(&self) -> Vec<(ShardId, u64)> {
+        self.lock()
+            .iter()
+            .map(|(id, (log, _))| (*id, log.bytes()))
+            .collect()
+    }
+
     fn ends(&self) -> Vec<ShardLogEnd> {
         let strays = self.lock();
         let ends = strays.iter().map(|(id, (log, leader_epoch))| ShardLogEnd {
