@@ -162,9 +162,10 @@ fix: setup ## format the code and apply automatic lint fixes
 bench: setup ## benchmark against etcd and print the table in docs/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --bench compare -- $(ARGS)
 
-bench-control: setup ## benchmark placement: failover, heartbeats, planner; takes minutes
+bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes
 	@$(CARGO) bench --profile release --locked --bench control -- $(ARGS)
 	@$(CARGO) bench --profile release --locked --bench planner -- --large --rounds 1
+	@$(CARGO) bench --profile release --locked --bench load
 
 bench-redis: setup ## compare the failover of Redis under the agent and under Sentinel; takes minutes
 	@bin/setup.sh redis

@@ -1,13 +1,13 @@
-//! Placement benchmarks: time until every broker knows the new leaders of a dead broker's shards, and heartbeat latency
-//! under write load. Prints a Markdown table.
+//! Placement benchmarks: time until every broker knows the new leaders of a dead broker's shards, heartbeat latency
+//! under write load, and the cost of load reports. Prints a Markdown table.
 //!
-//! `cargo bench --bench control` takes about a minute. The planner has its own benchmark.
+//! `cargo bench --bench control` takes a few minutes. The planners have their own benchmarks.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use harness::control::{self, Latencies};
+use harness::control::{self, Latencies, ReportCost};
 
 /// The simulated brokers share the CPUs with the server, so their allocator affects the results.
 #[global_allocator]
@@ -25,6 +25,9 @@ struct Flags {
     /// Brokers that each send one heartbeat per second; 0 skips the heartbeat benchmark
     #[arg(long, default_value_t = 10_000)]
     heartbeats: u64,
+    /// Brokers with 300 replicas each that report their load; 0 skips that benchmark
+    #[arg(long, default_value_t = 1_000)]
+    reporters: u32,
     /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
@@ -66,6 +69,13 @@ async fn main() -> Result<()> {
                 measured.writes
             );
         }
+    }
+    if flags.reporters > 0 {
+        let ReportCost { without, with } = control::measure_reports(flags.reporters).await?;
+        println!(
+            "| cores of the leader without and with load reports of {} brokers | {without:.2}, {with:.2} |",
+            flags.reporters
+        );
     }
     Ok(())
 }

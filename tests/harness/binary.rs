@@ -9,10 +9,11 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
 /// Binaries that tests start, relative to the profile directory.
-const PROGRAMS: [&str; 6] = [
+const PROGRAMS: [&str; 7] = [
     "placement-agent",
     "placement-center",
     "placement-ctl",
+    "examples/assignment_worker",
     "examples/broker",
     "examples/kv_quickstart",
     "examples/replicated_counter",

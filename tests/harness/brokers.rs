@@ -126,10 +126,16 @@ impl Brokers {
 
     /// Starts writing records to a group.
     pub fn load(&self, group: &str, clients: usize) -> Result<Load> {
+        self.load_with(group, &["--clients", &clients.to_string()])
+    }
+
+    /// Starts writing records to a group, with these flags of `broker load`.
+    pub fn load_with(&self, group: &str, flags: &[&str]) -> Result<Load> {
         let acknowledged = self.acknowledged(group);
         let mut command = self.command("load")?;
         command
-            .args(["--group", group, "--clients", &clients.to_string()])
+            .args(["--group", group])
+            .args(flags)
             .arg("--acknowledged")
             .arg(&acknowledged);
         let process = Process::spawn("load", command, &self.dir.path().join("load.out"))?;

@@ -45,31 +45,7 @@ pub async fn measure_heartbeats(brokers: u64) -> Result<[Heartbeats; 2]> {
     let center = Cluster::three()?;
     let leader = center.leader(DEADLINE)?;
     let (url, pid) = (center.url(leader)?, center.member(leader)?.pid());
-    let permits = Arc::new(Semaphore::new(REGISTRATIONS_MAX));
-    let (serves_tx, mut serves_rx) = mpsc::channel(REGISTRATIONS_MAX);
-    let mut running = JoinSet::new();
-    let started = Instant::now();
-    let nodes: Vec<u32> = (1..=u32::try_from(brokers)?).collect();
-    for neighbours in nodes.chunks(BROKERS_PER_CONNECTION) {
-        let api = Api::new(client::connect(&url).await?);
-        for &node in neighbours {
-            let phase = started + INTERVAL * (node % 1000) / 1000;
-            running.spawn(run_broker(
-                api.clone(),
-                node,
-                phase,
-                Arc::clone(&permits),
-                serves_tx.clone(),
-            ));
-        }
-    }
-    for _ in nodes {
-        tokio::select! {
-            served = tokio::time::timeout(DEADLINE, serves_rx.recv()) => served.context("every broker serves")?,
-            Some(ended) = running.join_next() => bail!("a broker has ended: {:#}", ended?.unwrap_err()),
-        };
-    }
-    eprintln!("{brokers} brokers serve after {:.1?}", started.elapsed());
+    let heartbeaters = Heartbeaters::start(&url, u32::try_from(brokers)?).await?;
 
     let idle = Period::pass(pid).await?;
     let runtime = DedicatedRuntime::new(1)?;
@@ -81,6 +57,10 @@ pub async fn measure_heartbeats(brokers: u64) -> Result<[Heartbeats; 2]> {
     let written = (load.acknowledged() - before) as f64;
     load.finish(DEADLINE).await?;
 
+    let Heartbeaters {
+        mut running,
+        serves_rx,
+    } = heartbeaters;
     drop(serves_rx);
     let mut beats = Vec::new();
     while let Some(result) = running.join_next().await {
@@ -89,18 +69,57 @@ pub async fn measure_heartbeats(brokers: u64) -> Result<[Heartbeats; 2]> {
     Ok([idle.results(&beats, 0.0), busy.results(&beats, written)])
 }
 
+/// Brokers that only send heartbeats.
+pub(super) struct Heartbeaters {
+    running: JoinSet<Result<Vec<Beat>>>,
+    /// Dropping it stops them.
+    serves_rx: mpsc::Receiver<()>,
+}
+
+impl Heartbeaters {
+    /// Starts the brokers 1 to `brokers`, and waits until they serve.
+    pub(super) async fn start(url: &str, brokers: u32) -> Result<Heartbeaters> {
+        let permits = Arc::new(Semaphore::new(REGISTRATIONS_MAX));
+        let (serves_tx, mut serves_rx) = mpsc::channel(REGISTRATIONS_MAX);
+        let mut running = JoinSet::new();
+        let started = Instant::now();
+        let nodes: Vec<u32> = (1..=brokers).collect();
+        for neighbours in nodes.chunks(BROKERS_PER_CONNECTION) {
+            let api = Api::new(client::connect(url).await?);
+            for &node in neighbours {
+                let phase = started + INTERVAL * (node % 1000) / 1000;
+                running.spawn(run_broker(
+                    api.clone(),
+                    node,
+                    phase,
+                    Arc::clone(&permits),
+                    serves_tx.clone(),
+                ));
+            }
+        }
+        for _ in nodes {
+            tokio::select! {
+                served = tokio::time::timeout(DEADLINE, serves_rx.recv()) => served.context("every broker serves")?,
+                Some(ended) = running.join_next() => bail!("a broker has ended: {:#}", ended?.unwrap_err()),
+            };
+        }
+        eprintln!("{brokers} brokers serve after {:.1?}", started.elapsed());
+        Ok(Heartbeaters { running, serves_rx })
+    }
+}
+
 /// Send time and round-trip time of a heartbeat.
 type Beat = (Instant, Duration);
 
 /// One measurement period.
-struct Period {
+pub(super) struct Period {
     span: Range<Instant>,
     /// CPU time of the Raft leader.
     cpu: Duration,
 }
 
 impl Period {
-    async fn pass(pid: u32) -> Result<Period> {
+    pub(super) async fn pass(pid: u32) -> Result<Period> {
         let (before, started) = (Usage::of(pid)?.cpu, Instant::now());
         wait::rest(MEASURED).await;
         Ok(Period {
@@ -109,18 +128,23 @@ impl Period {
         })
     }
 
+    /// CPU cores that the Raft leader used.
+    pub(super) fn cores(&self) -> f64 {
+        self.cpu.as_secs_f64() / (self.span.end - self.span.start).as_secs_f64()
+    }
+
     fn results(&self, beats: &[Beat], written: f64) -> Heartbeats {
         let seconds = (self.span.end - self.span.start).as_secs_f64();
         let within = beats.iter().filter(|(sent, _)| self.span.contains(sent));
         Heartbeats {
             times: Latencies::new(within.map(|(_, took)| *took).collect()),
-            cores: self.cpu.as_secs_f64() / seconds,
+            cores: self.cores(),
             writes: written / seconds,
         }
     }
 }
 
-async fn register(mut api: Api, node: u32) -> Result<Session> {
+pub(super) async fn register(mut api: Api, node: u32) -> Result<Session> {
     let registration = RegisterNodeRequest {
         cluster: cluster(),
         node,

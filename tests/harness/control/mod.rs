@@ -1,8 +1,9 @@
-//! Placement performance scenarios: failover time and heartbeat latency under write load. The tests run them at a small
-//! scale and the `control` benchmark at full size.
+//! Placement performance scenarios: failover time, heartbeat latency under write load, and the cost of load reports.
+//! The tests run the first two at a small scale, and the `control` benchmark all at full size.
 
 mod failover;
 mod heartbeats;
+mod reports;
 mod runtime;
 
 use std::fmt;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 pub use failover::{Failover, measure_failover};
 pub use heartbeats::{Heartbeats, measure_heartbeats};
+pub use reports::{ReportCost, measure_reports};
 pub use runtime::DedicatedRuntime;
 
 /// Timeout for any step on a busy machine.
