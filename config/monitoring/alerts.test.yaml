@@ -37,6 +37,10 @@ tests:
         values: "1x60"
       - series: 'placement_http_panics_total{job="placement-center", instance="a"}'
         values: "0x60"
+      - series: 'placement_broker_utilization_ratio{job="placement-center", instance="a", cluster="main", node="1", resource="requests"}'
+        values: "0.8x60"
+      - series: 'placement_brokers_above_watermark{job="placement-center", instance="a", cluster="main", watermark="low"}'
+        values: "2x60"
     promql_expr_test:
       - expr: count(ALERTS) or vector(0)
         eval_time: 60m
@@ -125,11 +129,25 @@ tests:
         values: "2x60"
       - series: 'placement_alarm{job="placement-center", instance="a", alarm="CORRUPT"}'
         values: "1x60"
+      - series: 'placement_broker_utilization_ratio{job="placement-center", instance="a", cluster="main", node="1", resource="requests"}'
+        values: "0.95x60"
+      - series: 'placement_shards_too_hot{job="placement-center", instance="a", cluster="main"}'
+        values: "1x60"
+      - series: 'placement_brokers_above_watermark{job="placement-center", instance="a", cluster="main", watermark="high"}'
+        values: "1x60"
+      - series: 'placement_brokers_without_load{job="placement-center", instance="a", cluster="main"}'
+        values: "1x60"
+      - series: 'placement_rule_violations{job="placement-center", instance="a", cluster="main"}'
+        values: "4x60"
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 60m
         exp_samples:
           - labels: '{alertname="PlacementAlarm"}'
+            value: 1
+          - labels: '{alertname="PlacementBrokerDiskFull"}'
+            value: 1
+          - labels: '{alertname="PlacementBrokerOverloaded"}'
             value: 1
           - labels: '{alertname="PlacementBrokersFrozen"}'
             value: 1
@@ -143,6 +161,8 @@ tests:
             value: 1
           - labels: '{alertname="PlacementLeaderChanges"}'
             value: 1
+          - labels: '{alertname="PlacementLoadReportsMissing"}'
+            value: 1
           - labels: '{alertname="PlacementMemberLags"}'
             value: 1
           - labels: '{alertname="PlacementMemberSilent"}'
@@ -152,6 +172,10 @@ tests:
           - labels: '{alertname="PlacementNoLeader"}'
             value: 1
           - labels: '{alertname="PlacementPanics"}'
+            value: 1
+          - labels: '{alertname="PlacementRulesViolated"}'
+            value: 1
+          - labels: '{alertname="PlacementShardsTooHot"}'
             value: 1
           - labels: '{alertname="PlacementShardsUnavailable"}'
             value: 1

@@ -158,3 +158,48 @@ groups:
         annotations:
           summary: "{{ $value }} brokers are unresponsive and not fenced"
           description: "Too many were fenced recently, so the center's network is as likely to be at fault. Check it first."
+
+      - alert: PlacementBrokerOverloaded
+        expr: max by (job, kind, cluster, node, resource) (placement_broker_utilization_ratio{resource!="disk"}) > 0.9
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Broker {{ $labels.node }} of {{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its {{ $labels.resource }}"
+          description: "See `placement-ctl load show`. If the lower bound is as high, no move can help: add capacity."
+
+      - alert: PlacementShardsTooHot
+        expr: max by (job, kind, cluster) (placement_shards_too_hot) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.cluster }} exceed the capacity of every broker"
+          description: "`placement-ctl load show` names them. Split or throttle them."
+
+      - alert: PlacementBrokerDiskFull
+        expr: max by (job, kind, cluster) (placement_brokers_above_watermark{watermark="high"}) > 0
+        for: 30m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.cluster }} stay above the high disk watermark"
+          description: "`placement-ctl cluster health` says what blocks their relief. Add brokers, or free space."
+
+      - alert: PlacementLoadReportsMissing
+        expr: max by (job, kind, cluster) (placement_brokers_without_load) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.cluster }} have no fresh load reports"
+          description: "Load balancing waits for them. `placement-ctl load show` names them; their logs say whether reports are rejected."
+
+      - alert: PlacementRulesViolated
+        expr: max by (job, kind, cluster) (placement_rule_violations) > 0
+        for: 30m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.cluster }} violate the rules of their group"
+          description: "`placement-ctl cluster health` says what blocks the repair. Add brokers with the labels, or change the rules."
