@@ -12,7 +12,7 @@ use crate::lease::controller::{run_lease_expiry, write_checkpoints};
 use crate::members::Cluster;
 use crate::node::services::{Parts, Services};
 use crate::placement::controller::Brokers;
-use crate::placement::controller::run_controller;
+use crate::placement::controller::{run_controller, run_load_balancer};
 use crate::raft::Identity;
 use crate::raft::peers::Requester;
 use crate::raft::{LONG_READS_MAX, Raft};
@@ -210,6 +210,8 @@ impl Fixture {
         let registry_controller =
             run_registry_controller(RegistryController::new(&raft), stop.child_token());
         server.spawn(async move { registry_controller.await.unwrap() });
+        let balancer = run_load_balancer(brokers.clone(), stop.child_token());
+        server.spawn(async move { balancer.await.unwrap() });
         let controller = run_controller(brokers, stop.child_token());
         server.spawn(async move { controller.await.unwrap() });
         let (ending, writing) = (stop.child_token(), stop.child_token());

@@ -39,6 +39,8 @@ pub(super) struct Model<'a> {
     pub(super) shards: Vec<Placement>,
     /// The replica moves of each shard, in order, as source and target.
     pub(super) copies: BTreeMap<u32, Vec<(u32, u32)>>,
+    /// The leader of each shard with `copies`, just before the first of them.
+    pub(super) interim_leaders: BTreeMap<u32, Option<u32>>,
     /// Changes made so far.
     pub(super) steps: usize,
     /// Whether shards in their cooldown stay where they are.
@@ -106,6 +108,7 @@ impl<'a> Model<'a> {
             classes: classes.collect(),
             shards: shards.collect(),
             copies: BTreeMap::new(),
+            interim_leaders: BTreeMap::new(),
             steps: 0,
             respects_cooldown: false,
         };
@@ -234,6 +237,7 @@ impl<'a> Model<'a> {
         let (source, target) = (from as usize, to as usize);
         [self.brokers[source].used, self.brokers[target].used] = self.used_after(shift);
         self.steps += 1;
+        let leader = self.shards[shard as usize].leader;
         if self.leads(shard, from) {
             self.shards[shard as usize].leader = Some(to);
             self.brokers[source].spare_leaders += 1;
@@ -251,6 +255,7 @@ impl<'a> Model<'a> {
         broker.hosted.push(shard);
         if !self.class(shard).is_assignment {
             self.copies.entry(shard).or_default().push((from, to));
+            self.interim_leaders.entry(shard).or_insert(leader);
         }
     }
 

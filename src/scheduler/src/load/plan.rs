@@ -257,13 +257,15 @@ fn moves(model: &Model<'_>) -> Vec<Move> {
             continue;
         };
         let shard = old.id;
-        let transfer = Move::Leader {
-            shard,
-            to: id(wanted),
-        };
-        if leader != wanted && (old.replicas.contains(&wanted) || layout.is_assignment(old)) {
-            transfers.push(transfer);
-            leader = wanted;
+        let transfer = |to: u32| Move::Leader { shard, to: id(to) };
+        // If the new leader has no replica yet, an interim one relieves the old leader until the copy is done.
+        let interim = model.interim_leaders.get(&index).copied().flatten();
+        let first = interim
+            .filter(|_| !old.replicas.contains(&wanted))
+            .unwrap_or(wanted);
+        if leader != first {
+            transfers.push(transfer(first));
+            leader = first;
         }
         for (from, to) in model.copies.get(&index).into_iter().flatten().copied() {
             // Within a plan, leadership follows the replica.
@@ -271,7 +273,7 @@ fn moves(model: &Model<'_>) -> Vec<Move> {
             let (from, to) = (id(from), id(to));
             later.push(Move::Replica { shard, from, to });
         }
-        later.extend((leader != wanted).then_some(transfer));
+        later.extend((leader != wanted).then(|| transfer(wanted)));
     }
     transfers.extend(later);
     transfers

@@ -473,12 +473,7 @@ fn an_urgent_plan_replaces_one_that_is_still_copying() {
         fleet.state.plan(copying).map(|it| it.state),
         Some(PlanState::Cancelled)
     );
-    assert!(
-        fleet.peak() < 450,
-        "{:?} {:?}",
-        fleet.utilization(),
-        fleet.moved
-    );
+    assert!(fleet.peak() < 450, "{:?}", fleet.utilization());
 }
 
 proptest! {

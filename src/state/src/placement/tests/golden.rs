@@ -173,7 +173,7 @@ fn command_encoding_is_stable() {
         assert_eq!(decode_command(&bytes).as_ref(), Ok(&command));
         count = at + 1;
     }
-    assert_eq!(count, 43);
+    assert_eq!(count, 49);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
