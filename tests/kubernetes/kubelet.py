@@ -73,7 +73,8 @@ class Pod:
         while self.name in self._kubelet.unschedulable or not self._spec.has_claims():
             if self.is_deleted.wait(POLL_SECONDS):
                 return
-        self._call("/binding", "POST", {"metadata": {"name": self.name}, "target": {"name": "node"}})
+        # The uid keeps this from binding the next pod of the same name.
+        self._call("/binding", "POST", {"metadata": {"name": self.name, "uid": self._uid}, "target": {"name": "node"}})
         self._directory.mkdir()
         self.interface = interface = Interface()
         while not self.is_deleted.is_set():
@@ -148,8 +149,8 @@ class Kubelet:
     def pods(self, namespace: str) -> dict[str, Pod]:
         """The pods that have an address and are not being deleted, by name."""
         for task in self._tasks:
-            if task.done():
-                task.result()
+            if task.done() and (error := task.exception()):
+                raise RuntimeError("the kubelet failed") from error
         running = [pod for pod in list(self._pods.values()) if pod.interface and not pod.is_deleted.is_set()]
         return {pod.name: pod for pod in running if pod.namespace == namespace}
 

@@ -72,11 +72,7 @@ class Release:
 
     def lose_volumes(self, *ordinals: int) -> None:
         """Kills the members, and has their pods recreated with new volumes."""
+        for ordinal in ordinals:
+            self.container(ordinal).stop(grace_seconds=0)
         names = [pod_name(ordinal) for ordinal in ordinals]
-        pods = self.pods()
-        run("kubectl", "delete", "--wait=false", *(f"pvc/data-{name}" for name in names))
-        for pod in (pods[name] for name in names if name in pods):
-            pod.is_deleted.set()
-            if pod.container:
-                pod.container.stop(grace_seconds=0)
-        run("kubectl", "delete", "--ignore-not-found", "pod", *names)
+        run("kubectl", "delete", *(f"pvc/data-{name}" for name in names), *(f"pod/{name}" for name in names))
