@@ -4,6 +4,7 @@ pub(crate) mod audit;
 pub(crate) mod configuration;
 pub(crate) mod events;
 pub(crate) mod health;
+pub(crate) mod history;
 pub(crate) mod log_level;
 pub(crate) mod metrics;
 pub(crate) mod status;
@@ -29,6 +30,7 @@ pub(crate) struct Monitoring {
     pub(crate) readers: Arc<Semaphore>,
     /// The leader as last observed.
     pub(crate) leadership: Mutex<Option<Leadership>>,
+    pub(crate) history: history::History,
 }
 
 #[cfg(test)]
@@ -58,6 +60,7 @@ type Shared = Http<Monitoring>;
 pub(crate) fn routes() -> Api<Shared> {
     probe_routes()
         .merge(status::routes())
+        .merge(history::routes())
         .merge(configuration::routes())
         .merge(log_level::routes())
         .merge(audit::routes())

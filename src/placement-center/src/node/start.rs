@@ -197,11 +197,14 @@ fn listen(
         disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
         readers: Arc::new(Semaphore::new(monitoring::events::READERS_MAX)),
         leadership: Default::default(),
+        history: Default::default(),
     });
     let shared = Http::new(&limits, &frontend.raft, &monitoring);
     probes::serve(sockets.metrics, &shared, tasks, stop);
     let recording = monitoring::events::record_leader_changes(shared.clone(), stop.clone());
     tasks.spawn("leader changes", recording);
+    let sampling = monitoring::history::record(shared.clone(), stop.clone());
+    tasks.spawn("status history", sampling);
     let api = monitoring::routes().with_state(shared);
     let api = api.merge(services.http(&limits));
     let missing_key = Router::new().route("/v1/kv/", any(no_key));

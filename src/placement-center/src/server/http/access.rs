@@ -33,6 +33,7 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/console/{*file}", Public, Root),
     ("/metrics", Public, Root),
     ("/v1/status", User, Root),
+    ("/v1/status/history", User, Root),
     ("/v1/events", User, Root),
     ("/v1/members", User, Root),
     ("/v1/members/{member}", User, Root),
