@@ -130,6 +130,14 @@ impl Browser {
         self.read("return document.title;")
     }
 
+    /// The text of the first element that this selector finds.
+    pub fn text(&self, selector: &str) -> Result<String> {
+        self.has(selector)?;
+        self.read(&format!(
+            "return document.querySelector({selector:?}).textContent;"
+        ))
+    }
+
     fn read(&self, script: &str) -> Result<String> {
         let text = self.driver.run(script, &[])?;
         Ok(text.as_str().unwrap_or_default().to_owned())

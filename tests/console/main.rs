@@ -24,10 +24,12 @@ fn all_pages_and_actions_work() -> Result<()> {
     actions::check_brokers(&browser, &fixture)?;
     actions::check_moves(&browser, &fixture)?;
     actions::check_groups(&browser, &fixture)?;
+    actions::check_load(&browser, &fixture)?;
     actions::check_settings(&browser, &fixture)?;
     actions::check_coordination(&browser, &fixture)?;
     actions::check_data(&browser, &fixture)?;
     actions::check_loss(&browser, &mut fixture)?;
+    actions::check_history(&fixture)?;
     actions::check_access(&browser, &fixture)?;
     println!("pictures: {}", browser::screenshot_dir()?.display());
     Ok(())

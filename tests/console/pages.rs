@@ -55,6 +55,11 @@ const PAGES: &[(&str, &str, &[&str])] = &[
             "eligible target",
         ],
     ),
+    (
+        "load",
+        "load",
+        &["Brokers by resource", "Broker 6", "Hottest shards"],
+    ),
     ("moves", "moves", &["New plan", "No running operators"]),
     ("keys", "keys", &["app/", "14 keys"]),
     (

@@ -1,4 +1,4 @@
-// Small charts of the last minutes: one line for each member, drawn by hand so that nothing has to be fetched.
+// Small charts of the last hour: one line for each member, drawn by hand so that nothing has to be fetched.
 
 import { h, svg } from './dom.js';
 
@@ -12,15 +12,18 @@ const HEADROOM = 1.1;
  * the others, null where nothing is known. `least` is the smallest top of the scale, so that noise looks small. `at` is the
  * value that somebody looks at, null for the newest; `look` is told of another.
  */
-export function chart({ title, hint, lines, format, least, span, at, look }) {
+export function chart({ title, hint, lines, format, least, span, times, at, look }) {
     const known = lines.flatMap((line) => line.values).filter((value) => value !== null);
     const top = Math.max(least, ...known) * HEADROOM;
-    const last = Math.max(0, (lines[0]?.values.length ?? 0) - 1);
+    const xs = times.map((time) => ((time - times[0]) / (times.at(-1) - times[0] || 1)) * WIDTH);
     const latest = lines.map(({ name, values }) => ({
         name,
         value: at === null ? values.findLast((value) => value !== null) : values[at],
     }));
-    const point = ({ offsetX, currentTarget }) => look(Math.round((offsetX / currentTarget.clientWidth) * last));
+    const point = ({ offsetX, currentTarget }) => {
+        const distances = xs.map((x) => Math.abs(x - (offsetX / currentTarget.clientWidth) * WIDTH));
+        look(distances.indexOf(Math.min(...distances)));
+    };
     const spoken = latest.map(({ name, value }) => `${name} ${format(value ?? null)}`).join(', ');
     return h(
         'figure',
@@ -38,10 +41,9 @@ export function chart({ title, hint, lines, format, least, span, at, look }) {
                     'aria-label': `${title}: ${spoken}`,
                 },
                 [0.5, 1].map((part) => rule(part)),
-                at !== null &&
-                    svg('line', { class: 'now', x1: (at / last) * WIDTH, x2: (at / last) * WIDTH, y1: 0, y2: HEIGHT }),
+                at !== null && svg('line', { class: 'now', x1: xs[at], x2: xs[at], y1: 0, y2: HEIGHT }),
                 lines.map((line, index) =>
-                    svg('path', { class: `line line-${index % 6}`, d: trace(line.values, top) }),
+                    svg('path', { class: `line line-${index % 6}`, d: trace(line.values, xs, top) }),
                 ),
             ),
             h('span', { class: 'scale', 'aria-hidden': 'true' }, format(top / HEADROOM)),
@@ -69,8 +71,7 @@ function rule(part) {
 }
 
 /** The path through the values; it is interrupted where one is missing. */
-function trace(values, top) {
-    const step = WIDTH / Math.max(values.length - 1, 1);
+function trace(values, xs, top) {
     let drawn = false;
     return values
         .map((value, index) => {
@@ -80,7 +81,7 @@ function trace(values, top) {
             }
             const command = drawn ? 'L' : 'M';
             drawn = true;
-            return `${command}${(index * step).toFixed(1)} ${(HEIGHT - (value / top) * HEIGHT).toFixed(1)}`;
+            return `${command}${xs[index].toFixed(1)} ${(HEIGHT - (value / top) * HEIGHT).toFixed(1)}`;
         })
         .join('');
 }

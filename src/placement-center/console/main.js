@@ -16,6 +16,7 @@ import events from './pages/events.js';
 import groups from './pages/groups.js';
 import keys from './pages/keys.js';
 import leases from './pages/leases.js';
+import load from './pages/load.js';
 import moves from './pages/moves.js';
 import overview from './pages/overview.js';
 import restarts from './pages/restarts.js';
@@ -28,7 +29,7 @@ import users from './pages/users.js';
 /** Every page by the name in its address, in the parts of the menu. */
 const MENU = [
     ['', { overview }],
-    ['Brokers', { brokers, groups, shards, moves, restarts, broadcasts, settings }],
+    ['Brokers', { brokers, load, groups, shards, moves, restarts, broadcasts, settings }],
     ['Coordination', { services, ...claims, counters }],
     ['Data', { keys, leases }],
     ['Administration', { users, audit, events, routes }],

@@ -1,6 +1,7 @@
-// How the center did in the last minutes, as charts.
+// How the center did in the last hour, as charts.
 
 import { chart } from './chart.js';
+import * as history from './history.js';
 import * as pulse from './pulse.js';
 import { count, milliseconds, span } from './words.js';
 
@@ -11,14 +12,14 @@ export function committed(members) {
 
 /** `kept` remembers which moment is looked at, `draw` shows the charts anew. */
 export function trends(kept, draw) {
-    const { samples } = pulse;
+    const samples = history.samples();
     const at = samples[kept.at] ? kept.at : null;
     const look = (index) => {
         kept.at = index;
         draw();
     };
     const age = samples.length > 1 ? samples.at(-1).time - samples[at ?? 0].time : 0;
-    const common = { at, look, span: age > 0 && `${span(age)} ago` };
+    const common = { at, look, times: samples.map(({ time }) => time), span: age > 0 && `${span(age)} ago` };
     return [
         chart({
             ...common,
@@ -32,7 +33,7 @@ export function trends(kept, draw) {
             ...common,
             title: 'Log sync',
             hint: 'Average time to sync log entries to disk',
-            lines: lines(syncTime),
+            lines: lines(samples, syncTime),
             format: milliseconds,
             least: 1,
         }),
@@ -40,7 +41,7 @@ export function trends(kept, draw) {
             ...common,
             title: 'Apply lag',
             hint: 'Committed entries that a member has not applied yet',
-            lines: lines((now, before, sample) => Math.max(committed(sample.members) - now.applied_index, 0)),
+            lines: lines(samples, (now, _, sample) => Math.max(committed(sample.members) - now.applied_index, 0)),
             format: count,
             least: 10,
         }),
@@ -48,7 +49,7 @@ export function trends(kept, draw) {
             ...common,
             title: 'Watch lag',
             hint: 'Revisions not yet delivered to a member’s slowest watcher',
-            lines: lines((now) => now.figures?.watch_lag ?? null),
+            lines: lines(samples, (now) => now.figures?.watch_lag ?? null),
             format: count,
             least: 10,
         }),
@@ -56,15 +57,15 @@ export function trends(kept, draw) {
 }
 
 /** A line for each member; `read` makes a value from its status now and before. */
-function lines(read) {
+function lines(samples, read) {
     const members = pulse.newest()?.members ?? [];
     return members.map(({ member }) => {
         const status = (sample) => sample?.members.find((other) => other.member.id === member.id)?.status;
         const value = (sample, index) => {
             const now = status(sample);
-            return now ? read(now, status(pulse.samples[index - 1]), sample) : null;
+            return now ? read(now, status(samples[index - 1]), sample) : null;
         };
-        return { name: pulse.called(member), values: pulse.samples.map(value) };
+        return { name: pulse.called(member), values: samples.map(value) };
     });
 }
 

@@ -5,6 +5,7 @@ mod brokers;
 mod coordination;
 mod data;
 mod groups;
+mod load;
 mod loss;
 mod settings;
 
@@ -13,5 +14,6 @@ pub use brokers::{check_brokers, check_moves};
 pub use coordination::check_coordination;
 pub use data::check_data;
 pub use groups::check_groups;
+pub use load::{check_history, check_load};
 pub use loss::check_loss;
 pub use settings::check_settings;

@@ -4,6 +4,7 @@ import { post } from '../api.js';
 import { h } from '../dom.js';
 import { button, notice, panel } from '../parts.js';
 import { table } from '../table.js';
+import { loadEffect } from '../utilization.js';
 import { count, plural } from '../words.js';
 
 /** Asks what would happen if brokers were lost. */
@@ -39,6 +40,7 @@ export function foreseen(visit) {
         h('p', null, `${plural(told.copies, 'replica')} would be rebuilt on ${plural(left, 'broker')}.`),
         standing(told, 'Immediately', 'After repair'),
         h('p', null, `The busiest broker would lead ${plural(busiest, 'shard')}.`),
+        loadEffect(told.load),
         obstacles(told.blocked),
     ]);
 }

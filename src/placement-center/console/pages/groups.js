@@ -11,6 +11,7 @@ import { table } from '../table.js';
 import { to } from '../visit.js';
 import { count, plural } from '../words.js';
 import { described, fields, policyOf } from './policy.js';
+import { describedRules, editingRules } from './rules.js';
 
 const CONDITIONS = [
     ['unavailable', 'bad', 'unavailable'],
@@ -38,8 +39,11 @@ export default {
         const made = ({ name }) => `Group ${name} was created.`;
         return section(
             'Groups',
-            acting(visit)('New group', making(visit), made, { kind: 'primary' }),
-            intents.filter(({ kind }) => kind === 'replica_count').map(intentNotice),
+            [
+                acting(visit)('New assignment group', makingAssignment(visit), made),
+                acting(visit)('New group', making(visit), made, { kind: 'primary' }),
+            ],
+            intents.filter(({ kind }) => ['replica_count', 'rules'].includes(kind)).map(intentNotice),
             chosen && about(chosen, visit),
             list(groups, visit),
             pager(visit, next),
@@ -59,7 +63,7 @@ function list(groups, visit) {
             { name: 'Shards', align: 'number', cell: shards },
             { name: 'Health', cell: health },
             { name: 'Replicas', align: 'number', cell: ({ policy }) => policy.replicas },
-            { name: 'Min ISR', align: 'number', cell: ({ policy }) => policy.min_isr },
+            { name: 'Min ISR', align: 'number', cell: ({ policy }) => policy.min_isr || '–' },
             { name: 'Spread over', cell: ({ policy }) => `${policy.spread}s` },
             { name: 'Priority', align: 'number', cell: ({ policy }) => policy.priority },
         ],
@@ -83,7 +87,12 @@ function about(told, visit) {
         title: visit.values.group,
         told,
         tools: (group) => tools(group, visit),
-        view: (group) => facts([['Shards', shards(group)], ...described(group.policy)]),
+        view: (group) =>
+            facts([
+                ['Shards', shards(group)],
+                ...(group.mode === 'assignment' ? [['Mode', 'one owner per shard']] : described(group.policy)),
+                ...describedRules(group.rules),
+            ]),
     });
 }
 
@@ -99,17 +108,32 @@ function making(visit) {
     };
 }
 
-function tools({ name, shards: size, policy }, visit) {
+function makingAssignment(visit) {
+    const group = making(visit);
+    return {
+        ...group,
+        title: 'New assignment group',
+        text: 'Each shard has one owner and no data, so it can move to any live broker.',
+        fields: group.fields.slice(0, 2),
+        run: ({ name, shards: wanted }) =>
+            post(`${visit.cluster}/groups`, { name, shards: Number(wanted), mode: 'assignment' }),
+    };
+}
+
+function tools({ name, shards: size, policy, mode, rules }, visit) {
     const act = acting(visit);
     const base = `${visit.cluster}${path`/groups/${name}`}`;
     const revision = {
         title: `Edit ${name}`,
         text: 'Replicas are added, moved or removed until all shards match the policy.',
-        fields: [number('shards', 'Shards', size, { min: size }), ...fields(policy)],
+        fields: [number('shards', 'Shards', size, { min: size }), ...(mode === 'assignment' ? [] : fields(policy))],
         confirm: 'Save',
         // Refused if somebody else has changed the policy meanwhile.
         run: ({ shards: wanted, ...wish }) =>
-            change('PATCH', base, { shards: Number(wanted), policy: policyOf(wish), expected: policy }),
+            change('PATCH', base, {
+                shards: Number(wanted),
+                ...(mode !== 'assignment' && { policy: policyOf(wish), expected: policy }),
+            }),
     };
     const removal = {
         title: `Delete ${name}?`,
@@ -122,6 +146,7 @@ function tools({ name, shards: size, policy }, visit) {
     };
     return [
         act('Edit', revision, `${name} was changed.`),
+        act('Rules', editingRules(name, base, rules), `The rules of ${name} were changed.`),
         act('Delete', removal, `${name} was deleted.`, { kind: 'danger' }),
     ];
 }

@@ -1,8 +1,9 @@
-// How the center is: what needs attention, its members, and how they did in the last minutes.
+// How the center is: what needs attention, its members, and how they did in the last hour.
 
 import { path, post } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
+import * as history from '../history.js';
 import { intentNotice, link, mark, notice, problem, section } from '../parts.js';
 import * as pulse from '../pulse.js';
 import { table } from '../table.js';
@@ -32,6 +33,7 @@ export default {
         // Without a majority, it takes seconds until the center says that it cannot tell: the rest does not wait.
         // Who has to sign in first learns that from the rest, too.
         askForBrokers(visit).catch(() => {});
+        history.refresh().then(() => visit.draw());
         return visit.get('/v1/status');
     },
 

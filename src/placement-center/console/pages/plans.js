@@ -7,6 +7,7 @@ import { h } from '../dom.js';
 import { broker, shard } from '../links.js';
 import { mark } from '../parts.js';
 import { table } from '../table.js';
+import { loadEffect } from '../utilization.js';
 import { clock, count, plural } from '../words.js';
 import { outcome } from './forecast.js';
 import { SPREADS } from './policy.js';
@@ -92,8 +93,9 @@ export function planned(told, nodes, visit) {
         title: `Plan ${visit.values.plan}`,
         told,
         tools: (plan) => decisions(plan, visit),
-        view: ({ id, state, moves }) => [
+        view: ({ id, state, moves, load }) => [
             made?.id === id && state === 'proposed' && outcome(made),
+            loadEffect(load),
             gainTable(gains(moves, nodes)),
             moves.length > 0 && moveList(moves),
         ],

@@ -1,0 +1,48 @@
+// @ts-check
+// The samples behind the charts: the server's last hour, followed by those that this tab has taken.
+
+import { get } from './api.js';
+import * as pulse from './pulse.js';
+
+/**
+ * @typedef {{ node_id: number }} Status
+ * @typedef {{ time: number, members: { member: { id: number }, status: Status | null }[] }} Sample
+ * @typedef {{ samples: { age_ms: number, members: Status[] }[] }} Recorded
+ */
+
+/** Shorter than the five minutes that `pulse` keeps, so that no gap opens between the two. */
+const REFRESH_MS = 60_000;
+/** Rates over a shorter interval would be noise. */
+const INTERVAL_MIN_MS = 1_000;
+
+/** @type {Sample[]} */
+let recorded = [];
+let loadedAt = -Infinity;
+
+/**
+ * Loads the server's samples unless they are recent. On failure the charts go on with what they have.
+ * @returns {Promise<void>}
+ */
+export async function refresh() {
+    if (performance.now() - loadedAt < REFRESH_MS) return;
+    const history = /** @type {Recorded | null} */ (await get('/v1/status/history').catch(() => null));
+    if (!history) return;
+    loadedAt = performance.now();
+    recorded = history.samples.map(({ age_ms: age, members }) => ({
+        time: loadedAt - age,
+        members: members.map((status) => ({ member: { id: status.node_id }, status })),
+    }));
+}
+
+/**
+ * All samples, oldest first. A hidden tab takes none, so the server's also fill the gaps between the tab's own.
+ * @returns {Sample[]}
+ */
+export function samples() {
+    /** @type {Sample[]} */
+    const live = pulse.samples;
+    const start = recorded[0]?.time ?? -Infinity;
+    const apart = recorded.filter(({ time }) => live.every((own) => Math.abs(own.time - time) >= INTERVAL_MIN_MS));
+    const retained = live.filter(({ time }) => time >= start);
+    return [...apart, ...retained].sort((one, other) => one.time - other.time);
+}

@@ -1,0 +1,173 @@
+// @ts-check
+// The load that brokers report: a heat map by resource, the hottest shards, and the settings of load balancing.
+
+import { change } from '../api.js';
+import { acting } from '../dialog.js';
+import { h } from '../dom.js';
+import { number } from '../form.js';
+import { broker, shard } from '../links.js';
+import { part, pager } from '../pager.js';
+import { facts, mark, notice, section } from '../parts.js';
+import { table } from '../table.js';
+import { RESOURCES, heat, percent } from '../utilization.js';
+import { plain } from '../words.js';
+
+/**
+ * @typedef {import('../visit.js').Visit} Visit
+ * @typedef {import('../utilization.js').Resources} Resources
+ * @typedef {object} NodeLoad
+ * @property {number} node
+ * @property {string} rack
+ * @property {'fresh' | 'warming_up' | 'stale' | 'missing'} reports
+ * @property {'none' | 'low' | 'high'} watermark
+ * @property {Resources} capacity
+ * @property {Resources} used
+ * @typedef {{ shard: string, leader: number | null, load: Resources, permille: number, too_hot: boolean }} HotShard
+ * @typedef {{ enabled: boolean } & Record<(typeof SETTINGS)[number]['key'], number>} Settings
+ * @typedef {object} Load
+ * @property {string | null} waiting
+ * @property {number} peak_permille
+ * @property {number} lower_bound_permille
+ * @property {NodeLoad[]} nodes
+ * @property {HotShard[]} hottest
+ * @property {Settings} settings
+ */
+
+const SETTINGS = /** @type {const} */ ([
+    { key: 'low_watermark_percent', name: 'Low disk watermark (%)' },
+    { key: 'high_watermark_percent', name: 'High disk watermark (%)' },
+    { key: 'tolerance_percent', name: 'Tolerance above the lower bound (%)' },
+    { key: 'cooldown_ms', name: 'Cooldown per shard (ms)' },
+]);
+
+const SWITCH = [
+    ['on', 'on'],
+    ['off', 'off'],
+];
+
+export default {
+    title: 'Load',
+    ofBrokers: true,
+    every: 2_000,
+
+    /**
+     * @param {Visit} visit
+     * @returns {Promise<Load>}
+     */
+    load(visit) {
+        return /** @type {Promise<Load>} */ (visit.get(`${visit.cluster}/load`));
+    },
+
+    /**
+     * @param {Load} load
+     * @param {Visit} visit
+     * @returns {unknown[]}
+     */
+    view(load, visit) {
+        const { settings } = load;
+        const { rows, next } = part(visit, load.nodes);
+        const edit = acting(visit)('Edit', editing(settings, visit), 'The load settings were changed.');
+        const values = SETTINGS.map(({ key, name }) => [name, settings[key]]);
+        return [
+            summary(load),
+            section('Brokers by resource', null, heatMap(rows), pager(visit, next)),
+            section('Hottest shards', null, hottest(load.hottest)),
+            section('Settings', edit, facts([['Balancing by load', settings.enabled ? 'on' : 'off'], ...values])),
+        ];
+    },
+};
+
+/**
+ * @param {Load} load
+ * @returns {HTMLElement}
+ */
+function summary({ nodes, waiting, peak_permille: peak, lower_bound_permille: bound }) {
+    if (nodes.every(({ reports }) => reports === 'missing')) {
+        return notice('', 'No broker reports its load, so shards are balanced by count.');
+    }
+    if (waiting) return notice('warn', `Load balancing is waiting: ${waiting}`);
+    return h('p', { class: 'summary' }, `Highest utilization ${percent(peak)}, lower bound ${percent(bound)}`);
+}
+
+/**
+ * @param {NodeLoad[]} nodes
+ * @returns {HTMLElement}
+ */
+function heatMap(nodes) {
+    const state = (/** @type {NodeLoad} */ { reports, watermark }) => [
+        mark(plain(reports), reports === 'fresh' ? 'good' : 'warn'),
+        watermark !== 'none' && [' ', mark(`above ${watermark} watermark`, watermark === 'high' ? 'bad' : 'warn')],
+    ];
+    const resources = RESOURCES.map((resource) => ({
+        name: resource.name,
+        align: 'number',
+        cell: (/** @type {NodeLoad} */ node) =>
+            node.reports === 'missing' ? '–' : heat(resource, node.used, node.capacity),
+    }));
+    return table({
+        label: 'Utilization of each broker',
+        rows: nodes,
+        small: false,
+        chosen: null,
+        key: (/** @type {NodeLoad} */ { node }) => node,
+        none: 'No broker of this cluster has registered.',
+        columns: [
+            { name: 'Broker', cell: (/** @type {NodeLoad} */ { node }) => broker(node) },
+            { name: 'Rack', cell: (/** @type {NodeLoad} */ { rack }) => rack || '–' },
+            { name: 'Reports', cell: state },
+            ...resources,
+        ],
+    });
+}
+
+/**
+ * @param {HotShard[]} shards
+ * @returns {HTMLElement}
+ */
+function hottest(shards) {
+    const name = (/** @type {HotShard} */ hot) => [
+        shard(hot.shard),
+        hot.too_hot && [' ', mark('too hot for any broker', 'bad')],
+    ];
+    const resources = RESOURCES.map(({ key, name: title, format }) => ({
+        name: title,
+        align: 'number',
+        cell: (/** @type {HotShard} */ { load }) => format(load[key]),
+    }));
+    return table({
+        label: 'Hottest shards',
+        rows: shards,
+        small: false,
+        chosen: null,
+        key: (/** @type {HotShard} */ hot) => hot.shard,
+        none: 'No shard load has been reported.',
+        columns: [
+            { name: 'Shard', cell: name },
+            { name: 'Leader', cell: (/** @type {HotShard} */ hot) => (hot.leader ? broker(hot.leader) : '–') },
+            { name: 'Utilization', align: 'number', cell: (/** @type {HotShard} */ hot) => percent(hot.permille) },
+            ...resources,
+        ],
+    });
+}
+
+/**
+ * @param {Settings} settings
+ * @param {Visit} visit
+ * @returns {object}
+ */
+function editing(settings, visit) {
+    const enabled = { name: 'enabled', label: 'Balancing by load', value: settings.enabled ? 'on' : 'off' };
+    return {
+        title: 'Edit the load settings',
+        text: 'A broker above the low watermark gets no new replicas; above the high one, replicas move away.',
+        fields: [
+            { ...enabled, options: SWITCH },
+            ...SETTINGS.map(({ key, name }) => number(key, name, settings[key], { min: 0 })),
+        ],
+        confirm: 'Save',
+        run: (/** @type {Record<string, string>} */ form) => {
+            const numbers = Object.fromEntries(SETTINGS.map(({ key }) => [key, Number(form[key])]));
+            return change('PATCH', `${visit.cluster}/load/settings`, { ...numbers, enabled: form.enabled === 'on' });
+        },
+    };
+}

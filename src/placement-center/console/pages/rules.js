@@ -1,0 +1,44 @@
+// @ts-check
+// A group's placement rules: how they are shown and edited.
+
+import { change } from '../api.js';
+
+/** @typedef {Partial<Record<(typeof RULES)[number]['key'], string[]>>} Rules */
+
+const RULES = /** @type {const} */ ([
+    { key: 'require', label: 'Required labels', hint: 'Separated by commas, such as tier=ssd' },
+    { key: 'forbid', label: 'Forbidden labels', hint: 'Separated by commas, such as tenant=a' },
+    { key: 'leader_zones', label: 'Preferred zones for leaders', hint: 'Separated by commas' },
+]);
+
+/**
+ * The name and text of each rule that is set.
+ * @param {Rules} rules
+ * @returns {string[][]}
+ */
+export function describedRules(rules = {}) {
+    return RULES.map(({ key, label }) => [label, (rules[key] ?? []).join(', ')]).filter(([, text]) => text);
+}
+
+/**
+ * The dialog that replaces the rules of the group at the URL `group`.
+ * @param {string} name
+ * @param {string} group
+ * @param {Rules} rules
+ * @returns {object}
+ */
+export function editingRules(name, group, rules = {}) {
+    const list = (/** @type {string} */ text) =>
+        text
+            .split(',')
+            .map((item) => item.trim())
+            .filter(Boolean);
+    return {
+        title: `Rules of ${name}`,
+        text: 'Replicas that violate the rules move to brokers that satisfy them.',
+        fields: RULES.map(({ key, label, hint }) => ({ name: key, label, hint, value: (rules[key] ?? []).join(', ') })),
+        confirm: 'Save',
+        run: (/** @type {Record<string, string>} */ form) =>
+            change('PUT', `${group}/rules`, Object.fromEntries(RULES.map(({ key }) => [key, list(form[key])]))),
+    };
+}
