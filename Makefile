@@ -142,12 +142,13 @@ fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects 
 	        -- -max_total_time=$(FUZZ_SECONDS) -timeout=10 -rss_limit_mb=2048; \
 	done
 
-check: setup ## check formatting, lints, documentation, shell scripts and Python; changes no files
+check: setup ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy $(TEST_FLAGS) --all-targets -- -D warnings
 	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(TEST_FLAGS) --no-deps --document-private-items --quiet
-	@if command -v shellcheck >/dev/null; then shellcheck $(SCRIPTS); else echo "check: no shellcheck here, scripts not checked"; fi
-	@bin/setup.sh python
+	@bin/setup.sh lint
+	@shellcheck $(SCRIPTS)
+	@bin/check-console.sh
 	@bin/python.sh ruff format --check --quiet $(PYTHON)
 	@bin/python.sh ruff check --quiet $(PYTHON)
 	@bin/python.sh mypy --no-error-summary $(PYTHON)

@@ -40,12 +40,15 @@ missing_packages() {
   if [ -n "$wanted" ]; then
     python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv
   fi
-  # `redis` adds the dependencies of example/redis and its tests.
+  # `redis` adds the dependencies of example/redis and its tests, and `lint` those of `make check`.
   if [ "$wanted" = redis ]; then
     command -v redis-server >/dev/null || echo redis-server
     command -v redis-sentinel >/dev/null || echo redis-sentinel
     command -v curl >/dev/null || echo curl
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+  elif [ "$wanted" = lint ]; then
+    command -v shellcheck >/dev/null || echo shellcheck
+    command -v npm >/dev/null || echo npm
   elif [ -n "$wanted" ] && [ "$wanted" != python ]; then
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || [ -d /usr/lib/faketime ] ||
       [ -d /usr/local/lib/faketime ] || echo libfaketime
