@@ -1,7 +1,7 @@
 //! What the center wants of this broker for one shard, taken from the layout. Pure.
 
 use crate::records::Record;
-use placement_client::cluster::{IsrMember, Layout, NodeState, Shard};
+use placement_client::cluster::{IsrMember, Layout, NodeState, Shard, is_assignment_group};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -74,7 +74,7 @@ impl Assignment {
                     number: id.number,
                 },
                 group_id: id.group,
-                is_replicated: min_isr > 0,
+                is_replicated: !is_assignment_group(group),
             },
             shard: shard.clone(),
             min_isr,

@@ -7,7 +7,7 @@
 use crate::error::Error;
 use crate::process::{self, ProcessGroup};
 use crate::values::Values;
-use rustix::process::{Pid, Signal, getpgrp, getpid, kill_current_process_group};
+use rustix::process::{Pid, Signal, getpid, kill_process_group};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::{Cell, RefCell};
 use std::io::{self, Write};
@@ -124,9 +124,6 @@ fn encode(deadline: Option<Instant>) -> [u8; 8] {
 /// The guard process. Returns only if it cannot start.
 pub fn run(command: &[String]) -> Error {
     let failed = Error::system("guard the program");
-    if getpgrp() != getpid() {
-        return failed(io::Error::other("only the agent starts a guard"));
-    }
     // Another name than the agent's, so that a signal sent to the agent by name misses the guard.
     let _ = rustix::thread::set_name(c"placement-guard");
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -142,13 +139,16 @@ async fn guard(command: &[String]) -> io::Result<()> {
     // SIGTERM goes to the whole group, and is meant for the program.
     let _ignored = signal(SignalKind::terminate())?;
     let writer = BlockingStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    if writer.peer_addr().is_err() {
+        return Err(io::Error::other("only the agent starts a guard"));
+    }
     writer.set_nonblocking(true)?;
     let mut reader = UnixStream::from_std(writer.try_clone()?)?;
     let reason = supervise(command, &mut reader).await;
     let reason = reason.unwrap_or_else(|error| format!("was killed by its guard: {error}"));
     // Not logged here: a write to standard error can block.
     let _ = (&writer).write_all(reason.as_bytes());
-    Ok(kill_current_process_group(Signal::KILL)?)
+    Ok(kill_process_group(getpid(), Signal::KILL)?)
 }
 
 /// Runs the program until it exits or has to be killed, and returns which.

@@ -15,7 +15,7 @@ pub struct Lease {
     granted: LeadershipLease,
     /// The latest end seen. The center elects nobody else before it, even if it has revoked the lease.
     end: Cell<Instant>,
-    /// The longest remaining time seen, which is nearly the length of a lease.
+    /// The length of a lease. Falls gradually: a short one may be a late response, or a new setting of the center.
     length: Cell<Duration>,
     /// Whether leading was allowed at the last reading.
     allows_leading: watch::Sender<bool>,
@@ -33,28 +33,17 @@ impl Lease {
 
     /// How much longer the program may lead; zero once it has to stop. Wakes the subscribers if that is news.
     pub fn remaining(&self) -> Duration {
-        let end = self.expires();
+        let end = self.granted.expires().map(Instant::from_std);
         let left = end.map_or(Duration::ZERO, |end| end - Instant::now());
-        self.end
-            .set(self.end.get().max(end.unwrap_or(self.end.get())));
-        self.length.set(self.length.get().max(left));
+        if let Some(end) = end.filter(|end| *end > self.end.get()) {
+            self.end.set(end);
+            self.length.set(left.max(self.length.get() * 3 / 4));
+        }
         let remaining = left.saturating_sub(self.length.get() / PARTS);
         let allows = !remaining.is_zero();
         self.allows_leading
             .send_if_modified(|before| std::mem::replace(before, allows) != allows);
         remaining
-    }
-
-    /// The end of the lease, up to a millisecond early. The client only says whether it holds at a given time.
-    fn expires(&self) -> Option<Instant> {
-        let holds = |time: Instant| self.granted.holds_at(time.into_std());
-        let mut end = Some(Instant::now()).filter(|now| holds(*now))?;
-        for step in (0..32).rev().map(|bit| Duration::from_millis(1 << bit)) {
-            if holds(end + step) {
-                end += step;
-            }
-        }
-        Some(end)
     }
 
     pub fn allows_leading(&self) -> bool {

@@ -25,6 +25,7 @@ mod slot;
 
 mod endpoint;
 mod lease;
+mod load;
 mod records;
 mod status;
 

@@ -8,9 +8,9 @@ use crate::error::Failure;
 use crate::guard::Guarded;
 use crate::lease::Lease;
 use crate::records::{Record, Records};
-use crate::shard;
 use crate::slot::Slot;
 use crate::status::{self, Sample};
+use crate::{load, shard};
 use placement_client::broker::Broker;
 use placement_client::cluster::Layout;
 use std::cell::RefCell;
@@ -72,6 +72,7 @@ impl Session {
             Some(reason) = program_ended => Failure(format!("the program {reason}")),
             failure = self.follow_center(tasks, held) => failure,
             failure = self.watch_status() => failure,
+            never = load::report(self) => match never {},
         }
     }
 

@@ -93,6 +93,7 @@ impl Driver<'_> {
         let mut samples = self.session.status.subscribe();
         let mut lease = self.session.lease.subscribe();
         loop {
+            self.slot.id.set(self.record.as_ref().map(Record::id));
             let assignment = assignments.borrow_and_update().clone();
             if assignment.is_none() && self.record.is_none() {
                 self.session.slots.borrow_mut().remove(&self.slot.name);

@@ -7,6 +7,7 @@ use crate::error::Failure;
 use crate::guard::Guarded;
 use crate::hook::{self, Kind};
 use crate::values::Values;
+use placement_client::cluster::ShardId;
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::rc::Rc;
@@ -18,6 +19,8 @@ use tokio::time::{Instant, sleep};
 pub struct Slot {
     pub name: ShardName,
     pub assignment: watch::Sender<Option<Assignment>>,
+    /// The shard that the program holds under this name.
+    pub id: Cell<Option<ShardId>>,
     /// What the program was last told successfully.
     pub role: Cell<Role>,
     /// The leader epoch that the program was last told; 0 if none in this run.
@@ -46,6 +49,7 @@ impl Slot {
         Slot {
             name,
             assignment: watch::Sender::new(None),
+            id: Cell::new(None),
             role: Cell::new(Role::Stopped),
             epoch: Cell::new(0),
             may_lead: Cell::new(None),

@@ -3,7 +3,7 @@
 use crate::assignment::ShardName;
 use crate::config::Config;
 use crate::hook::{self, Cause, Excerpt, HookError, Kind};
-use placement_client::cluster::Load;
+use crate::load::{Amounts, BrokerLoad};
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,19 +16,9 @@ pub struct Status {
     /// Changes when the program restarts.
     pub instance: Option<String>,
     pub load: Option<BrokerLoad>,
+    pub capacity: Option<Amounts>,
     /// By `GROUP/NUMBER`.
     shards: HashMap<String, ShardStatus>,
-}
-
-/// The load of the whole program.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct BrokerLoad {
-    cpu_percent: u32,
-    disk_used_bytes: u64,
-    disk_total_bytes: u64,
-    bytes_in_per_second: u64,
-    bytes_out_per_second: u64,
 }
 
 /// The program's replica of one shard.
@@ -42,6 +32,7 @@ pub struct ShardStatus {
     pub epoch: u64,
     /// On a leader: the position that each connected follower has acknowledged, by address.
     pub followers: HashMap<String, u64>,
+    pub load: Option<Amounts>,
 }
 
 /// The output of one run of the hook.
@@ -68,18 +59,6 @@ impl Status {
 
     pub fn shard(&self, name: &ShardName) -> Option<&ShardStatus> {
         self.shards.get(&name.to_string())
-    }
-}
-
-impl From<BrokerLoad> for Load {
-    fn from(load: BrokerLoad) -> Load {
-        Load {
-            cpu_percent: load.cpu_percent,
-            disk_used_bytes: load.disk_used_bytes,
-            disk_total_bytes: load.disk_total_bytes,
-            bytes_in_per_second: load.bytes_in_per_second,
-            bytes_out_per_second: load.bytes_out_per_second,
-        }
     }
 }
 
