@@ -59,10 +59,11 @@ class Worker:
                 print(f"not registered yet: {error.details()}", file=sys.stderr)
                 await asyncio.sleep(TIMEOUT_S)
 
-    async def heartbeat(self, interval_s: float) -> None:
-        """Renews the lease and reports the applied revision. Raises when the registration has ended."""
-        for member in itertools.cycle(self.members):
-            stream = member.Heartbeat()
+    async def heartbeat(self, interval_s: float) -> str:
+        """Renews the lease and reports the applied revision. Returns why the registration has ended."""
+        members = itertools.cycle(self.members)
+        while True:
+            stream = next(members).Heartbeat()
             with contextlib.suppress(TimeoutError, asyncio.InvalidStateError, grpc.aio.AioRpcError):
                 for sequence in itertools.count(1):
                     self.applied.clear()
@@ -76,7 +77,7 @@ class Worker:
                         await asyncio.wait_for(self.applied.wait(), interval_s)
             stream.cancel()
             if await stream.code() in REGISTRATION_ENDED:
-                raise SystemExit(f"the registration has ended: {await stream.details()}")
+                return f"the registration has ended: {await stream.details()}"
             await asyncio.sleep(RETRY_S)
 
     async def watch(self) -> None:
@@ -124,11 +125,11 @@ class Worker:
         for member in itertools.cycle(self.members):
             with contextlib.suppress(grpc.aio.AioRpcError):
                 if now() > deadline or (await member.RequestShutdown(request, timeout=TIMEOUT_S)).may_stop:
-                    raise SystemExit(0)
+                    return
             await asyncio.sleep(RETRY_S)
 
 
-async def main() -> None:
+async def main() -> str | None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--center", default="127.0.0.1:8871", help="gRPC addresses of the members, with commas")
     parser.add_argument("--cluster", default="worker:main", metavar="KIND:NAME")
@@ -139,8 +140,10 @@ async def main() -> None:
     interval_s, stopping = await worker.register(), asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stopping.set)
-    await asyncio.gather(worker.heartbeat(interval_s), worker.watch(), worker.work(), worker.hand_over(stopping))
+    jobs = [worker.heartbeat(interval_s), worker.watch(), worker.work(), worker.hand_over(stopping)]
+    tasks: list[asyncio.Task[str | None]] = [asyncio.create_task(job) for job in jobs]
+    return await next(asyncio.as_completed(tasks))
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    sys.exit(asyncio.run(main()))
