@@ -107,6 +107,12 @@ fn readme_works_as_written() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs network namespaces: make test"]
+fn agent_manual_works_as_written() -> Result<()> {
+    run(&blocks("docs/agent.md")?)
+}
+
+#[test]
 fn translations_have_the_same_commands() -> Result<()> {
     for (document, translation) in [
         ("README.md", "README.zh-CN.md"),

@@ -1,0 +1,78 @@
+//! An agent under a center with TLS and authentication.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use harness::process::Process;
+use harness::{binary, ports, wait};
+use tempfile::TempDir;
+
+use crate::fleet::DEADLINE;
+
+#[test]
+fn agent_logs_in_over_tls() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?)?;
+    let [grpc, http, peer] = ports::several()?;
+    let command = |program, arguments: &str| {
+        let mut command = Command::new(program);
+        command.current_dir(dir.path()).args(arguments.split(' '));
+        command
+    };
+    let ctl = |arguments: &str| {
+        let mut ctl = command(binary::placement_ctl()?, arguments);
+        ctl.env(
+            "PLACEMENT_CTL_ENDPOINT",
+            format!("https://127.0.0.1:{grpc}"),
+        )
+        .env(
+            "PLACEMENT_CTL_HTTP_ENDPOINT",
+            format!("https://127.0.0.1:{http}"),
+        )
+        .env("PLACEMENT_CTL_CACERT", "client-ca.crt");
+        wait::until(arguments, DEADLINE, || {
+            ctl.output().ok().filter(|output| output.status.success())
+        })
+    };
+    ctl("cert init --dir .")?;
+    ctl("cert issue --dir . member 1")?;
+    let flags = format!(
+        "--grpc-port {grpc} --http-port {http} --peer-port {peer} --tls-cert node-1.crt --tls-key node-1.key"
+    );
+    let center = command(binary::placement_center()?, &flags);
+    let _center = Process::spawn("center", center, &dir.path().join("center.out"))?;
+    fs::write(dir.path().join("right"), "a long secret\n")?;
+    fs::write(dir.path().join("wrong"), "another secret\n")?;
+    ctl("role add broker")?;
+    for (user, role) in [("root", "root"), ("worker", "broker")] {
+        ctl(&format!("user add {user} --new-password-file right"))?;
+        ctl(&format!("user grant {user} {role}"))?;
+    }
+    ctl("access restrict")?;
+
+    let start = |password: &str| {
+        let text = format!(
+            r#"
+            center = ["127.0.0.1:{grpc}"]
+            cluster = "worker:main"
+            program = {{ command = ["true"], per_shard = true }}
+            tls.ca = "client-ca.crt"
+            login = {{ user = "worker", password_file = "{password}" }}
+            "#
+        );
+        fs::write(dir.path().join("placement-agent.toml"), text)?;
+        let agent = command(binary::placement_agent()?, "--node 1 --data broker");
+        Process::spawn("agent", agent, &dir.path().join(format!("{password}.out")))
+    };
+    let mut refused = start("wrong")?;
+    ensure!(refused.wait(DEADLINE)?.code() == Some(1));
+    let printed = refused.printed();
+    ensure!(printed.contains("authentication failed"), "{printed}");
+    let accepted = start("right")?;
+    wait::until("the registration", DEADLINE, || {
+        accepted
+            .printed()
+            .contains("registered as broker 1")
+            .then_some(())
+    })
+}

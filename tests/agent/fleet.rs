@@ -1,0 +1,183 @@
+//! A center with agents or workers whose programs append one line to a shared file for each step of work.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::process::Process;
+use harness::{Options, Server, binary, wait};
+use tempfile::TempDir;
+
+/// Timeout for any step on a busy machine.
+pub const DEADLINE: Duration = Duration::from_secs(90);
+
+/// A line of the shared file: `TIME SHARD EPOCH NODE`.
+#[derive(Clone, Debug)]
+pub struct Step {
+    pub shard: String,
+    pub epoch: u64,
+    pub node: u32,
+}
+
+pub struct Fleet {
+    // Dropped before the center and the directory.
+    processes: BTreeMap<u32, Process>,
+    pub center: Server,
+    dir: TempDir,
+}
+
+impl Fleet {
+    pub fn new() -> Result<Fleet> {
+        // The tests fence most of their few brokers.
+        let options = Options {
+            config: "[placement]\nfence_percent = 100\n".to_owned(),
+            ..Options::default()
+        };
+        Ok(Fleet {
+            processes: BTreeMap::new(),
+            center: Server::start(harness::Kind::Center, options)?,
+            dir: TempDir::new_in(binary::scratch()?)?,
+        })
+    }
+
+    pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Writes the agents' configuration. `SCRIPT` stands for the path of program.sh.
+    pub fn configure(&self, text: &str) -> Result<()> {
+        let script = binary::workspace().join("tests/agent/program.sh");
+        let text = text.replace("SCRIPT", &format!("{script:?}"));
+        let center = self.center.endpoint();
+        let text = format!("center = [\"{center}\"]\ncluster = \"worker:main\"\n{text}");
+        Ok(fs::write(self.path("placement-agent.toml"), text)?)
+    }
+
+    pub fn start_agent(&mut self, node: u32, flags: &[&str]) -> Result<()> {
+        let mut agent = Command::new(binary::placement_agent()?);
+        agent
+            .args([format!("--node={node}"), format!("--data=data{node}")])
+            .args(flags);
+        self.start(node, agent)
+    }
+
+    pub fn start(&mut self, node: u32, mut command: Command) -> Result<()> {
+        command.current_dir(self.dir.path());
+        let output = self.path(format!("node{node}.out"));
+        let process = Process::spawn(&format!("node {node}"), command, &output)?;
+        self.processes.insert(node, process);
+        Ok(())
+    }
+
+    pub fn process(&mut self, node: u32) -> &mut Process {
+        self.processes.get_mut(&node).expect("it was started")
+    }
+
+    /// Runs `placement-ctl` until it succeeds. The arguments are separated by spaces.
+    pub fn ctl(&self, arguments: &str) -> Result<String> {
+        let mut ctl = Command::new(binary::placement_ctl()?);
+        ctl.args(["--endpoint", &self.center.endpoint()])
+            .args(["--http-endpoint", &self.center.http_endpoint()])
+            .args(arguments.split(' '));
+        let mut last = None;
+        let output = wait::until(arguments, DEADLINE, || {
+            last = ctl.output().ok();
+            last.take_if(|output| output.status.success())
+        });
+        Ok(String::from_utf8(
+            output.with_context(|| format!("{last:?}"))?.stdout,
+        )?)
+    }
+
+    /// Waits for this many serving brokers.
+    pub fn wait_serving(&self, count: usize) -> Result<()> {
+        wait::until("serving brokers", DEADLINE, || {
+            let nodes = self.center_json("nodes")?;
+            let nodes = nodes["nodes"].as_array()?.iter();
+            (nodes.filter(|it| it["state"] == "serving").count() == count).then_some(())
+        })
+    }
+
+    /// A resource of the brokers' cluster.
+    pub fn center_json(&self, path: &str) -> Option<serde_json::Value> {
+        get_json(&format!(
+            "{}/v1/clusters/worker:main/{path}",
+            self.center.http_url()
+        ))
+    }
+
+    /// Creates the assignment group `jobs` once `brokers` serve.
+    pub fn create_jobs(&self, brokers: usize, shards: usize) -> Result<()> {
+        self.wait_serving(brokers)?;
+        self.ctl(&format!(
+            "group create jobs --mode assignment --shards {shards}"
+        ))
+        .map(drop)
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    /// Waits until a file contains the text.
+    pub fn wait_for_text(&self, name: &str, text: &str) -> Result<()> {
+        wait::until(text, DEADLINE, || {
+            self.read(name).contains(text).then_some(())
+        })
+        .with_context(|| format!("{name}:\n{}", self.read(name)))
+    }
+
+    fn steps(&self) -> Vec<Step> {
+        let text = self.read("work");
+        let complete = text.rsplit_once('\n').unwrap_or_default().0;
+        let step = |line: &str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            Step {
+                shard: words[1].to_owned(),
+                epoch: words[2].parse().expect("an epoch"),
+                node: words[3].parse().expect("a node"),
+            }
+        };
+        complete.lines().map(step).collect()
+    }
+
+    /// Waits until `shards` shards have had new steps on nodes other than `except`. Returns the last step of each.
+    pub fn wait_for_work(&self, shards: usize, except: &[u32]) -> Result<Vec<Step>> {
+        let before = self.steps().len();
+        let found = wait::until("work on every shard", DEADLINE, || {
+            let steps = self.steps().into_iter().skip(before);
+            let steps = steps.filter(|step| !except.contains(&step.node));
+            let last: BTreeMap<String, Step> = steps.map(|it| (it.shard.clone(), it)).collect();
+            (last.len() == shards).then(|| last.into_values().collect())
+        });
+        let output = |node: &u32| format!("--- {node}\n{}", self.read(&format!("node{node}.out")));
+        found.with_context(|| self.processes.keys().map(output).collect::<String>())
+    }
+
+    /// Checks that no owner of a shard did a step after the first step of its successor.
+    pub fn check_single_owner(&self) -> Result<()> {
+        // Several steps, so that an old owner that still runs gets its turn.
+        let enough = self.steps().len() + 10;
+        wait::until("more work", DEADLINE, || {
+            (self.steps().len() > enough).then_some(())
+        })?;
+        let mut last: BTreeMap<String, Step> = BTreeMap::new();
+        for step in self.steps() {
+            if let Some(before) = last.insert(step.shard.clone(), step.clone()) {
+                let is_same = (before.epoch, before.node) == (step.epoch, step.node);
+                ensure!(
+                    is_same || before.epoch < step.epoch,
+                    "{step:?} after {before:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+pub fn get_json(url: &str) -> Option<serde_json::Value> {
+    ureq::get(url).call().ok()?.body_mut().read_json().ok()
+}
