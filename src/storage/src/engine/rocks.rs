@@ -114,7 +114,7 @@ impl RocksEngine {
     ///
     /// Syncing a growing file also commits its size and blocks to the file system journal, where it waits for unrelated
     /// writes; with 64 clients, that halved throughput. RocksDB recycles a file once its writes are flushed, so the
-    /// second switch reuses the first file. The deletes go to the unused default column family, which needs something to flush.
+    /// second switch reuses the first file. The deletes give the unused default column family something to flush.
     fn preallocate_wal_files(&self) -> EngineResult<()> {
         let filler = vec![0; FILLER_BYTES];
         let mut synced = WriteOptions::default();
