@@ -48,27 +48,36 @@ fn agent_logs_in_over_tls() -> Result<()> {
         ctl(&format!("user add {user} --new-password-file right"))?;
         ctl(&format!("user grant {user} {role}"))?;
     }
+    ctl("user add guest --new-password-file right")?;
     ctl("access restrict")?;
 
-    let start = |password: &str| {
+    let start = |name: &str, login: &str| {
         let text = format!(
             r#"
             center = ["127.0.0.1:{grpc}"]
             cluster = "worker:main"
             program = {{ command = ["true"], per_shard = true }}
             tls.ca = "client-ca.crt"
-            login = {{ user = "worker", password_file = "{password}" }}
+            {login}
             "#
         );
         fs::write(dir.path().join("placement-agent.toml"), text)?;
         let agent = command(binary::placement_agent()?, "--node 1 --data broker");
-        Process::spawn("agent", agent, &dir.path().join(format!("{password}.out")))
+        Process::spawn("agent", agent, &dir.path().join(format!("{name}.out")))
     };
-    let mut refused = start("wrong")?;
-    ensure!(refused.wait(DEADLINE)?.code() == Some(1));
-    let printed = refused.printed();
-    ensure!(printed.contains("authentication failed"), "{printed}");
-    let accepted = start("right")?;
+    let login = |user, file| format!(r#"login = {{ user = "{user}", password_file = "{file}" }}"#);
+    let remedy = "must name a user with the role \"broker\"";
+    for (name, login, expected) in [
+        ("wrong", login("worker", "wrong"), "authentication failed"),
+        ("guest", login("guest", "right"), remedy),
+        ("anonymous", String::new(), remedy),
+    ] {
+        let mut refused = start(name, &login)?;
+        ensure!(refused.wait(DEADLINE)?.code() == Some(1));
+        let printed = refused.printed();
+        ensure!(printed.contains(expected), "{name}: {printed}");
+    }
+    let accepted = start("right", &login("worker", "right"))?;
     wait::until("the registration", DEADLINE, || {
         accepted
             .printed()

@@ -3,10 +3,11 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::process::Signal;
-use harness::wait;
+use harness::{binary, wait};
 use serde_json::Value;
 
 use crate::fleet::{DEADLINE, Fleet};
@@ -83,6 +84,40 @@ fn hanging_lead_hook_gives_the_shard_up() -> Result<()> {
         "hang",
         "jobs/0: the lead hook did not finish within 2000 ms",
     )
+}
+
+#[test]
+fn lead_hook_that_was_cut_off_stays_in_doubt_after_a_retry() -> Result<()> {
+    let (fleet, owner) = start(2)?;
+    let next = 3 - owner;
+    let log = format!("node{next}.out");
+    fs::write(fleet.path(format!("data{next}/fault.lead")), "hang-once")?;
+    fleet.ctl(&format!("node drain {owner}"))?;
+    fleet.wait_for_text(&log, "jobs/0: leading in epoch")?;
+    fleet.ctl(&format!("node undrain {owner}"))?;
+    fleet.ctl(&format!("node drain {next}"))?;
+    fleet.wait_for_work(1, &[next])?;
+    fleet.wait_for_text(&log, "may still act on a lead hook that did not finish")?;
+    fleet.check_single_owner()
+}
+
+#[test]
+fn agent_that_is_stuck_on_its_log_loses_its_shard() -> Result<()> {
+    let mut fleet = Fleet::new()?;
+    fleet.configure(SUPERVISED)?;
+    for node in 1..=2 {
+        // Standard error is a pipe that nobody reads.
+        let script = r#"mkfifo "log$1" && exec "$0" --node "$1" --data "data$1" 2<>"log$1""#;
+        let mut agent = Command::new("sh");
+        agent.args(["-c", script]).arg(binary::placement_agent()?);
+        agent.arg(node.to_string());
+        fleet.start(node, agent)?;
+    }
+    fleet.create_jobs(2, 1)?;
+    let owner = fleet.wait_for_work(1, &[])?[0].node;
+    fs::write(fleet.path(format!("data{owner}/fault.status")), "fill-log")?;
+    fleet.wait_for_work(1, &[owner])?;
+    fleet.check_single_owner()
 }
 
 #[test]

@@ -38,6 +38,8 @@ hook() {
     if [[ -e $state/fault.$PLACEMENT_HOOK ]]; then
         case $(<"$state/fault.$PLACEMENT_HOOK") in
             hang) sleep 600 ;;
+            hang-once) rm "$state/fault.$PLACEMENT_HOOK" && sleep 600 ;;
+            fill-log) cat /dev/zero >"log$PLACEMENT_NODE" ;;
             crash) kill -SEGV $$ ;;
             fail) echo "disk on fire" >&2 && exit 3 ;;
             garbage) printf '\xff\e[2J<html>' && exit ;;

@@ -90,6 +90,34 @@ fn crashed_process_is_restarted_and_shown() -> Result<()> {
 }
 
 #[test]
+fn unreachable_center_is_shown() -> Result<()> {
+    let mut fleet = Fleet::new()?;
+    fleet.configure(PER_SHARD)?;
+    let [port, closed] = ports::several()?;
+    let listen = format!("--listen=127.0.0.1:{port}");
+    fleet.start_agent(1, &[&listen, &format!("--center=127.0.0.1:{closed}")])?;
+    fleet.wait_for_text("node1.out", "not registered yet")?;
+    let shown = wait::until("an answer", DEADLINE, || {
+        get_json(&format!("http://127.0.0.1:{port}/v1/assignments"))
+    })?;
+    let error = shown["error"].as_str().unwrap_or_default();
+    ensure!(error.contains("the center is unavailable"), "{shown}");
+    Ok(())
+}
+
+#[test]
+fn group_with_one_replica_gets_a_warning() -> Result<()> {
+    let mut fleet = Fleet::new()?;
+    fleet.configure(PER_SHARD)?;
+    fleet.start_agent(1, &[])?;
+    fleet.ctl("group create jobs --shards 1 --replicas 1")?;
+    fleet.wait_for_work(1, &[])?;
+    let log = fleet.read("node1.out");
+    ensure!(log.contains("create it with `--mode assignment`"), "{log}");
+    Ok(())
+}
+
+#[test]
 fn removed_broker_stops_its_processes_and_exits() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.configure(PER_SHARD)?;

@@ -86,8 +86,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
 
 fn serve(config: Config, client: placement_client::Client) -> Result<(), Error> {
     logger::install();
-    let runtime = Builder::new_multi_thread()
-        .worker_threads(1)
+    // One thread, so that an agent that is stuck, as on a full standard error, stops its heartbeats too.
+    let runtime = Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(Error::system("start the runtime"))?;

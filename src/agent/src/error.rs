@@ -1,5 +1,6 @@
 //! The two ways in which serving ends: the agent exits, or it starts the program over.
 
+use placement_client::Code;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,8 @@ pub enum Error {
     Center(#[from] placement_client::Error),
     #[error("an address in `center` is not the gRPC port of a placement center")]
     NotACenter,
+    #[error("{0}; `login` or `tls.cert` must name a user with the role \"broker\"")]
+    Access(placement_client::Error),
     #[error("the registration has ended: {0}")]
     Unregistered(placement_client::Error),
     #[error("stopped by a second signal")]
@@ -27,6 +30,18 @@ impl Error {
         Error::File {
             path: path.to_owned(),
             message: message.to_string(),
+        }
+    }
+
+    /// Explains a refused registration in terms of the configuration.
+    pub fn registration(error: placement_client::Error) -> Error {
+        // Like etcd, the center reports a missing login as an invalid argument.
+        let lacks_login = error.to_string().ends_with("user name is empty");
+        match error.code() {
+            Some(Code::Unimplemented) => Error::NotACenter,
+            Some(Code::PermissionDenied) => Error::Access(error),
+            _ if lacks_login => Error::Access(error),
+            _ => Error::Center(error),
         }
     }
 

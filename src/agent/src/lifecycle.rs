@@ -13,8 +13,8 @@ use crate::records::{Record, Records};
 use crate::session::{Session, Tasks};
 use crate::slot::Slot;
 use crate::status::{self, Sample};
+use placement_client::Client;
 use placement_client::broker::{Broker, DataDirectory, ShutdownEnd};
-use placement_client::{Client, Code};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -106,7 +106,8 @@ impl Agent {
 
         let registering = async {
             let sample = prepare(&config, &held, &self.published).await;
-            let broker = register(&config, &self.client, &self.directory, &held).await?;
+            let (client, directory) = (&self.client, &self.directory);
+            let broker = register(&config, client, directory, &held, &self.published).await?;
             Ok::<_, Error>(Some((sample, broker)))
         };
         let registered = tokio::select! {
@@ -198,14 +199,16 @@ async fn register(
     client: &Client,
     directory: &DataDirectory,
     held: &[Record],
+    published: &Published,
 ) -> Result<Broker, Error> {
     let has_replicas = held.iter().any(|record| record.is_replicated);
     let registration = config.registration()?.directory(directory, has_replicas);
-    let waiting = |reason: &_| log::warn!("not registered yet: {reason}");
-    let broker = match client.register(&registration, waiting).await {
-        Err(error) if error.code() == Some(Code::Unimplemented) => return Err(Error::NotACenter),
-        result => result?,
+    let waiting = |reason: &placement_client::Error| {
+        published.set_error(reason);
+        log::warn!("not registered yet: {reason}");
     };
+    let registered = client.register(&registration, waiting).await;
+    let broker = registered.map_err(Error::registration)?;
     let (cluster, me) = (&config.cluster, broker.member());
     log::info!(
         "registered as broker {} of {cluster}, epoch {}",

@@ -155,8 +155,10 @@ impl Driver<'_> {
 
     /// Records a shard before the program hears of it.
     async fn hold(&mut self, assignment: &Assignment) -> Result<(), Failure> {
-        let record = &assignment.record;
-        if assignment.shard.replicas.len() > 1 && self.session.config.hook(Kind::Follow).is_none() {
+        let (record, config) = (&assignment.record, &self.session.config);
+        // One replica needs no follow hook, but it never fails over, which a program without data would expect.
+        let is_mistake = assignment.shard.replicas.len() > 1 || config.shard_command().is_some();
+        if record.is_replicated && is_mistake && config.hook(Kind::Follow).is_none() {
             log::warn!(
                 "{}: the group is replicated, but there is no follow hook; create it with `--mode assignment`",
                 record.name
@@ -265,9 +267,9 @@ impl Driver<'_> {
             result = self.run_hook(Kind::Lead, values) => result,
             _ = lease.wait_for(|allows_leading| !allows_leading) => return None,
         };
-        let stays_in_doubt = |error: &HookError| was_in_doubt || error.may_take_effect_later();
-        let is_in_doubt = result.as_ref().is_err_and(stays_in_doubt);
-        self.slot.is_in_doubt.set(is_in_doubt);
+        // A later attempt settles nothing: the program may handle requests in any order.
+        let is_cut_off = result.as_ref().is_err_and(HookError::may_take_effect_later);
+        self.slot.is_in_doubt.set(was_in_doubt || is_cut_off);
         Some(result)
     }
 
