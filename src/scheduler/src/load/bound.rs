@@ -69,8 +69,9 @@ impl Bound {
     }
 
     /// While a single shard sets the bound, evening out the other brokers could copy much and would not lower the
-    /// highest utilization. Below the returned utilization, they are relieved only by leader transfers.
-    pub(super) fn copy_threshold(&self) -> u64 {
+    /// highest utilization. Below the returned utilization, they cause no plan, and a plan relieves them only by
+    /// leader transfers.
+    pub(super) fn harmless(&self) -> u64 {
         match self.levels.iter().all(|level| *level < self.peak) {
             true => percent_of(self.peak.min(BUSY), 100 + SLACK_PERCENT),
             false => 0,

@@ -1,4 +1,4 @@
-//! Places the replicas that take more than half of a broker's share, largest first, as if there were no small ones.
+//! Places the replicas that take a large part of a broker's share, largest first, as if there were no small ones.
 //! Such a replica rarely fits anywhere as things are; the small ones make room for it afterwards.
 
 use super::bound::Bound;
@@ -17,15 +17,17 @@ struct Placing {
 struct Packer<'m, 'a> {
     model: &'m mut Model<'a>,
     bound: &'m Bound,
+    divisor: u64,
     /// The load of the large replicas placed so far, for each broker.
     placed: Vec<Resources>,
 }
 
-pub(super) fn place_large(model: &mut Model<'_>, bound: &Bound) {
+/// A replica is large if it takes more than its broker's share divided by `divisor`.
+pub(super) fn place_large(model: &mut Model<'_>, bound: &Bound, divisor: u64) {
     let mut large = Vec::new();
     for (shard, row) in (0..).zip(&model.shards) {
         let nodes = row.replicas.iter();
-        let sizes = nodes.filter_map(|node| large_utilization(model, bound, shard, *node));
+        let sizes = nodes.filter_map(|node| large_utilization(model, bound, divisor, shard, *node));
         large.extend(
             sizes
                 .max()
@@ -38,6 +40,7 @@ pub(super) fn place_large(model: &mut Model<'_>, bound: &Bound) {
     let mut packer = Packer {
         model,
         bound,
+        divisor,
         placed,
     };
     for (.., shard) in large {
@@ -53,16 +56,22 @@ pub(super) fn place_large(model: &mut Model<'_>, bound: &Bound) {
 }
 
 /// The utilization that a replica causes on its broker, if it is large.
-fn large_utilization(model: &Model<'_>, bound: &Bound, shard: u32, node: u32) -> Option<u64> {
+fn large_utilization(
+    model: &Model<'_>,
+    bound: &Bound,
+    divisor: u64,
+    shard: u32,
+    node: u32,
+) -> Option<u64> {
     let broker = model.broker(node);
     let utilization = broker.scale.utilization(model.load_on(shard, node)).peak();
-    (broker.is_member && utilization > bound.levels[node as usize] / 2).then_some(utilization)
+    (broker.is_member && utilization > bound.levels[node as usize] / divisor).then_some(utilization)
 }
 
 impl Packer<'_, '_> {
     /// Leaves a large replica where it is if it fits beside the larger ones, and otherwise finds it a better broker.
     fn place(&mut self, shard: u32, node: u32) {
-        if large_utilization(self.model, self.bound, shard, node).is_none() {
+        if large_utilization(self.model, self.bound, self.divisor, shard, node).is_none() {
             return;
         }
         let load = self.model.load_on(shard, node);
@@ -72,8 +81,7 @@ impl Packer<'_, '_> {
         let scale = self.model.broker(node).scale;
         let utilization = scale.utilization(self.placed[node as usize] + load).peak();
         // An owner moves without a copy.
-        let may_copy =
-            utilization > self.bound.copy_threshold() || self.model.class(shard).is_assignment;
+        let may_copy = utilization > self.bound.harmless() || self.model.class(shard).is_assignment;
         let better = options.into_iter().flatten();
         let better = better.filter(|option| may_copy || option.copy.is_none());
         let better = better.filter(|option| self.overflow(option.node, load) < overflow);

@@ -32,6 +32,7 @@ impl Scale {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Model<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) brokers: Vec<Broker>,
@@ -47,6 +48,7 @@ pub(super) struct Model<'a> {
     pub(super) respects_cooldown: bool,
 }
 
+#[derive(Clone)]
 pub(super) struct Broker {
     /// 0 for the resources that some broker does not measure.
     pub(super) capacity: Resources,
@@ -68,6 +70,7 @@ pub(super) struct Broker {
 }
 
 /// A [`Class`] evaluated for each broker.
+#[derive(Clone)]
 pub(super) struct Eligibility {
     pub(super) is_assignment: bool,
     pub(super) is_allowed: Vec<bool>,
@@ -77,6 +80,7 @@ pub(super) struct Eligibility {
     pub(super) per_domain: usize,
 }
 
+#[derive(Clone)]
 pub(super) struct Placement {
     pub(super) replicas: SmallVec<[u32; 4]>,
     pub(super) leader: Option<u32>,

@@ -13,6 +13,11 @@ use crate::simulate::WhatIf;
 
 /// The tolerance of a plan that an administrator asks for, in percent. Below it, a plan would only chase noise.
 const MANUAL_TOLERANCE_PERCENT: u32 = 2;
+/// A replica is large, or medium, if it takes more than a broker's share divided by this.
+const LARGE_DIVISOR: u64 = 2;
+const MEDIUM_DIVISOR: u64 = 32;
+/// A result that is further above the bound, in percent of it, gets a second attempt.
+const RETRY_PERCENT: u32 = 3;
 /// Shards that an effect lists as too hot.
 const TOO_HOT_MAX: usize = 20;
 
@@ -53,11 +58,12 @@ impl Snapshot {
     pub(super) fn is_unbalanced(&self) -> bool {
         let model = Model::new(self);
         let (bound, thresholds) = (Bound::of(&model), self.thresholds());
-        let goals = bound.goals(&model);
+        let (goals, harmless) = (bound.goals(&model), bound.harmless());
         let is_overloaded = |node: u32| {
             let (utilization, goal) = (model.broker(node).utilization(), goals[node as usize]);
             Resource::ALL.into_iter().any(|it| {
-                let limit = percent_of(goal[it], 100 + thresholds.tolerance_percent);
+                let goal = goal[it].max(harmless);
+                let limit = percent_of(goal, 100 + thresholds.tolerance_percent);
                 utilization[it] > limit.max(thresholds.idle)
             })
         };
@@ -137,8 +143,7 @@ impl Snapshot {
         model.restore_spread();
         model.steps = 0;
         let bound = Bound::of(&model);
-        place_large(&mut model, &bound);
-        shed(&mut model, &bound, usize::MAX);
+        minimize_peak(&mut model, &bound, usize::MAX);
         Ok(effect(&Model::new(self), &model, &bound))
     }
 
@@ -223,17 +228,34 @@ impl Snapshot {
 fn balance(model: &mut Model<'_>, bound: &Bound, thresholds: Thresholds) -> bool {
     let before = model.peaks();
     let underused = underused(model, bound, thresholds);
-    place_large(model, bound);
-    shed(model, bound, MOVES_MAX);
+    minimize_peak(model, bound, MOVES_MAX);
     let after = model.peaks();
     let margin = |utilization: u64| percent_of(utilization, thresholds.tolerance_percent) / 2;
     // The brokers are compared by rank, because a shard that is too hot may keep the highest one where it is.
     let mut ranks = before.iter().zip(&after);
-    let relieves = ranks.any(|(old, new)| *old >= thresholds.idle && new + margin(*old) < *old);
+    let floor = thresholds.idle.max(bound.harmless());
+    let relieves = ranks.any(|(old, new)| *old >= floor && new + margin(*old) < *old);
     let employs = underused.into_iter().any(|(node, old)| {
         model.broker(node).utilization().peak() > old + margin(bound.levels[node as usize])
     });
     (relieves || employs) && after.first() <= before.first()
+}
+
+/// Lowers the highest utilization with at most about `steps_max` changes.
+fn minimize_peak(model: &mut Model<'_>, bound: &Bound, steps_max: usize) {
+    let peak = |model: &Model<'_>| model.peaks().first().copied().unwrap_or(0);
+    place_large(model, bound, LARGE_DIVISOR);
+    shed(model, bound, steps_max);
+    if model.steps >= steps_max || peak(model) <= percent_of(bound.peak, 100 + RETRY_PERCENT) {
+        return;
+    }
+    // A medium replica may be stuck beside a large one, because no broker has room for it yet.
+    let mut retry = model.clone();
+    place_large(&mut retry, bound, MEDIUM_DIVISOR);
+    shed(&mut retry, bound, steps_max);
+    if percent_of(peak(&retry), 101) < peak(model) {
+        *model = retry;
+    }
 }
 
 /// The brokers that are nearly unused in a cluster that is not idle, each with its highest utilization.

@@ -55,9 +55,9 @@ struct Overload {
 struct Shedder<'m, 'a> {
     model: &'m mut Model<'a>,
     goals: Vec<Resources>,
-    /// See [`Bound::copy_threshold`].
-    copy_threshold: u64,
-    /// The brokers that were nearly unused, such as new ones. They get copies below that threshold too.
+    /// See [`Bound::harmless`].
+    harmless: u64,
+    /// The brokers that were nearly unused, such as new ones. They get copies from brokers below that too.
     underused: Vec<u32>,
     steps_max: usize,
     /// Where the search for targets resumes, so that all brokers of a large cluster get their turn.
@@ -74,7 +74,7 @@ pub(super) fn shed(model: &mut Model<'_>, bound: &Bound, steps_max: usize) {
     let mut shedder = Shedder {
         model,
         goals,
-        copy_threshold: bound.copy_threshold(),
+        harmless: bound.harmless(),
         underused,
         steps_max,
         cursor: 0,
@@ -114,7 +114,7 @@ impl Shedder<'_, '_> {
     fn excess(&self, overload: Overload, pass: Pass) -> u64 {
         let goal = self.goals[overload.node as usize][overload.resource];
         let threshold = if pass.copies && self.underused.is_empty() {
-            self.copy_threshold
+            self.harmless
         } else {
             0
         };
@@ -201,7 +201,7 @@ impl Shedder<'_, '_> {
             to,
             is_transfer: false,
         });
-        let is_urgent = !pass.copies || self.utilization(overload) > self.copy_threshold;
+        let is_urgent = !pass.copies || self.utilization(overload) > self.harmless;
         let worthwhile = shifts.filter(|shift| is_urgent || self.underused.contains(&shift.to));
         let allowed = worthwhile.filter(|shift| self.model.allows(*shift));
         let rated = allowed.filter_map(|shift| Some((self.rate(shift, overload, pass)?, shift)));

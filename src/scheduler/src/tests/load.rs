@@ -52,6 +52,37 @@ fn change_settings(fleet: &mut Fleet, change: LoadSettingsChange) {
 }
 
 #[test]
+fn a_medium_shard_leaves_the_broker_of_the_hottest() {
+    let mut fleet = brokers(6);
+    fleet.add_group(GroupOptions::default(), &[log_load(0, MB); 600]);
+    // No broker has room for the second of these until it has passed on some small shards.
+    let mut hot = [46_000, 12_000].into_iter();
+    for (id, load) in &mut fleet.loads {
+        let shard = fleet.state.shard(*id).expect("a shard");
+        load.leader.requests = match shard.is_led_by(FIRST) {
+            true => hot.next().unwrap_or(0),
+            false => 480,
+        };
+    }
+    fleet.run(60);
+    assert!(fleet.peak() <= 520, "{:?}", fleet.utilization());
+}
+
+#[test]
+fn noise_causes_no_move_while_one_shard_sets_the_bound() {
+    let mut fleet = brokers(18);
+    let mut shares = zipf(600, 1.0);
+    fleet.random.shuffle(&mut shares);
+    let loads = shares.iter().map(|it| log_load((it * 180e6) as u64, MB));
+    fleet.add_group(GroupOptions::default(), &loads.collect::<Vec<_>>());
+    fleet.noise_percent = 10;
+    fleet.run(120);
+    assert!(!std::mem::take(&mut fleet.moved).is_empty());
+    fleet.run(900);
+    assert_eq!(fleet.moved.len(), 0);
+}
+
+#[test]
 fn skewed_load_ends_near_the_bound_as_predicted() {
     let mut fleet = skewed();
     let before = fleet.peak();
