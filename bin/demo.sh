@@ -68,7 +68,10 @@ start() {
     for index in "${!racks[@]}"; do
         start_broker "$((index + 1))" "${racks[$index]}"
     done
-    "$broker" create --group "$group" --shards "${SHARDS:-1000}" --brokers "${#racks[@]}"
+    # About 12 MiB of records, so that moving replicas can relieve a full disk.
+    local shards=${SHARDS:-1000}
+    "$broker" create --group "$group" --shards "$shards" --brokers "${#racks[@]}" \
+        --prefill-kib "$((shards > 48 ? 12288 / shards : 255))"
     cat <<END
 
 Three placement centers and ${#racks[@]} brokers are running. Write records, most of them to a few shards, and

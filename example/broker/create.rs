@@ -1,12 +1,22 @@
 //! Creates a shard group once enough brokers are serving.
 
-use anyhow::{Context, Result};
-use placement_client::cluster::{ClusterName, ClusterView, Layout, NodeState, Policy};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use placement_client::cluster::{ClusterName, ClusterView, Layout, NodeState, Policy, ShardId};
 use placement_client::{Client, Code, Error};
-use tokio::time::sleep;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use crate::client::shards;
 use crate::report::CALL_TIMEOUT;
+use crate::wire::{Operation, Produce, Produced};
+
+/// Number of shards prefilled concurrently.
+const WRITERS: usize = 64;
+/// Maximum duration of a prefill.
+const PREFILL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits until `brokers` brokers are serving, then creates the group. An existing group is left unchanged.
 pub async fn create(
@@ -15,7 +25,7 @@ pub async fn create(
     group: &str,
     count: u32,
     brokers: usize,
-) -> Result<()> {
+) -> Result<ClusterView> {
     let mut view = center.follow(cluster.clone());
     let serves = |layout: &Layout| {
         let nodes = layout.nodes.values();
@@ -43,9 +53,48 @@ pub async fn create(
         sleep(CALL_TIMEOUT / 10).await;
     }
     // Return only when the group is usable.
-    wait_for_shards(&view, group).await
+    shards(&view, group).await?;
+    Ok(view)
 }
 
-async fn wait_for_shards(view: &ClusterView, group: &str) -> Result<()> {
-    shards(view, group).await.map(drop)
+/// Writes one record of `kib` KiB to each shard, unless that is 0.
+pub async fn prefill(view: &ClusterView, group: &str, kib: u8) -> Result<()> {
+    if kib == 0 {
+        return Ok(());
+    }
+    let value = Bytes::from(vec![0; usize::from(kib) << 10]);
+    let (shards, mut writers) = (shards(view, group).await?, JoinSet::new());
+    for part in shards.chunks(shards.len().div_ceil(WRITERS)) {
+        let writing = write(
+            crate::client::Client::new(view),
+            part.to_vec(),
+            value.clone(),
+        );
+        writers.spawn(timeout(PREFILL_TIMEOUT, writing));
+    }
+    let mut written = writers.join_all().await.into_iter();
+    ensure!(
+        written.all(|it| it.is_ok()),
+        "some shards accept no records"
+    );
+    Ok(())
+}
+
+/// Writes a record to each shard, and retries until it is acknowledged.
+async fn write(mut client: crate::client::Client, shards: Vec<ShardId>, value: Bytes) {
+    for shard in shards {
+        let produce = || {
+            Operation::Produce(Produce {
+                shard,
+                value: value.clone(),
+            })
+        };
+        while !client
+            .call::<Produced>(shard, produce())
+            .await
+            .is_ok_and(|it| it.rejection.is_empty())
+        {
+            sleep(CALL_TIMEOUT / 100).await;
+        }
+    }
 }

@@ -64,6 +64,9 @@ enum Command {
         /// Wait until this many brokers are serving, so that the shards spread over all of them.
         #[arg(long, default_value_t = 3)]
         brokers: usize,
+        /// Then write one record of this size to each shard.
+        #[arg(long, default_value_t = 0)]
+        prefill_kib: u8,
     },
     /// Write records to a group and save the acknowledged ones to a file.
     Load {
@@ -113,7 +116,11 @@ async fn main() -> Result<()> {
             group,
             shards,
             brokers,
-        } => create::create(&center, cluster, &group, shards, brokers).await,
+            prefill_kib,
+        } => {
+            let view = create::create(&center, cluster, &group, shards, brokers).await?;
+            create::prefill(&view, &group, prefill_kib).await
+        }
         Command::Load {
             group,
             shape,
