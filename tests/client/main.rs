@@ -7,6 +7,7 @@ mod fleet;
 mod health;
 mod keys;
 mod locks;
+mod scheduling;
 mod watches;
 
 use std::time::Duration;

@@ -1,0 +1,134 @@
+//! The scheduling API of the client: the stream of assignments, rules and load reports.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use harness::{Server, wait};
+use placement_client::Client;
+use placement_client::broker::{Assignment, Broker, LoadReport, OwnedShard};
+use placement_client::cluster::{
+    LoadSettings, NodeState, Policy, Resources, Rules, ShardId, is_assignment_group,
+};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::brokers::{name, registration, serving};
+use crate::{DEADLINE, client};
+
+fn on_rack(node: u32) -> Rules {
+    Rules {
+        require: vec![format!("rack=r{node}")],
+        ..Rules::default()
+    }
+}
+
+/// A serving broker whose assignments are read in the background.
+struct Worker {
+    broker: Broker,
+    events: mpsc::Receiver<Assignment>,
+}
+
+impl Worker {
+    async fn start(client: &Client, node: u32) -> Result<Worker> {
+        let broker = client.register(&registration(node)?, |_| {}).await?;
+        let (mut assignments, (sender, events)) = (broker.assignments()?, mpsc::channel(8));
+        tokio::spawn(async move {
+            while let Ok(assignment) = assignments.next().await
+                && sender.send(assignment).await.is_ok()
+            {}
+        });
+        let serves = || broker.state() == NodeState::Serving;
+        wait::until_async("the worker serves", DEADLINE, serves).await?;
+        Ok(Worker { broker, events })
+    }
+
+    async fn next(&mut self) -> Result<Assignment> {
+        timeout(DEADLINE, self.events.recv())
+            .await?
+            .context("the stream has ended")
+    }
+
+    async fn started(&mut self) -> Result<OwnedShard> {
+        match self.next().await? {
+            Assignment::Start(shard) => Ok(shard),
+            Assignment::Stop(shard) => bail!("shard {} stops instead", shard.number()),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_owner_starts_only_after_the_last_has_stopped() -> Result<()> {
+    let server = Server::center()?;
+    let client = client([server.url()])?;
+    let mut old = Worker::start(&client, 1).await?;
+    let mut new = Worker::start(&client, 2).await?;
+    let group = client
+        .create_assignment_group(&name(), "jobs", 1, on_rack(1))
+        .await?;
+    ensure!(is_assignment_group(&group));
+    let before = old.started().await?;
+    ensure!(before.is_held() && before.group() == "jobs");
+
+    client.set_rules(&name(), "jobs", on_rack(2)).await?;
+    ensure!(client.rules(&name(), "jobs").await? == on_rack(2));
+    let Assignment::Stop(stopping) = old.next().await? else {
+        bail!("the shard starts twice");
+    };
+    let early = timeout(Duration::from_millis(500), new.next()).await;
+    ensure!(early.is_err(), "the next owner did not wait");
+
+    drop(stopping);
+    let after = new.started().await?;
+    ensure!(after.epoch() > before.epoch() && after.is_held() && !before.is_held());
+    ensure!(old.broker.lease().holds(), "the handover took a fence");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reported_load_reaches_the_center_and_follows_changes() -> Result<()> {
+    let disk = |disk_bytes| Resources {
+        disk_bytes,
+        ..Resources::default()
+    };
+    let server = Server::center()?;
+    let client = client([server.url()])?;
+    let (broker, _view) = serving(&client, 1).await?;
+    let policy = Policy {
+        replicas: 1,
+        ..Policy::default()
+    };
+    let group = client
+        .create_group_with_rules(&name(), "orders", policy, 2, on_rack(1))
+        .await?;
+    ensure!(!is_assignment_group(&group));
+    let settings = LoadSettings {
+        report_interval_ms: Some(100),
+        ..LoadSettings::default()
+    };
+    client.set_load_settings(&name(), settings).await?;
+
+    let (mut reporter, mut report) = (broker.load_reporter(), LoadReport::new(disk(1_000)));
+    // The second round changes one shard, so its reports are partial.
+    for (number, size) in [(0, 100), (1, 300)] {
+        let shard = ShardId {
+            group: group.id,
+            number,
+        };
+        report.shards.insert(shard, disk(size));
+        report.disk_used_bytes += size;
+        let shown = async {
+            loop {
+                reporter.send(&report).await?;
+                let load = client.load(&name()).await?;
+                let hottest = load.hottest.first().and_then(|it| it.shard);
+                if hottest == Some(shard) && load.peak_permille == report.disk_used_bytes {
+                    return anyhow::Ok(());
+                }
+                wait::back_off().await;
+            }
+        };
+        timeout(DEADLINE, shown).await??;
+    }
+    ensure!(reporter.interval() == Duration::from_millis(100));
+    Ok(())
+}
