@@ -1,7 +1,7 @@
 //! Load balancing in simulated time: the utilization that it reaches, its stability, and the time to plan. Prints
 //! Markdown tables. Everything but the planning time is the same on every machine.
 //!
-//! `cargo bench --bench load` takes a few minutes.
+//! `cargo bench --bench load` takes about a minute.
 
 #[path = "../src/scheduler/src/tests/fleet.rs"]
 #[allow(dead_code, reason = "the scheduler's tests use the rest")]
@@ -159,7 +159,7 @@ fn stability(scenario: Scenario) {
     fleet.run(HOUR / 2);
     let first = fleet.moved.iter().find(|it| it.copied.is_none());
     println!(
-        "| {} | {steady} | {} | {} | {} | {} | {} | {} |",
+        "| {} | {steady} | {} | {} | {} | {} | {} |",
         scenario.name(),
         first.map_or("none".to_owned(), |it| format!(
             "{} s",
@@ -168,7 +168,6 @@ fn stability(scenario: Scenario) {
         percent(peak),
         percent(soon),
         percent(fleet.peak()),
-        percent(fleet.sample().summary().lower_bound_permille),
         fleet.returns(),
     );
 }
@@ -238,7 +237,7 @@ fn main() {
     table(
         "stability",
         "10 % noise | moves in an hour | first transfer after the shift | utilization at the shift | after 60 s | \
-         after 30 min | lower bound | moves back",
+         after 30 min | moves back",
         stability,
     );
     table(
