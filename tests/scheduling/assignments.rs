@@ -221,6 +221,8 @@ fn a_shard_has_one_owner_through_kills_pauses_and_partitions() -> Result<()> {
 #[test]
 fn drain_shutdown_and_rebalance_hand_shards_over() -> Result<()> {
     let mut rig = Rig::start()?;
+    let health = ctl(&rig.center, 1, "cluster health")?;
+    ensure!(health.contains("; 0 shards would be without"), "{health}");
     ctl(&rig.center, 1, "node drain 1 --wait")?;
     rig.await_work(now(), 1)?;
 

@@ -15,12 +15,15 @@ use axum::Json;
 use axum::extract::State;
 use http::Uri;
 use problems::Problem;
-use scheduler::entity::{ClusterId, Node, NodeId, NodeKey, Shard};
+use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
 use scheduler::planner::FailoverSimulator;
 use scheduler::{Intent, IntentState, ShardCounts};
 use serde::Serialize;
 use state::placement::Scan;
 use utoipa::ToSchema;
+
+/// Brokers that the forecast compares as the next owner of an assignment shard.
+const SUCCESSORS_MAX: usize = 8;
 
 /// Shards scanned between yields; takes one or two milliseconds.
 const SCAN_BATCH: usize = 5_000;
@@ -98,8 +101,11 @@ impl Outages {
 
 /// Accumulates the effect of losing each broker during the shard scan.
 struct LossForecast {
+    cluster: ClusterId,
     nodes: Vec<NodeId>,
     losses: FailoverSimulator,
+    /// The last assignment group in the scan, and the positions of the brokers that may own its shards.
+    owners: (Option<GroupId>, Vec<u32>),
 }
 
 impl LossForecast {
@@ -113,17 +119,35 @@ impl LossForecast {
             (weight, state.node_load(node_key).leaders)
         });
         LossForecast {
+            cluster,
+            owners: (None, Vec::new()),
             losses: FailoverSimulator::new(weighed),
             nodes: state.nodes(cluster).map(|node| node.id).collect(),
         }
     }
 
-    fn count(&mut self, shard: &Shard) {
+    fn count(&mut self, state: &scheduler::State, id: ShardId, shard: &Shard) {
         let nodes = &self.nodes;
         // Brokers that registered after the scan began are ignored.
         let position = |node: NodeId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
         let leader = shard.leader.and_then(|leader| position(leader.node));
-        self.losses.count(leader, shard.isr().filter_map(position));
+        let options = state.options(id.group);
+        if !options.is_assignment() {
+            return self.losses.count(leader, shard.isr().filter_map(position));
+        }
+        if self.owners.0 != Some(id.group) {
+            let brokers = state.nodes(self.cluster);
+            let eligible =
+                brokers.filter(|it| it.may_receive() && options.rules.allows(&it.labels));
+            self.owners = (
+                Some(id.group),
+                eligible.filter_map(|it| position(it.id)).collect(),
+            );
+        }
+        let owners = &self.owners.1;
+        let turns = (id.number as usize..).take(owners.len().min(SUCCESSORS_MAX));
+        self.losses
+            .count(leader, turns.map(|turn| owners[turn % owners.len()]));
     }
 }
 
@@ -148,7 +172,7 @@ async fn health(
     let mut read = |state: &scheduler::State| {
         let mut checker = ProblemChecker::new(state, &down);
         scan.step(state, SCAN_BATCH, |id, shard| {
-            forecast.count(shard);
+            forecast.count(state, id, shard);
             crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
             if let Some(group) = state.group(id.group) {
                 counts.add(&down, shard, &group.policy);
