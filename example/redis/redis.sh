@@ -44,7 +44,7 @@ follow() {
     send "REPLICAOF ${PLACEMENT_LEADER%:*} ${PLACEMENT_LEADER##*:}"
 }
 
-# A replica of nobody keeps its data and refuses writes.
+# A disconnected replica keeps its data and refuses writes.
 stop() {
     send "REPLICAOF 127.0.0.1 0"
 }

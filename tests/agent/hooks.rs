@@ -106,7 +106,7 @@ fn agent_that_is_stuck_on_its_log_loses_its_shard() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.configure(SUPERVISED)?;
     for node in 1..=2 {
-        // Standard error is a pipe that nobody reads.
+        // Standard error is a pipe that is never read.
         let script = r#"mkfifo "log$1" && exec "$0" --node "$1" --data "data$1" 2<>"log$1""#;
         let mut agent = Command::new("sh");
         agent.args(["-c", script]).arg(binary::placement_agent()?);

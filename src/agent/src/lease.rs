@@ -13,7 +13,7 @@ const PARTS: u32 = 5;
 #[derive(Debug)]
 pub struct Lease {
     granted: LeadershipLease,
-    /// The latest end seen. The center elects nobody else before it, even if it has revoked the lease.
+    /// The latest end seen. The center elects no successor before it, even if it has revoked the lease.
     end: Cell<Instant>,
     /// The length of a lease. Falls gradually: a short one may be a late response, or a new setting of the center.
     length: Cell<Duration>,

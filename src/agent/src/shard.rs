@@ -211,7 +211,7 @@ impl Driver<'_> {
                 Err(Failure(format!("{name}: the program has stopped leading")))
             }
             (Goal::Follow(..) | Goal::Stop, Some(true)) => {
-                // No group has id 0, so this is a leadership that nobody has assigned.
+                // No group has id 0, so this is a leadership that the center never assigned.
                 self.slot.may_lead.set(Some(0));
                 Err(Failure(format!("{name}: the program leads, and must not")))
             }

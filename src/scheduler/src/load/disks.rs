@@ -71,7 +71,7 @@ impl Snapshot {
     /// The commands that record watermark crossings. `tenure` is how long this leader has collected reports.
     pub(super) fn watermark_changes(&self, tenure: Millis) -> Vec<Command> {
         let (layout, settings) = (&self.layout, self.settings());
-        let patience = FORGET_INTERVALS * settings.report_interval_ms;
+        let silence_max = FORGET_INTERVALS * settings.report_interval_ms;
         let brokers = layout
             .nodes
             .iter()
@@ -80,7 +80,7 @@ impl Snapshot {
         let changes = brokers.filter_map(|((node, broker), current)| {
             let watermark = match broker.reports {
                 Freshness::Fresh => broker.watermark(*current, settings),
-                _ if broker.silence.unwrap_or(tenure) > patience => Watermark::None,
+                _ if broker.silence.unwrap_or(tenure) > silence_max => Watermark::None,
                 _ => *current,
             };
             let (cluster, node) = (layout.cluster, node.id);
