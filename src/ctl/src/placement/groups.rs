@@ -7,7 +7,7 @@ use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::arguments::{Group, GroupCommand, Policy, Rules};
-use super::{ClusterApi, facts, listed, segment};
+use super::{ClusterApi, facts, listed_with, segment};
 
 /// Runs a `group` subcommand.
 pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
@@ -26,10 +26,9 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                     ("STRICTNESS", "/policy/strictness"),
                     ("PRIORITY", "/policy/priority"),
                     ("WRITABLE", "/health/writable"),
-                    ("MODE", "/mode"),
-                    ("RULES", "/rules"),
                 ];
-                listed(&groups["groups"], &columns)
+                let optional = [("MODE", "/mode"), ("RULES", "/rules")];
+                listed_with(&groups["groups"], &columns, &optional)
             })?;
             Ok(())
         }

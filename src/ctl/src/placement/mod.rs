@@ -187,6 +187,20 @@ pub fn listed(items: &Value, columns: &[(&str, &str)]) -> String {
     table(&titles, rows)
 }
 
+/// Like [`listed`], followed by those of the `optional` columns that are set in some item. Scripts that read the table
+/// see no new column until its feature is used.
+fn listed_with(items: &Value, columns: &[(&str, &str)], optional: &[(&str, &str)]) -> String {
+    let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
+    let is_used = |(_, pointer): &&(&str, &str)| {
+        let mut values = entries(items)
+            .iter()
+            .filter_map(|item| item.pointer(pointer));
+        values.any(is_set)
+    };
+    let shown = columns.iter().chain(optional.iter().filter(is_used));
+    listed(items, &shown.copied().collect::<Vec<_>>())
+}
+
 /// Formats a JSON object as a table of its fields.
 pub fn facts(item: &Value) -> String {
     let fields = item.as_object().into_iter().flatten();

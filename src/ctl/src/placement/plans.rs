@@ -9,7 +9,7 @@ use super::super::output::Output;
 use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
 use super::groups::word;
 use super::intents::Wait;
-use super::{ClusterApi, cell, entries, listed, load};
+use super::{ClusterApi, cell, entries, listed, listed_with, load};
 
 /// Runs an `operator` subcommand.
 pub fn operators(
@@ -60,9 +60,8 @@ pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) ->
                     ("STATE", "/state"),
                     ("MOVES LEFT", "/moves_left"),
                     ("AT LEAST", "/lower_bound"),
-                    ("BY LOAD", "/by_load"),
                 ];
-                listed(&plans["plans"], &columns)
+                listed_with(&plans["plans"], &columns, &[("BY LOAD", "/by_load")])
             })?;
             Ok(())
         }
