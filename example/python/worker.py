@@ -115,7 +115,8 @@ class Worker:
             for (group_id, number), epoch in self.owned.items():
                 group, started = self.groups.get(group_id), now()
                 if group and group.policy.min_isr == 0 and started < self.lease_end:
-                    print(f"{started:.6f} {group.name}/{number} {epoch} {self.session.node}", flush=True)
+                    # One write, so that the lines of workers that share a file cannot interleave.
+                    print(f"{started:.6f} {group.name}/{number} {epoch} {self.session.node}\n", end="", flush=True)
             await asyncio.sleep(0.1)
 
     async def hand_over(self, stopping: asyncio.Event) -> None:
