@@ -25,6 +25,7 @@ fn all_pages_and_actions_work() -> Result<()> {
     actions::check_moves(&browser, &fixture)?;
     actions::check_groups(&browser, &fixture)?;
     actions::check_load(&browser, &fixture)?;
+    actions::check_plan_load(&browser)?;
     actions::check_settings(&browser, &fixture)?;
     actions::check_coordination(&browser, &fixture)?;
     actions::check_data(&browser, &fixture)?;

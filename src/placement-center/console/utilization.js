@@ -64,17 +64,17 @@ export function loadEffect(effect) {
     if (!effect) return [];
     const { before_permille: before, after_permille: after, lower_bound_permille: bound, nodes } = effect;
     const measured = RESOURCES.filter(({ key }) => nodes.some(({ capacity }) => capacity[key] > 0));
-    const columns = measured.flatMap((resource) =>
-        /** @type {const} */ (['before', 'after']).map((when) => ({
-            name: `${resource.name} ${when}`,
-            align: 'number',
-            cell: (/** @type {NodeEffect} */ row) => heat(resource, row[when], row.capacity),
-        })),
-    );
+    const columns = measured.map((resource) => ({
+        name: resource.name,
+        align: 'number',
+        cell: (/** @type {NodeEffect} */ { before: now, after: then, capacity }) =>
+            h('span', { class: 'heat-change' }, heat(resource, now, capacity), '→', heat(resource, then, capacity)),
+    }));
     const name = (/** @type {NodeEffect} */ { node }) => (node === null ? 'New broker' : broker(node));
+    const copied = bytes(effect.bytes_moved);
     const summary = `The highest utilization goes from ${percent(before)} to ${percent(after)}`;
     return [
-        h('p', null, `${summary}; the lower bound is ${percent(bound)}. ${bytes(effect.bytes_moved)} are copied.`),
+        h('p', null, `${summary}; the lower bound is ${percent(bound)}. Data to copy: ${copied}.`),
         effect.too_hot.map((hot) => notice('warn', h('p', null, shard(hot), ' is too hot for any broker.'))),
         table({
             label: 'Utilization before and after',

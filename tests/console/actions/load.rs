@@ -18,11 +18,7 @@ pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {
     skewed["nodes"][0]["used"]["disk"] = json!(930);
     skewed["nodes"][0]["watermark"] = json!("high");
     browser.go("load")?;
-    browser.intercept(
-        &format!("GET {FLEET}/load").replace(':', "%3A"),
-        "200",
-        &skewed,
-    )?;
+    browser.intercept(&request("load"), "200", &skewed)?;
     browser.sees(&["93 %", "above high watermark"])?;
     browser.has(".heat-5")?;
     browser.screenshot("load-skewed")?;
@@ -67,6 +63,35 @@ pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {
     );
     fixture.delete(&jobs)?;
     browser.ensure_no_errors(None)
+}
+
+/// Shows the load before and after a plan.
+pub fn check_plan_load(browser: &Browser) -> Result<()> {
+    let nodes = json!([{
+        "node": 1,
+        "capacity": { "disk": 100, "bytes_in": 100, "bytes_out": 100, "requests": 100 },
+        "before": { "disk": 10, "bytes_in": 20, "bytes_out": 30, "requests": 87 },
+        "after": { "disk": 10, "bytes_in": 20, "bytes_out": 30, "requests": 44 },
+    }]);
+    let plan = json!({
+        "id": 999, "state": "done", "moves": [], "moves_left": 0,
+        "load": {
+            "before_permille": 870, "after_permille": 440, "lower_bound_permille": 430,
+            "bytes_moved": 2048, "too_hot": ["orders/7"], "nodes": nodes,
+        },
+    });
+    browser.intercept(&request("plans/999"), "200", &plan)?;
+    browser.go("moves?plan=999")?;
+    browser.sees(&["from 87 % to 44 %", "2.0 KiB", "is too hot"])?;
+    browser.screenshot("plan-load")?;
+    browser.go("groups")?;
+    browser.sees(&["New assignment group"])?;
+    browser.stop_intercepting()
+}
+
+/// The console's GET request for a path under the broker cluster.
+fn request(path: &str) -> String {
+    format!("GET {FLEET}/{path}").replace(':', "%3A")
 }
 
 /// A new tab shows the time before it was opened.

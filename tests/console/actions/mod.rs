@@ -14,6 +14,6 @@ pub use brokers::{check_brokers, check_moves};
 pub use coordination::check_coordination;
 pub use data::check_data;
 pub use groups::check_groups;
-pub use load::{check_history, check_load};
+pub use load::{check_history, check_load, check_plan_load};
 pub use loss::check_loss;
 pub use settings::check_settings;
