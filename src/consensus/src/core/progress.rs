@@ -4,6 +4,9 @@ use super::{Core, Role};
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 
+/// A member answers a heartbeat at every tick. One that has missed more than this many may have just failed.
+const RESPONSIVE_SILENT_TICKS_MAX: u64 = 2;
+
 /// How the leader replicates to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replication {
@@ -57,14 +60,21 @@ impl Core {
         self.heard.get(&node_id).map(|heard| self.ticks - heard)
     }
 
+    /// Whether a member has answered the latest heartbeats.
+    pub(crate) fn is_responsive(&self, node_id: u64) -> bool {
+        self.silent_ticks(node_id)
+            .is_some_and(|ticks| ticks <= RESPONSIVE_SILENT_TICKS_MAX)
+    }
+
     /// Reports that messages to a member are being lost. The leader stops pipelining until it responds again.
     pub fn unreachable(&mut self, node_id: u64) {
         self.raw.report_unreachable(node_id);
         self.settle();
     }
 
-    /// The best leadership transfer target: among the voters that responded within an election timeout, the one with
-    /// the longest log, then the lowest ID. `None` if there is none or this member is not the leader.
+    /// The best leadership transfer target: among the voters that responded within an election timeout, one that
+    /// answers the latest heartbeats, then the one with the longest log, then the lowest ID. `None` if there is none or
+    /// this member is not the leader.
     pub fn successor(&self) -> Option<u64> {
         let is_reachable = |peer: &PeerProgress| {
             let timeout = self.config.election_ticks as u64;
@@ -72,7 +82,13 @@ impl Core {
             is_voter && peer.silent_ticks.is_some_and(|ticks| ticks < timeout)
         };
         let present = self.progress().into_iter().filter(is_reachable);
-        let best = present.max_by_key(|peer| (peer.matched, std::cmp::Reverse(peer.node_id)));
+        let best = present.max_by_key(|peer| {
+            (
+                self.is_responsive(peer.node_id),
+                peer.matched,
+                std::cmp::Reverse(peer.node_id),
+            )
+        });
         best.map(|peer| peer.node_id)
     }
 

@@ -16,6 +16,8 @@ struct Change {
 
 struct Transfer {
     to: u64,
+    /// No caller named the target, so any other voter will do.
+    is_target_open: bool,
     ticks_left: u32,
     reply_txs: Vec<TransferTx>,
 }
@@ -93,6 +95,7 @@ impl Controls {
         to: Option<u64>,
         reply_tx: Option<TransferTx>,
     ) {
+        let is_target_open = to.is_none();
         let error = match to.or_else(|| core.successor()) {
             _ if core.role() != Role::Leader => TransferError::NotLeader {
                 leader: core.leader(),
@@ -100,6 +103,7 @@ impl Controls {
             None => TransferError::NoSuccessor,
             Some(to) => {
                 if let Some(transfer) = self.transfer.as_mut().filter(|same| same.to == to) {
+                    transfer.is_target_open &= is_target_open;
                     transfer.reply_txs.extend(reply_tx);
                     return;
                 }
@@ -109,6 +113,7 @@ impl Controls {
                     });
                     self.transfer = Some(Transfer {
                         to,
+                        is_target_open,
                         ticks_left: self.transfer_ticks_max,
                         reply_txs: reply_tx.into_iter().collect(),
                     });
@@ -164,6 +169,9 @@ impl Controls {
         if let Some(leader) = leader
             && leader != node_id
         {
+            if let Some(transfer) = self.transfer.as_mut().filter(|open| open.is_target_open) {
+                transfer.to = leader;
+            }
             self.end_transfer(|reply_tx, to| {
                 let another = Err(TransferError::Another(leader));
                 let _ = reply_tx.send(if leader == to { Ok(to) } else { another });
@@ -171,8 +179,17 @@ impl Controls {
         }
     }
 
-    pub(super) fn tick(&mut self, leads: bool) {
+    pub(super) fn tick(&mut self, core: &mut Core) {
+        let leads = core.role() == Role::Leader;
         if let Some(transfer) = &mut self.transfer {
+            // The target may have failed just before it was chosen. Writes wait meanwhile, so do not wait for it.
+            if transfer.is_target_open
+                && !core.is_responsive(transfer.to)
+                && let Some(next) = core.successor().filter(|next| core.is_responsive(*next))
+                && core.transfer(next)
+            {
+                transfer.to = next;
+            }
             transfer.ticks_left = transfer.ticks_left.saturating_sub(1);
             if transfer.ticks_left == 0 {
                 self.end_transfer(|reply_tx, to| {

@@ -356,7 +356,7 @@ impl<R: Send + 'static> Driver<R> {
         self.snapshots.tick(&self.core);
         self.rejections.tick();
         self.readers.tick();
-        self.controls.tick(self.role == Role::Leader);
+        self.controls.tick(&mut self.core);
         self.progress = self.core.progress();
         if self.role != Role::Leader {
             self.pending.tick(self.unresolved_ticks_max, self.leader);

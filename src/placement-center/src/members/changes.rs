@@ -59,9 +59,13 @@ impl Cluster {
             Ok(Err(ChangeError::Refused(ChangeRefused::NotLeader { .. })))
             | Ok(Err(ChangeError::Superseded { .. })) => Ok(Some(Response::NotLeader)),
             Ok(Err(ChangeError::Refused(ChangeRefused::Leads))) => {
-                // Leadership is being transferred; the new leader can make the change.
-                let _ = timeout_at(deadline, self.handle.leader_changed()).await;
-                Ok(Some(Response::NotLeader))
+                // The next leader makes the change. After a failed transfer the caller's retry starts another.
+                match timeout_at(deadline, self.handle.transfer_leader(None)).await {
+                    Ok(Err(error @ TransferError::NoSuccessor)) => Err(AdminError::QuorumAtRisk(
+                        format!("the leader cannot transfer leadership: {error}"),
+                    )),
+                    _ => Ok(Some(Response::NotLeader)),
+                }
             }
             Ok(Err(ChangeError::Refused(ChangeRefused::Pending)))
             | Ok(Err(ChangeError::Overloaded)) => Err(AdminError::Busy),

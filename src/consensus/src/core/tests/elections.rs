@@ -18,6 +18,48 @@ fn sole_voter_becomes_leader_immediately() {
     assert!(member.core.reads_locally());
 }
 
+/// With the default tick of 100 ms, writes resume within 1.2 s of the leader's failure.
+#[test]
+fn writes_resume_two_ticks_after_the_election_timeout() {
+    for voters in [&[1, 2, 3][..], &[1, 2, 3, 4, 5]] {
+        let mut cluster = Cluster::new(voters);
+        cluster.elect(1);
+        let mut old = 1;
+        // The first candidate depends on the term.
+        for _ in 0..15 {
+            cluster.isolate(old);
+            for _ in 0..ELECTION_TICKS + 2 {
+                cluster.tick_all();
+                cluster.settle();
+            }
+            let leads = |id: &u64| cluster.members[id].core.role() == Role::Leader;
+            let new = voters.iter().copied().filter(|id| *id != old).find(leads);
+            old = new.expect("another member leads");
+            assert_commits(&mut cluster, old);
+            cluster.dropped_links.clear();
+            for _ in 0..2 {
+                cluster.tick_all();
+                cluster.settle();
+            }
+        }
+    }
+}
+
+#[test]
+fn writes_resume_without_a_tick_after_a_transfer() {
+    let mut cluster = Cluster::led_by_one();
+    let successor = cluster.member(1).core.successor().expect("all respond");
+    assert!(cluster.member(1).core.transfer(successor));
+    cluster.settle();
+    assert_commits(&mut cluster, successor);
+}
+
+fn assert_commits(cluster: &mut Cluster, leader: u64) {
+    let position = cluster.member(leader).propose("write");
+    cluster.settle();
+    assert_eq!(cluster.member(leader).core.applied_index(), position.index);
+}
+
 #[test]
 fn same_inputs_produce_same_trace() {
     let run = || {
