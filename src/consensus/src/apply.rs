@@ -311,6 +311,12 @@ impl<S: StateMachine> EntryContext<'_, '_, S> {
         let mut commands = 0;
         for command in decoder {
             let command = command.map_err(undecodable)?;
+            let format = S::data_format(&command);
+            if format > storage::FORMAT_MIN {
+                self.batch
+                    .raise_format(format)
+                    .map_err(|source| FatalError::CommitState { index, source })?;
+            }
             let reply = self
                 .machine
                 .apply(context, command, self.batch)

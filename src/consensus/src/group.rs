@@ -282,6 +282,7 @@ fn spawn_threads<S: StateMachine>(
     let (stop_tx, stop_rx) = oneshot::channel();
     let writer = Writer {
         log: stores.log.clone(),
+        data_format: S::data_format,
         identity: Arc::clone(identity),
         shared: Arc::clone(shared),
         jobs_rx,

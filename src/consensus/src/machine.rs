@@ -22,6 +22,17 @@ pub trait StateMachine: Send + 'static {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Self::Reply, MachineError>;
 
+    /// The data format that a binary must support to apply `command` and to read the rows that it writes, at most
+    /// [`storage::FORMAT_MAX`]. A member raises its directory to that format before the command enters its log, and its
+    /// state before it applies the command; older releases then refuse the directory and its snapshots by name. Called
+    /// for every command, so it must be cheap. Propose such a command only once every member supports the format.
+    fn data_format(_command: &[u8]) -> u8
+    where
+        Self: Sized,
+    {
+        storage::FORMAT_MIN
+    }
+
     /// Called when a membership change takes effect. Must be deterministic, like `apply`. Only needed by a machine that
     /// keeps its own member list.
     ///

@@ -1,5 +1,5 @@
 //! The log writer thread: combines all queued jobs into one write and at most one sync. It enforces the durability
-//! order (log, then watermark, then the report) and knows nothing about Raft.
+//! order (data format, log, watermark, then the report) and knows nothing about Raft.
 
 use crate::apply::{Install, Work};
 use crate::clock::Stopwatch;
@@ -53,6 +53,8 @@ fn truncate(log: &LogStore, first: u64, boundary: &[u8], stamp: Bytes) -> storag
 /// State of the log writer thread.
 pub(crate) struct Writer<R> {
     pub(crate) log: LogStore,
+    /// [`StateMachine::data_format`](crate::StateMachine::data_format).
+    pub(crate) data_format: fn(&[u8]) -> u8,
     pub(crate) identity: Arc<Mutex<IdentityStore>>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) jobs_rx: Receiver<Job>,
@@ -125,6 +127,13 @@ impl<R> Writer<R> {
     fn write(&self, merged: MergedWrite) -> Result<(), FatalError> {
         if merged.is_empty() {
             return Ok(());
+        }
+        // Here and not only on apply: a follower stores entries long before it learns that they are committed.
+        let commands = merged.write.records.iter().flat_map(codec::commands);
+        if let Some(format) = commands.map(|command| (self.data_format)(&command)).max() {
+            self.log
+                .raise_format(format)
+                .map_err(FatalError::WriteLog)?;
         }
         let watch = Stopwatch::start();
         self.log

@@ -1,12 +1,11 @@
 //! `placement-ctl access`: shows, enables and disables authentication, and warns before brokers are locked out.
 
-use std::io::{self, BufRead, IsTerminal, Read, Write};
-
 use serde_json::{Value, json};
 
 use super::Error;
 use super::http::Client;
 use super::output::{Output, notify, table};
+use super::prompt::confirmed;
 use super::user::arguments::AccessCommand;
 use super::user::{list, segment};
 
@@ -18,9 +17,6 @@ const RUNNING: [&str; 3] = ["registered", "serving", "draining"];
 /// Roles that may send heartbeats.
 const BROKER_ROLES: [&str; 2] = ["broker", "root"];
 
-/// Longest reply that is read from the terminal.
-const REPLY_BYTES_MAX: u64 = 1024;
-
 /// Runs an `access` subcommand.
 pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<(), Error> {
     let set = |restricted| client.put(PATH, Some(&json!({ "restricted": restricted })));
@@ -29,8 +25,8 @@ pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<
         AccessCommand::Restrict { yes } => {
             if let Some(warning) = warning(client)? {
                 notify(&warning);
-                if !yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
-                    confirm()?;
+                if !yes && !confirmed("Restrict access anyway?")? {
+                    return Err(Error::Declined("access stays open"));
                 }
             }
             set(true)?
@@ -104,15 +100,4 @@ fn risk(node: &Value, users: &[Value]) -> Option<String> {
     let mut roles = list(&user["roles"]).iter().filter_map(Value::as_str);
     let is_allowed = roles.any(|role| BROKER_ROLES.contains(&role));
     (!is_allowed).then(|| format!("its user {name} lacks the role broker"))
-}
-
-fn confirm() -> Result<(), Error> {
-    write!(io::stderr(), "Restrict access anyway? [y/N] ")?;
-    let mut reply = String::new();
-    let mut input = io::stdin().lock().take(REPLY_BYTES_MAX);
-    input.read_line(&mut reply).map_err(Error::Terminal)?;
-    match reply.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Error::RestrictionDeclined),
-    }
 }

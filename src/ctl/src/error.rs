@@ -140,9 +140,9 @@ pub enum Error {
     /// The operator did not confirm the data loss.
     #[error("nothing was changed: confirm the data loss at the prompt, or pass --accept-loss")]
     LossNotAccepted,
-    /// The operator declined to restrict access.
-    #[error("access stays open")]
-    RestrictionDeclined,
+    /// The operator answered no; the text says what stays as it is.
+    #[error("{0}")]
+    Declined(&'static str),
     /// This many `doctor` checks failed.
     #[error("health checks failed: {0}")]
     ChecksFailed(usize),
@@ -329,7 +329,7 @@ impl Error {
             | Error::WhichCluster(_)
             | Error::Center(_)
             | Error::Quotes
-            | Error::RestrictionDeclined
+            | Error::Declined(_)
             | Error::NoJson(_)
             | Error::NotWatched(_) => USAGE,
             _ => FAILED,

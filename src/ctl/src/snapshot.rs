@@ -37,11 +37,13 @@ struct View {
     bytes: u64,
     cluster_id: String,
     sha256: String,
+    format: u8,
 }
 
 impl View {
     fn new(backup: &Verified) -> View {
         View {
+            format: backup.header.format,
             revision: backup.header.revision,
             keys: backup.header.keys,
             bytes: backup.length,

@@ -17,13 +17,13 @@ pub enum Error {
         path: PathBuf,
     },
     /// The directory has a format version that this binary does not support.
-    #[error("data directory {} has format {found}, this binary reads format {supported}", path.display())]
+    #[error("data directory {} has format {found}, this binary reads formats 1 to {supported}", path.display())]
     FormatUnknown {
         /// The data directory.
         path: PathBuf,
         /// The version in its FORMAT file.
         found: String,
-        /// The only version that this binary supports.
+        /// The newest version that this binary supports.
         supported: u32,
     },
     /// The path cannot serve as a data directory; nothing in it was changed.

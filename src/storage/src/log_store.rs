@@ -5,6 +5,7 @@ mod stamp;
 
 pub(crate) use stamp::Stamper;
 
+use crate::data_dir::FormatFile;
 use crate::engine::{Change, Changes, Durability, Engine, EngineView};
 use crate::{Error, Family, Order, Result};
 use bytes::Bytes;
@@ -54,6 +55,7 @@ pub struct LogStore {
 
 struct Shared {
     engine: Engine,
+    format: Arc<FormatFile>,
     /// Bounds of the log, updated after each write. They may be stale while a write replaces records, so `read` retries
     /// before reporting corruption.
     first: AtomicU64,
@@ -65,7 +67,11 @@ struct Shared {
 impl LogStore {
     /// Wraps an open engine and finds the log's bounds. Does not scan the log: a corrupt record is detected when it is
     /// read.
-    pub(crate) fn open(engine: Engine, stamper: Stamper) -> Result<LogStore> {
+    pub(crate) fn open(
+        engine: Engine,
+        stamper: Stamper,
+        format: Arc<FormatFile>,
+    ) -> Result<LogStore> {
         let latest = engine.latest();
         let first = match latest.get(META_FAMILY, FIRST_KEY)? {
             Some(sealed) => match unseal(FIRST_KEY, &sealed) {
@@ -87,11 +93,22 @@ impl LogStore {
         Ok(LogStore {
             shared: Arc::new(Shared {
                 engine,
+                format,
                 first: AtomicU64::new(first),
                 last: AtomicU64::new(last),
                 writing: Mutex::new(stamper),
             }),
         })
+    }
+
+    /// Raises the directory's data format durably, unless it is `format` or later already. Call this before writing a
+    /// record that needs that format. Fails with [`Error::FormatUnknown`] above [`FORMAT_MAX`](crate::FORMAT_MAX).
+    pub fn raise_format(&self, format: u8) -> Result<()> {
+        self.shared.format.raise(format)
+    }
+
+    pub(crate) fn format_file(&self) -> Arc<FormatFile> {
+        Arc::clone(&self.shared.format)
     }
 
     /// Lowest retained index; `last_index() + 1` when the log is empty.

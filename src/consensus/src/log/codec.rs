@@ -1,12 +1,14 @@
 //! Encoding of entries, hard state, membership and the log boundary. Uses the protobuf types of raft-rs, whose prost
 //! version differs from the rest of the product's.
 
+use crate::payload::Decoder;
 use bytes::Bytes;
 use raft::eraftpb::{
     ConfChange, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
     HardState,
 };
 use raft_prost::Message as _;
+use raft_prost::encoding::{self, DecodeContext};
 use storage::Record;
 
 /// Named value of the log store: term, vote, commit.
@@ -71,6 +73,34 @@ pub(crate) fn decode_entry(record: &Record) -> Result<Entry, CodecError> {
         return Err(CodecError::Unknown(entry.index));
     }
     Ok(entry)
+}
+
+/// The commands of an encoded entry, without copying them. None for a membership change or a malformed entry, which
+/// apply reports.
+pub(crate) fn commands(record: &Record) -> impl Iterator<Item = Bytes> + use<> {
+    let decoder = normal_data(record.payload.clone()).and_then(|data| Decoder::new(data).ok());
+    decoder.into_iter().flatten().flatten()
+}
+
+/// `Entry.data` of a normal entry. `Entry::decode` would copy it.
+fn normal_data(mut entry: Bytes) -> Option<Bytes> {
+    // Field numbers. The type is encoded first, and only if it is not `EntryNormal`.
+    const ENTRY_TYPE: u32 = 1;
+    const DATA: u32 = 4;
+    loop {
+        let context = DecodeContext::default();
+        match encoding::decode_key(&mut entry).ok()? {
+            (ENTRY_TYPE, _) => return None,
+            (DATA, wire_type) => {
+                let mut data = Bytes::new();
+                encoding::bytes::merge(wire_type, &mut data, &mut entry, context).ok()?;
+                return Some(data);
+            }
+            (field, wire_type) => {
+                encoding::skip_field(wire_type, field, &mut entry, context).ok()?
+            }
+        }
+    }
 }
 
 /// Whether raft-rs can process the entry. It panics on unknown enum values.

@@ -199,6 +199,7 @@ mod tests {
             figures: None,
             integrity: None,
             features: Vec::new(),
+            data_format: None,
             links: [(1, Some("grpc")), (2, Some("v1")), (3, None)]
                 .map(|(id, protocol)| LinkProtocol {
                     id,

@@ -1,4 +1,4 @@
-//! `Downgrade`. No older data format exists, so every target version is invalid and no downgrade is ever in progress.
+//! `Downgrade`. The data format is never lowered, so every target version is invalid and no downgrade is ever in progress.
 
 use crate::error::ServiceError;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;

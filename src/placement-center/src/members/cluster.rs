@@ -300,7 +300,10 @@ impl Cluster {
                 state::placement::SCHEDULING_FEATURE,
             ]
             .map(str::to_owned)
-            .into(),
+            .into_iter()
+            .chain((storage::FORMAT_MIN..=storage::FORMAT_MAX).map(state::machine::format_feature))
+            .collect(),
+            data_format: Some(self.state.directory_format()),
         }
     }
 

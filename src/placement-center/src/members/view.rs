@@ -142,6 +142,9 @@ pub struct NodeStatus {
     /// The optional log records that it can apply; an older version reports none.
     #[serde(default)]
     pub features: Vec<String>,
+    /// The data format of its directory, which a binary must support to open it; absent before version 0.3.0.
+    #[serde(default)]
+    pub data_format: Option<u8>,
     /// Its links to the other members; version 0.1.0 reports none.
     #[serde(default)]
     pub links: Vec<LinkProtocol>,

@@ -1,7 +1,7 @@
 //! The two commands that move revisions forward: the bump of a forced recovery, and the skip of an import. Each begins
 //! with a version byte that older versions reject, so that they stop instead of diverging.
 
-use super::{COMMAND_V1, Machine, Reply, decode, encode_compact};
+use super::{COMMAND_V1, Machine, Reply, decode, encode_compact, with_first_byte};
 use crate::bump::{Bump, raise_epochs};
 use crate::versioned;
 use crate::{auth, kv};
@@ -26,10 +26,6 @@ pub fn encode_skip(revision: i64) -> Bytes {
         physical: false,
     };
     with_first_byte(SKIP_V1, &encode_compact(request))
-}
-
-fn with_first_byte(first: u8, command: &[u8]) -> Bytes {
-    [&[first], &command[1..]].concat().into()
 }
 
 /// Encodes the bump of `--force-new-cluster`; `None` if it changes nothing.

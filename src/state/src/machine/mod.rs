@@ -3,12 +3,14 @@
 mod access;
 mod bump;
 mod clusters;
+mod format;
 mod integrity;
 mod leases;
 mod priority;
 mod reply;
 
 pub use bump::{SKIP_FEATURE, encode_bump, encode_skip};
+pub use format::{encode_raise_format, format_feature, with_format};
 pub use priority::{is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
@@ -24,8 +26,9 @@ use protocol::placement::internal::v1::{
 use std::sync::Arc;
 use storage::{Applied, ApplyBatch, Family, StateStore};
 
-/// First byte of every command. An unknown version stops the member, since guessing could make replicas diverge.
-const COMMAND_V1: u8 = 1;
+/// First byte of a command that every release can apply. An unknown one stops the member, since guessing could make
+/// replicas diverge.
+const COMMAND_V1: u8 = storage::FORMAT_MIN;
 
 /// The column families of all sub state machines, for opening the state store.
 pub const FAMILIES: &[Family] = &families();
@@ -220,6 +223,10 @@ impl StateMachine for Machine {
         })
     }
 
+    fn data_format(command: &[u8]) -> u8 {
+        format::declared(command).unwrap_or(storage::FORMAT_MIN)
+    }
+
     fn membership(
         &mut self,
         context: ApplyContext,
@@ -376,9 +383,13 @@ fn encode(command: command::Command) -> Bytes {
 
 fn encode_whole(command: &Command) -> Bytes {
     let mut out = Vec::with_capacity(1 + command.encoded_len());
-    out.put_u8(COMMAND_V1);
+    out.put_u8(command.command.as_ref().map_or(COMMAND_V1, format::of_kind));
     command.encode_raw(&mut out);
     out.into()
+}
+
+fn with_first_byte(first: u8, command: &[u8]) -> Bytes {
+    [&[first], &command[1..]].concat().into()
 }
 
 /// Makes an encoded put, delete or transaction conditional on a broker still serving under its registration.
@@ -418,10 +429,11 @@ struct CommandHeader {
 /// Decodes a command and its header. Keys and values share the memory of `bytes`.
 fn decode(mut bytes: Bytes) -> Result<(CommandHeader, command::Command), MachineError> {
     match bytes.first() {
-        Some(&COMMAND_V1) => {}
+        Some(_) if format::declared(&bytes).is_some() => {}
         Some(version) => {
             return Err(MachineError::Command(format!(
-                "unknown version {version}; this binary writes {COMMAND_V1}"
+                "unknown version {version}; this binary reads formats {COMMAND_V1} to {}",
+                storage::FORMAT_MAX
             )));
         }
         None => return Err(MachineError::Command("empty command".to_owned())),

@@ -107,7 +107,10 @@ fn unknown_command_is_fatal() {
     let good = encode_put(put("k", "v"));
     let cases: [(&str, Vec<u8>); 5] = [
         ("empty", vec![]),
-        ("another version", [&[2], &good[1..]].concat()),
+        (
+            "another version",
+            [&[storage::FORMAT_MAX + 1], &good[1..]].concat(),
+        ),
         ("cut off", good[..good.len() - 1].to_vec()),
         ("no kind", vec![COMMAND_V1]),
         ("an unknown kind", vec![COMMAND_V1, 0x7A, 0]),

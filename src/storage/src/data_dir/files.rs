@@ -5,12 +5,13 @@ mod inspect;
 mod relocate;
 
 use super::file_error;
-use super::format;
+use super::format::{self, FormatFile};
 use crate::{Error, Result};
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use std::sync::Arc;
 
 const LOCK_NAME: &str = "LOCK";
 /// Owner only: the data includes credentials and all clients' metadata.
@@ -33,17 +34,17 @@ const VOLUME_ENTRIES: [&str; 7] = [
 ];
 
 /// Validates, creates and locks the data directory at `path`. The returned file holds the lock.
-pub(super) fn prepare(path: &Path) -> Result<File> {
+pub(super) fn prepare(path: &Path) -> Result<(File, Arc<FormatFile>)> {
     if !check_existing(path)? {
         create_private_dir(path)?;
     }
     let lock = lock(path)?;
-    format::check_or_create(path)?;
+    let format = FormatFile::open(path)?;
     restrict_access(path)?;
-    Ok(lock)
+    Ok((lock, format))
 }
 
-/// Whether `path` exists. Refuses anything but an empty directory or a data directory of this format.
+/// Whether `path` exists. Refuses anything but an empty directory or a data directory of a known format.
 fn check_existing(path: &Path) -> Result<bool> {
     match fs::metadata(path) {
         Ok(metadata) if !metadata.is_dir() => Err(Error::PathRefused {

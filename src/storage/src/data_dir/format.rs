@@ -1,35 +1,98 @@
-//! The FORMAT file, which holds the directory's layout version. A binary must not touch a layout that it does not know,
-//! so an unknown version is an error that names both versions.
+//! The FORMAT file, which names the newest data format that the directory may hold. A binary must not touch data that
+//! it cannot read, so an unknown format is an error that names both.
+//!
+//! A directory starts at the first format, and is raised just before it receives a record of a later one. Until then an
+//! older release can open it.
 
 use super::file_error;
 use super::files::{create_durably, may_precede_format};
 use crate::{Error, Result};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The data format of a new directory, which every release reads.
+pub const FORMAT_MIN: u8 = 1;
+/// The newest data format that this binary reads.
+pub const FORMAT_MAX: u8 = 2;
 
 const NAME: &str = "FORMAT";
 const PREFIX: &str = "placement-center data format ";
-/// The only layout version that this binary supports.
-const VERSION: u32 = 1;
 /// Read limit for the file. No valid one is longer.
 const FILE_BYTES_MAX: u64 = 128;
 
-/// Refuses a directory of another format, and one with foreign contents. Changes nothing.
+/// The FORMAT file of a locked directory, shared by its log and its state.
+pub(crate) struct FormatFile {
+    /// `None` for a directory in memory.
+    directory: Option<PathBuf>,
+    format: AtomicU8,
+    /// Held while the file is replaced. Readers of `format` do not wait for that sync.
+    raising: Mutex<()>,
+}
+
+impl FormatFile {
+    /// Like [`check_contents`], but also writes the FORMAT file into a new directory.
+    pub(super) fn open(path: &Path) -> Result<Arc<FormatFile>> {
+        let format = match read(path)? {
+            Some(contents) => parse(path, &contents)?,
+            None => {
+                check_empty(path)?;
+                write(path, FORMAT_MIN)?;
+                FORMAT_MIN
+            }
+        };
+        Ok(FormatFile::new(Some(path.to_path_buf()), format))
+    }
+
+    pub(crate) fn in_memory() -> Arc<FormatFile> {
+        FormatFile::new(None, FORMAT_MIN)
+    }
+
+    fn new(directory: Option<PathBuf>, format: u8) -> Arc<FormatFile> {
+        Arc::new(FormatFile {
+            directory,
+            format: AtomicU8::new(format),
+            raising: Mutex::new(()),
+        })
+    }
+
+    pub(crate) fn format(&self) -> u8 {
+        self.format.load(Ordering::Acquire)
+    }
+
+    /// Raises the format durably, unless it is `format` or later already.
+    pub(crate) fn raise(&self, format: u8) -> Result<()> {
+        if format <= self.format() {
+            return Ok(());
+        }
+        if format > FORMAT_MAX {
+            let path = self.directory.as_deref().unwrap_or(Path::new("in memory"));
+            return Err(unknown(path, format.to_string()));
+        }
+        let _raising = self.raising.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(path) = self.directory.as_ref().filter(|_| format > self.format()) {
+            write(path, format)?;
+            log::warn!(
+                "raised the data directory {} to format {format}: a version that reads only older formats cannot open \
+                 it any more",
+                path.display()
+            );
+        }
+        self.format.fetch_max(format, Ordering::AcqRel);
+        Ok(())
+    }
+}
+
+/// Refuses a directory of an unknown format, and one with foreign contents. Changes nothing.
 pub(super) fn check_contents(path: &Path) -> Result<()> {
     match read(path)? {
-        Some(found) => check_version(path, &found),
+        Some(contents) => parse(path, &contents).map(drop),
         None => check_empty(path),
     }
 }
 
-/// Like [`check_contents`], but also writes the FORMAT file into a new directory.
-pub(super) fn check_or_create(path: &Path) -> Result<()> {
-    match read(path)? {
-        Some(found) => check_version(path, &found),
-        None => {
-            check_empty(path)?;
-            create_durably(&path.join(NAME), format!("{PREFIX}{VERSION}\n").as_bytes())
-        }
-    }
+fn write(path: &Path, format: u8) -> Result<()> {
+    create_durably(&path.join(NAME), format!("{PREFIX}{format}\n").as_bytes())
 }
 
 fn read(path: &Path) -> Result<Option<String>> {
@@ -47,22 +110,23 @@ fn read(path: &Path) -> Result<Option<String>> {
     Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-fn check_version(path: &Path, contents: &str) -> Result<()> {
+fn parse(path: &Path, contents: &str) -> Result<u8> {
     let found = contents
         .strip_suffix('\n')
-        .and_then(|line| line.strip_prefix(PREFIX));
-    match found {
-        Some(version) if version == VERSION.to_string() => Ok(()),
-        Some(version) if version.parse::<u32>().is_ok() => Err(unknown(path, version.to_owned())),
-        _ => Err(unknown(path, format!("{contents:?}"))),
-    }
+        .and_then(|line| line.strip_prefix(PREFIX))
+        .filter(|number| number.parse::<u32>().is_ok());
+    let Some(found) = found else {
+        return Err(unknown(path, format!("{contents:?}")));
+    };
+    let known = (FORMAT_MIN..=FORMAT_MAX).find(|format| format.to_string() == found);
+    known.ok_or_else(|| unknown(path, found.to_owned()))
 }
 
 fn unknown(path: &Path, found: String) -> Error {
     Error::FormatUnknown {
         path: path.to_path_buf(),
         found,
-        supported: VERSION,
+        supported: FORMAT_MAX.into(),
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! LOCK       held exclusively while a process uses the directory
-//! FORMAT     version of this layout
+//! FORMAT     the newest data format that the directory may hold (see `format`)
 //! identity   cluster, node, and the log watermark (see `identity`)
 //! raft/      the log; `raft/SYNCED` names its last synced write (see `log_store::stamp`)
 //! state/     the state; `state-N/` once a snapshot has replaced it, with N stored in the log
@@ -12,6 +12,8 @@ pub(crate) mod files;
 mod format;
 mod identity;
 
+pub(crate) use format::FormatFile;
+pub use format::{FORMAT_MAX, FORMAT_MIN};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use identity::fuzz_identity;
 pub use identity::{Identity, Watermark};
@@ -67,7 +69,7 @@ pub struct Stores {
 impl DataDir {
     /// Locks and opens the directory, creating whatever is missing. Creates nothing if the path is unusable.
     pub fn open(path: &Path, options: &OpenOptions) -> Result<(DataDir, Stores)> {
-        let lock = files::prepare(path)?;
+        let (lock, format) = files::prepare(path)?;
         let identity = IdentityFile::open(path)?;
         let cache = block_cache(options.block_cache_bytes);
         let state_dir = StateDir::disk(
@@ -80,7 +82,7 @@ impl DataDir {
         let log_path = path.join("raft");
         files::create_private_dir(&log_path)?;
         let (engine, stamper) = Stamper::open_disk(&log_path, &cache)?;
-        let log = LogStore::open(engine, stamper)?;
+        let log = LogStore::open(engine, stamper, format)?;
         let stores = Stores::open(log, state_dir, options.state_families)?;
         let directory = DataDir {
             identity,
@@ -103,7 +105,7 @@ impl DataDir {
         let identity = IdentityFile::open_memory(identity)?;
         let engine = log(LOG_FAMILIES);
         let stamper = Stamper::open_memory(&engine, state_dir.marker())?;
-        let log = LogStore::open(engine, stamper)?;
+        let log = LogStore::open(engine, stamper, FormatFile::in_memory())?;
         let stores = Stores::open(log, StateDir::memory(state_dir), state_families)?;
         let directory = DataDir {
             identity,
@@ -132,8 +134,13 @@ impl Stores {
         );
         let families = [state_families, &[APPLIED_FAMILY]].concat();
         let generation = log.state_generation()?;
-        let (state, writer, conf_state) =
-            StateStore::open(state_dir, generation, &families, state_families)?;
+        let (state, writer, conf_state) = StateStore::open(
+            state_dir,
+            generation,
+            &families,
+            state_families,
+            log.format_file(),
+        )?;
         Ok(Stores {
             log,
             state,

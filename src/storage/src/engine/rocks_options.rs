@@ -19,8 +19,13 @@ pub(crate) enum Profile {
     },
 }
 
-/// Also the size of a WAL file. All WAL files are preallocated on open, which takes a moment.
-pub(super) const LOG_WRITE_BUFFER_BYTES: usize = 16 << 20;
+/// Also the size of a WAL file. All WAL files are preallocated on open, which takes a moment. Test builds open
+/// a log a thousand times, and with smaller files also reach their reuse sooner.
+pub(super) const LOG_WRITE_BUFFER_BYTES: usize = if cfg!(debug_assertions) {
+    2 << 20
+} else {
+    16 << 20
+};
 /// A write buffer grows by blocks of these sizes. The allocator is slower to reuse RocksDB's default blocks of 1 MiB,
 /// which raised the peak memory of a bulk load by 30 MiB.
 const LOG_ARENA_BLOCK_BYTES: usize = 256 << 10;

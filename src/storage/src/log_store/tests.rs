@@ -7,7 +7,7 @@ use std::path::Path;
 fn open(path: &Path) -> LogStore {
     let cache = block_cache(1 << 20);
     let (engine, stamper) = Stamper::open_disk(path, &cache).expect("the database opens");
-    LogStore::open(engine, stamper).expect("the log is whole")
+    LogStore::open(engine, stamper, FormatFile::in_memory()).expect("the log is whole")
 }
 
 #[test]

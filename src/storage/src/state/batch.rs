@@ -2,7 +2,10 @@
 //! new applied position.
 
 use super::overlay::{Overlay, OverlayCursor};
-use super::{APPLIED_FAMILY, Applied, CONF_STATE_KEY, POSITION_KEY, StagedSnapshot, StateStore};
+use super::{
+    APPLIED_FAMILY, Applied, CONF_STATE_KEY, FORMAT_KEY, POSITION_KEY, StagedSnapshot, StateStore,
+    stored_format,
+};
 use crate::cursor::{MergeCursor, is_empty_range};
 use crate::engine::{Change, Durability, Engine, EngineView};
 use crate::{Cursor, Family, LogStore, Order, Read, Result};
@@ -44,6 +47,7 @@ impl StateWriter {
             self.store.applied().index
         );
         let conf_state = staged.conf_state().cloned();
+        self.store.shared.format_file.raise(staged.format)?;
         // Adopt before the write: a failed write may still have reached the disk, and the next open then needs the
         // staged data.
         let (engine, generation) = staged.adopt();
@@ -124,6 +128,23 @@ impl ApplyBatch<'_> {
         );
     }
 
+    /// Declares that the state holds rows of data format `format` from this batch on; call it before writing one. The
+    /// directory's format is raised at once, and that of the state, its snapshots and backups with the commit. A lower
+    /// format changes nothing. Fails with [`Error::FormatUnknown`](crate::Error::FormatUnknown) above
+    /// [`FORMAT_MAX`](crate::FORMAT_MAX).
+    pub fn raise_format(&mut self, format: u8) -> Result<()> {
+        self.store.shared.format_file.raise(format)?;
+        let current = match self.pending.get(APPLIED_FAMILY, FORMAT_KEY) {
+            Some(Some(row)) => row[0],
+            _ => stored_format(&self.stored)?,
+        };
+        if format > current {
+            let row = Bytes::copy_from_slice(&[format]);
+            self.pending.set(APPLIED_FAMILY, FORMAT_KEY, Some(row));
+        }
+        Ok(())
+    }
+
     /// Whether this batch wrote or removed `key`.
     pub fn touches(&self, family: Family, key: &[u8]) -> bool {
         self.pending.get(family, key).is_some()
@@ -191,7 +212,7 @@ impl ApplyBatch<'_> {
     /// compacted versions. It may be lost in a crash and must be safe to repeat.
     ///
     /// # Panics
-    /// If the batch sets the membership, or nothing has been applied yet.
+    /// If the batch sets the membership or the format, or nothing has been applied yet.
     pub fn commit_housekeeping(self) -> Result<()> {
         if self.pending.is_empty() {
             return Ok(());

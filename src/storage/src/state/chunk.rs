@@ -4,21 +4,19 @@
 //!
 //! ```text
 //! checksum: u32 LE of the rest | number: u32 LE | kind: u8 | body
-//! kind 1, head:    version: u8 | index, term, chain hash: u64 LE each | (length: u8 | family name)*
+//! kind 1, head:    data format: u8 | index, term, chain hash: u64 LE each | (length: u8 | family name)*
 //! kind 2, records: (family: u8, its index among the head's names | key, value lengths: u32 LE each | key | value)*
 //! kind 3, end:     records: u64 LE | xxh3-64 over all bodies of records: u64 LE
 //! ```
 
 use super::Applied;
-use crate::{Error, Result};
+use crate::{Error, FORMAT_MAX, FORMAT_MIN, Result};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Target size of a chunk. A records chunk holds at least one record.
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum accepted chunk size: the largest possible record plus framing.
 pub const CHUNK_BYTES_MAX: usize = 48 << 20;
-/// Version of the chunk format.
-const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 9;
 const RECORD_HEADER_BYTES: usize = 9;
 
@@ -70,7 +68,7 @@ pub(super) fn body(chunk: &[u8]) -> &[u8] {
     &chunk[HEADER_BYTES..]
 }
 
-pub(super) fn head(number: u32, applied: Applied, families: &[&str]) -> Bytes {
+pub(super) fn head(number: u32, format: u8, applied: Applied, families: &[&str]) -> Bytes {
     let mut chunk = begin(
         number,
         &Chunk::Head {
@@ -78,7 +76,7 @@ pub(super) fn head(number: u32, applied: Applied, families: &[&str]) -> Bytes {
             families: Vec::new(),
         },
     );
-    chunk.put_u8(VERSION);
+    chunk.put_u8(format);
     for word in [applied.index, applied.term, applied.chain_hash] {
         chunk.put_u64_le(word);
     }
@@ -144,10 +142,10 @@ fn parse_head(mut body: Bytes) -> Result<Chunk> {
     if body.len() < 25 {
         return Err(bad("the head is too short"));
     }
-    let version = body.get_u8();
-    if version != VERSION {
+    let format = body.get_u8();
+    if !(FORMAT_MIN..=FORMAT_MAX).contains(&format) {
         return Err(Error::BadSnapshot(format!(
-            "it has version {version}, this binary reads {VERSION}"
+            "it has format {format}, this binary reads formats {FORMAT_MIN} to {FORMAT_MAX}"
         )));
     }
     let applied = Applied {

@@ -20,8 +20,9 @@ pub use stage::{SnapshotStage, StagedSnapshot};
 pub(crate) use state_dir::StateDir;
 pub use view::View;
 
+use crate::data_dir::FormatFile;
 use crate::engine::{Engine, EngineView};
-use crate::{Error, Family, Order, Result};
+use crate::{Error, FORMAT_MIN, Family, Order, Result};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::path::Path;
@@ -29,10 +30,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use view::ViewCache;
 
-/// Reserved column family for the applied position and the membership.
+/// Reserved column family for the applied position, the membership and the data format.
 pub(crate) const APPLIED_FAMILY: Family = Family("applied");
 const POSITION_KEY: &[u8] = b"position";
 const CONF_STATE_KEY: &[u8] = b"conf_state";
+/// One byte; absent in a state of the first format. Stored here so that snapshots and backups carry it.
+const FORMAT_KEY: &[u8] = b"format";
 
 /// Position of the state in the log, stored in the same batch as the change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,6 +91,7 @@ struct Shared {
     views: ViewCache,
     applied: Mutex<Applied>,
     state_dir: StateDir,
+    format_file: Arc<FormatFile>,
     families: Vec<Family>,
     /// The generation in use.
     generation: AtomicU64,
@@ -103,10 +107,13 @@ impl StateStore {
         generation: u64,
         families: &[Family],
         data_families: &[Family],
+        format_file: Arc<FormatFile>,
     ) -> Result<(StateStore, StateWriter, Option<Bytes>)> {
         state_dir.remove_others(generation)?;
         let engine = Arc::new(state_dir.open(generation, families)?);
         state_dir.set_current(generation);
+        // Corrects a FORMAT file that was edited, or restored from an older copy.
+        format_file.raise(stored_format(&engine.latest())?)?;
         let (position, conf_state) = position(&engine.latest())?;
         let applied = match position {
             Some(applied) => applied,
@@ -126,6 +133,7 @@ impl StateStore {
                 views: ViewCache::default(),
                 applied: Mutex::new(applied),
                 state_dir,
+                format_file,
                 families: families.to_vec(),
                 generation: AtomicU64::new(generation),
                 staging: AtomicBool::new(false),
@@ -138,6 +146,17 @@ impl StateStore {
     /// Position of the newest committed batch.
     pub fn applied(&self) -> Applied {
         *self.applied_slot()
+    }
+
+    /// The data format of the committed state, which is the same on all members at the same applied index.
+    pub fn format(&self) -> Result<u8> {
+        stored_format(&self.engine().latest())
+    }
+
+    /// The data format of the whole directory, which a binary must support to open it. Above
+    /// [`format`](Self::format) if a record of the log needs more, and that record was not applied.
+    pub fn directory_format(&self) -> u8 {
+        self.shared.format_file.format()
     }
 
     /// The applied index that would survive a crash now. The log must be kept from there on.
@@ -226,4 +245,12 @@ fn position(latest: &EngineView<'_>) -> Result<(Option<Applied>, Option<Bytes>)>
         None => None,
     };
     Ok((applied, latest.get(APPLIED_FAMILY, CONF_STATE_KEY)?))
+}
+
+fn stored_format(view: &EngineView<'_>) -> Result<u8> {
+    match view.get(APPLIED_FAMILY, FORMAT_KEY)?.as_deref() {
+        None => Ok(FORMAT_MIN),
+        Some(&[format]) if format > FORMAT_MIN => Ok(format),
+        Some(_) => Err(Error::Corrupt("the data format of the state".to_owned())),
+    }
 }

@@ -13,6 +13,7 @@ pub struct Snapshot {
     families: Vec<Family>,
     applied: Applied,
     conf_state: Option<Bytes>,
+    format: u8,
     bytes: u64,
 }
 
@@ -26,6 +27,7 @@ impl Snapshot {
             Error::BadSnapshot("cannot snapshot a state with no applied entries".to_owned())
         })?;
         Ok(Snapshot {
+            format: super::stored_format(view.borrow_dependent())?,
             view,
             families: store.shared.families.clone(),
             applied,
@@ -42,6 +44,11 @@ impl Snapshot {
     /// The membership as of that position.
     pub fn conf_state(&self) -> Option<&Bytes> {
         self.conf_state.as_ref()
+    }
+
+    /// The data format of its rows.
+    pub fn format(&self) -> u8 {
+        self.format
     }
 
     /// Estimated transfer size: the state's size on disk, which compression lowers and deleted records raise.
@@ -114,7 +121,10 @@ impl SnapshotChunks<'_> {
                 .iter()
                 .map(|family| family.0)
                 .collect();
-            return Ok(chunk::head(number, self.snapshot.applied, &names));
+            let Snapshot {
+                format, applied, ..
+            } = *self.snapshot;
+            return Ok(chunk::head(number, format, applied, &names));
         }
         let mut chunk = chunk::begin(number, &Chunk::Records(Bytes::new()));
         let empty = chunk.len();

@@ -126,8 +126,10 @@ impl SnapshotStage {
                 "its applied position does not match its header".to_owned(),
             ));
         }
+        let format = super::stored_format(&self.engine.latest())?;
         self.engine.flush()?;
         Ok(StagedSnapshot {
+            format,
             engine: Arc::new(self.engine),
             claim: self.claim,
             applied: declared,
@@ -141,6 +143,7 @@ impl SnapshotStage {
 pub struct StagedSnapshot {
     engine: Arc<Engine>,
     claim: Claim,
+    pub(super) format: u8,
     applied: Applied,
     conf_state: Option<Bytes>,
     bytes: u64,

@@ -84,6 +84,36 @@ async fn write_on_partitioned_leader_is_not_acknowledged() {
 }
 
 #[tokio::test]
+async fn data_format_is_raised_by_the_log_before_the_commit_and_in_the_state_after_it() {
+    let slow_elections = crate::Config {
+        election: Duration::from_secs(1),
+        ..config()
+    };
+    let cluster = Cluster::start_with(&[1, 2, 3], slow_elections).await;
+    let formats = |id: u64| {
+        let state = &cluster.nodes[&id].state;
+        (state.directory_format(), state.format().expect("readable"))
+    };
+    let old = cluster.leader().await;
+    let handle = &cluster.nodes[&old].handle;
+    assert_eq!(handle.propose("format 1".into()).await, Ok(1));
+    cluster.converged().await;
+    cluster.cut(old);
+    let before = handle.status().last_index;
+    let _uncommitted = handle.submit("format 2".into()).expect("there is room");
+    until(|| handle.status().persisted_index > before).await;
+    assert_eq!(formats(old), (2, 1));
+    let new = cluster.leader().await;
+    assert_eq!(formats(new), (1, 1));
+    let raised = cluster.nodes[&new].handle.propose("format 2".into()).await;
+    assert_eq!(raised, Ok(2));
+    cluster.heal();
+    cluster.converged().await;
+    assert_eq!([1, 2, 3].map(formats), [(2, 2); 3]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn leadership_transfers_on_request() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let old = cluster.leader().await;
@@ -103,6 +133,30 @@ async fn leadership_transfers_on_request() {
     );
     let non_member = cluster.nodes[&target].handle.transfer_leader(Some(9)).await;
     assert_eq!(non_member, Err(TransferError::CannotLead(9)));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn transfer_without_target_passes_over_a_voter_that_just_failed() {
+    let slow_elections = crate::Config {
+        election: Duration::from_secs(1),
+        ..config()
+    };
+    let cluster = Cluster::start_with(&[1, 2, 3], slow_elections).await;
+    let old = cluster.leader().await;
+    let handle = &cluster.nodes[&old].handle;
+    until(|| {
+        let status = handle.status();
+        let has_all = |peer: &&crate::core::PeerProgress| peer.matched == status.last_index;
+        status.progress.iter().filter(has_all).count() == 2
+    })
+    .await;
+    // With equal logs the lowest ID is the first choice.
+    let [failed, healthy] = cluster.others(old)[..] else {
+        unreachable!("there are three members");
+    };
+    cluster.cut(failed);
+    assert_eq!(handle.transfer_leader(None).await, Ok(healthy));
     cluster.stop().await;
 }
 

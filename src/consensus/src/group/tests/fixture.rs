@@ -76,6 +76,10 @@ impl StateMachine for Ledger {
         Ok(self.count)
     }
 
+    fn data_format(command: &[u8]) -> u8 {
+        if command == b"format 2" { 2 } else { 1 }
+    }
+
     fn membership(
         &mut self,
         _context: ApplyContext,

@@ -1,7 +1,7 @@
 //! The backup file format. Numbers are little-endian.
 //!
 //! ```text
-//! "placement-center" | version: u32 | cluster id: u64 | revision: u64 | live keys: u64
+//! "placement-center" | data format: u32 | cluster id: u64 | revision: u64 | live keys: u64
 //! (length: u32 | chunk)*    the chunks of a snapshot, as members send them to each other, each with a checksum
 //! zeros, up to a multiple of 512 bytes
 //! sha256 over everything before: 32 bytes
@@ -13,10 +13,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 use state::kv;
 use std::io::{self, Read};
-use storage::{Applied, CHUNK_BYTES_MAX, Snapshot, SnapshotSequence};
+use storage::{Applied, CHUNK_BYTES_MAX, FORMAT_MAX, FORMAT_MIN, Snapshot, SnapshotSequence};
 
 const MAGIC: &[u8; 16] = b"placement-center";
-const VERSION: u32 = 1;
 const HEADER_BYTES: usize = MAGIC.len() + 4 + 3 * 8;
 const LENGTH_BYTES: usize = 4;
 const BLOCK_BYTES: u64 = 512;
@@ -30,6 +29,8 @@ const ETCD_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 /// A backup's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
+    /// The data format that a binary must support to restore it.
+    pub format: u8,
     /// The source cluster.
     pub cluster_id: u64,
     /// The revision of the backup.
@@ -46,6 +47,7 @@ impl Header {
     pub fn of(cluster_id: u64, snapshot: &Snapshot) -> Result<Header, storage::Error> {
         let store = kv::Store::open(snapshot)?.published();
         Ok(Header {
+            format: snapshot.format(),
             cluster_id,
             revision: store.revision(),
             keys: store.keys(),
@@ -55,7 +57,7 @@ impl Header {
     fn encode(self) -> Bytes {
         let mut out = BytesMut::with_capacity(HEADER_BYTES);
         out.put_slice(MAGIC);
-        out.put_u32_le(VERSION);
+        out.put_u32_le(self.format.into());
         out.put_u64_le(self.cluster_id);
         out.put_u64_le(self.revision.unsigned_abs());
         out.put_u64_le(self.keys);
@@ -77,10 +79,9 @@ impl Header {
         };
         let version = bytes[MAGIC.len()..MAGIC.len() + 4].try_into();
         let version = u32::from_le_bytes(version.expect("the slice has four bytes"));
-        if version != VERSION {
-            return Err(FileError::Version(version));
-        }
+        let format = (FORMAT_MIN..=FORMAT_MAX).find(|format| u32::from(*format) == version);
         Ok(Header {
+            format: format.ok_or(FileError::Version(version))?,
             cluster_id: number(0),
             revision: i64::try_from(number(1)).map_err(|_| FileError::Corrupt("the revision"))?,
             keys: number(2),
@@ -139,7 +140,7 @@ pub enum FileError {
     #[error("not a placement-center backup")]
     Other,
     /// Written by a newer version.
-    #[error("the backup has version {0}, this binary supports {VERSION}")]
+    #[error("the backup has format {0}, this binary reads formats {FORMAT_MIN} to {FORMAT_MAX}")]
     Version(u32),
     /// The file is truncated.
     #[error("the backup is incomplete: it ends within {0}")]
@@ -187,6 +188,7 @@ impl<R: Read> Reader<R> {
         let mut reader = Reader {
             input,
             header: Header {
+                format: FORMAT_MIN,
                 cluster_id: 0,
                 revision: 0,
                 keys: 0,
@@ -283,7 +285,7 @@ pub(crate) fn fuzz_file(bytes: &[u8]) {
     if *is_raw != 0 {
         let mut pieces = crate::fuzzing::pieces(rest);
         let head = pieces.next().unwrap_or_default();
-        file = [MAGIC, &VERSION.to_le_bytes()[..], head].concat();
+        file = [MAGIC, &u32::from(FORMAT_MIN).to_le_bytes()[..], head].concat();
         file.resize(HEADER_BYTES, 0);
         for piece in pieces {
             let sealed = [&crc32c::crc32c(piece).to_le_bytes()[..], piece].concat();

@@ -96,6 +96,7 @@ fn backup_verifies_and_restores_as_new_cluster() {
     let bytes = backup();
     let verified = verify(&bytes).expect("a whole backup");
     let expected = Header {
+        format: 1,
         cluster_id: 0xc1,
         revision: KEYS as i64 + 1,
         keys: KEYS,

@@ -2,6 +2,7 @@
 //!
 //! The handlers parse requests and audit changes; the [`Admin`](super::Admin) trait does the rest.
 
+mod data_format;
 pub(crate) mod leader;
 
 use super::service::MembersService;
@@ -83,6 +84,7 @@ pub(crate) fn routes() -> Api<Shared> {
             .returns::<RestartCheck>(200),
         )
         .merge(leader::routes())
+        .merge(data_format::routes())
 }
 
 /// The member named in a path.

@@ -1,0 +1,76 @@
+//! The data format of commands. A command that the releases of an earlier format cannot apply, or whose rows they
+//! cannot read, has its format as its first byte. `consensus` raises the format of the directory and of the state for
+//! it, so nothing else has to.
+
+use super::{encode, with_first_byte};
+use bytes::Bytes;
+use protocol::placement::internal::v1::{LeaseCheckpoint, command};
+use storage::{FORMAT_MAX, FORMAT_MIN};
+
+/// The name under which a member reports that it reads data format `format`.
+pub fn format_feature(format: u8) -> String {
+    format!("data-format-{format}")
+}
+
+/// Marks an encoded command as one of data format `format`. Every member must report [`format_feature`] before it is
+/// proposed.
+pub fn with_format(format: u8, command: &[u8]) -> Bytes {
+    with_first_byte(format, command)
+}
+
+/// Encodes a command that only raises the data format.
+pub fn encode_raise_format(format: u8) -> Bytes {
+    // A checkpoint of term 0 is ignored.
+    let no_op = command::Command::LeaseCheckpoint(LeaseCheckpoint::default());
+    with_format(format, &encode(no_op))
+}
+
+/// Variants of the placement and of the registry command in format 1. Those appended since are of format 2.
+const PLACEMENT_VARIANTS_V1: u8 = 49;
+const REGISTRY_VARIANTS_V1: u8 = 13;
+
+/// The format that a command needs because of its kind. A known kind with a new field or meaning needs
+/// [`with_format`].
+pub(super) fn of_kind(command: &command::Command) -> u8 {
+    use command::Command::*;
+    // The variant follows the version byte.
+    let is_known =
+        |encoded: &[u8], variants| encoded.get(1).is_none_or(|variant| *variant < variants);
+    let is_v1 = match command {
+        Put(_) | DeleteRange(_) | Txn(_) | Compact(_) | Forget(_) | Announce(_)
+        | UpdateMember(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseExpire(_)
+        | LeaseCheckpoint(_) | Auth(_) => true,
+        Placement(encoded) => is_known(encoded, PLACEMENT_VARIANTS_V1),
+        Registry(encoded) => is_known(encoded, REGISTRY_VARIANTS_V1),
+    };
+    if is_v1 { FORMAT_MIN } else { 2 }
+}
+
+/// The format that the first byte names; `None` for one that this binary does not read.
+pub(super) fn declared(command: &[u8]) -> Option<u8> {
+    let first = command.first().copied();
+    first.filter(|format| (FORMAT_MIN..=FORMAT_MAX).contains(format))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Machine, encode_registry, encode_skip};
+    use super::*;
+    use consensus::StateMachine;
+
+    #[test]
+    fn only_commands_unknown_to_format_1_raise_the_format() {
+        let variant = |index: u8| Bytes::from(vec![1, index]);
+        for (command, format) in [
+            (encode(command::Command::Placement(variant(48))), 1),
+            (encode(command::Command::Placement(variant(49))), 2),
+            // The last variant of format 1.
+            (encode_registry(&registry::Command::Expire), 1),
+            (encode(command::Command::Registry(variant(13))), 2),
+            (encode_skip(7), 1),
+            (encode_raise_format(2), 2),
+        ] {
+            assert_eq!(Machine::data_format(&command), format, "{command:?}");
+        }
+    }
+}
