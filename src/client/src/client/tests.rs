@@ -76,11 +76,13 @@ async fn rejection_is_not_retried() {
 
 #[tokio::test]
 async fn deadline_error_names_every_member_tried() {
-    let begin = Instant::now();
     let script = vec![status_with_outcome(Code::Unavailable, "no leader", "not-applied"); 1000];
     let (response, attempts) = run_script(CallOptions::AT_MOST_ONCE, script).await;
     let error = response.expect_err("no leader");
-    assert!(error.may_retry() && attempts > 4, "{attempts}");
+    assert!(
+        error.may_retry() && (5..1000).contains(&attempts),
+        "{attempts}"
+    );
     let text = error.to_string();
     for member in [
         "http://127.0.0.1:1: no leader",
@@ -88,7 +90,6 @@ async fn deadline_error_names_every_member_tried() {
     ] {
         assert!(text.contains(member), "{text}");
     }
-    assert!(begin.elapsed() < Duration::from_secs(5));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 
 use super::{Listeners, Node, RunError, StartError};
 use crate::config::Config;
+use crate::testing::NEVER;
 use crate::testing::http_client::{TIMEOUT, get, read_answer, send};
 use crate::testing::log_level::FacadeLevel;
 use std::path::Path;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 fn config(directory: &Path) -> Config {
     Config {
@@ -194,15 +195,10 @@ async fn shutdown_under_load_answers_clearly_and_loses_nothing() {
         .collect();
     let loaded = async { while get(address, "/v1/kv/load/0/20").await.status != 200 {} };
     timeout(TIMEOUT, loaded).await.expect("writes arrive");
-    let start = Instant::now();
-    node.shutdown(Duration::from_secs(4))
-        .await
+    let stopped = timeout(TIMEOUT, node.shutdown(NEVER)).await;
+    stopped
+        .expect("the writers do not hold it up")
         .expect("a clean stop");
-    assert!(
-        start.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        start.elapsed()
-    );
     let mut acknowledged = Vec::new();
     for writer in writers {
         acknowledged.push(writer.await.expect("no panic").expect("clear answers only"));
@@ -275,15 +271,8 @@ async fn request_outlasting_drain_gets_stopping() {
         .read_exact(&mut invited)
         .await
         .expect("the handler waits for the body");
-    let start = Instant::now();
-    node.shutdown(Duration::from_secs(1))
-        .await
-        .expect("a clean stop");
-    assert!(
-        start.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        start.elapsed()
-    );
+    let stopped = timeout(TIMEOUT, node.shutdown(Duration::from_secs(1))).await;
+    stopped.expect("the drain ends").expect("a clean stop");
     let response = read_answer(&mut client).await;
     assert_eq!(
         (response.status, response.error_code().as_str()),

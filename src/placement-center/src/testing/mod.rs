@@ -51,6 +51,8 @@ use tonic::{Code, Status};
 
 /// The limit of every wait in these tests; generous even on a busy machine.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// A timeout that no test outlasts. Code that waited for it would fail the test, however fast the machine is.
+pub(crate) const NEVER: Duration = Duration::from_secs(3600);
 
 pub(crate) const CLUSTER_ID: u64 = 0xc1;
 pub(crate) const NODE_ID: u64 = 7;

@@ -5,7 +5,6 @@ use crate::testing::*;
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::*;
 use state::lease::Deadlines;
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -324,16 +323,15 @@ async fn mass_expiry_does_not_block_writes() {
         }
     }
     all_due(&mut published.deadlines());
-    let mut slowest = Duration::ZERO;
+    let mut seen_remaining = std::collections::BTreeSet::new();
     let mut kv = node.kv().await;
     let mut writes = 0;
     while !published.deadlines().is_empty() {
         writes += 1;
         assert!(writes < 1_000_000, "they do not end");
-        let started = tokio::time::Instant::now();
         bounded(kv.put(put("k", "v"))).await.expect("written");
-        slowest = slowest.max(started.elapsed());
+        seen_remaining.insert(published.deadlines().len());
     }
-    // Revoking them takes most of a second; a write waits for one batch, not for all.
-    assert!(slowest < Duration::from_millis(500), "{slowest:?}");
+    // Writes complete between the batches. If they waited for all, they would see only the first and the last count.
+    assert!(seen_remaining.len() > 4, "{seen_remaining:?}");
 }

@@ -99,7 +99,9 @@ async fn lone_member_serves_serializable_reads() {
     for member in members {
         stopped.push(member.stop().await);
     }
-    let (config, directory) = stopped.remove(0);
+    let (mut config, directory) = stopped.remove(0);
+    // A read that waited for a leader would not return.
+    (config.raft.election, config.limits.request_timeout) = (NEVER, NEVER);
     let member = Member::restart(config, directory).await;
     let request = RangeRequest {
         key: "kept".into(),
@@ -107,14 +109,11 @@ async fn lone_member_serves_serializable_reads() {
         ..RangeRequest::default()
     };
     let mut kv = KvClient::connect(grpc(&member)).await.expect("it listens");
-    until("it has given up waiting for the others", async || {
+    until("it has replayed its log", async || {
         let response = kv.range(request.clone()).await;
         response.is_ok_and(|response| response.into_inner().count == 1)
     })
     .await;
-    let start = Instant::now();
-    kv.range(request).await.expect("it waits no more");
-    assert!(start.elapsed() < member.config.raft.election);
     member.stop().await;
 }
 

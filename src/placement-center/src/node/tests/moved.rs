@@ -3,6 +3,7 @@
 use super::cluster::*;
 use super::*;
 use crate::config::AdvertiseConfig;
+use crate::members::MemberRef;
 use std::net::TcpListener;
 use tempfile::TempDir;
 
@@ -109,19 +110,22 @@ async fn joiner_recovers_from_wrong_address() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_does_not_wait_for_dead_transfer_target() {
-    let election = Duration::from_secs(4);
-    let mut members = three_with(|config| Config {
-        raft: crate::config::RaftConfig {
-            election,
-            ..config.raft.clone()
-        },
-        ..config
+    let mut members = three_with(|mut config| {
+        // A transfer of member 1 does not time out.
+        if config.node_id == 1 {
+            config.raft.election = NEVER;
+        }
+        config
     })
     .await;
-    let last = members.remove(leader(&members).await);
+    let last = members.remove(0);
+    until("member 1 leads", async || {
+        last.admin().transfer(Some(MemberRef::Id(1))).await == Ok(1)
+    })
+    .await;
     stop_all(members).await;
-    let start = Instant::now();
-    let stopped = last.node.shutdown(Duration::from_secs(1)).await;
-    stopped.expect("a clean stop");
-    assert!(start.elapsed() < election, "{:?}", start.elapsed());
+    let stopped = timeout(TIMEOUT, last.node.shutdown(Duration::from_secs(1))).await;
+    stopped
+        .expect("it stops at its deadline")
+        .expect("a clean stop");
 }

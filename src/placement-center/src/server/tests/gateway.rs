@@ -259,8 +259,8 @@ async fn server_survives_malformed_http() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_client_does_not_keep_the_listener_from_stopping() {
     let limits = LimitsConfig {
-        request_timeout: TEST_TIMEOUT,
-        shutdown_timeout: TEST_TIMEOUT,
+        request_timeout: NEVER,
+        shutdown_timeout: NEVER,
         ..LimitsConfig::default()
     };
     let mut node = Fixture::with_limits(limits).await;
@@ -281,12 +281,8 @@ async fn an_idle_client_does_not_keep_the_listener_from_stopping() {
     );
     let silent = TcpStream::connect(node.address).await.unwrap();
     until(|| node.services.frontend.metrics.connections.load(Relaxed) == 2).await;
-    let started = tokio::time::Instant::now();
     node.stop.cancel();
     node.stopped().await;
-    assert!(
-        started.elapsed() < TEST_TIMEOUT / 2,
-        "it waited for the deadline"
-    );
+    assert_eq!(node.services.frontend.metrics.connections.load(Relaxed), 0);
     drop(silent);
 }

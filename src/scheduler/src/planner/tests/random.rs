@@ -192,27 +192,43 @@ proptest! {
         let candidates: Vec<Candidate> = nodes.iter().zip(loads).map(candidate).collect();
         let racks = if strict { Racks::Strict } else { Racks::Preferred };
         let group = NewGroup { shards, replicas, racks, seed };
-        let Ok(placed) = place(&candidates, group) else {
-            return Ok(());
-        };
-        prop_assert_eq!(placed.len() as u32, shards * replicas);
         let room = |candidate: &Candidate| match candidate.node.takes_replicas() {
             true => candidate.node.replicas_max.saturating_sub(candidate.replicas),
             false => 0,
         };
         let open = candidates.iter().map(|candidate| Node { replicas_max: room(candidate), ..candidate.node });
         let open: Vec<Node> = open.collect();
+        let most = RackLimits::new(&open, |_| true).most(replicas);
+        // A node takes one replica of each shard at most, and under a strict spread a rack takes `most`.
+        let rack_room = |rack: u32| {
+            let members = open.iter().filter(|node| node.rack == rack);
+            let room: u32 = members.map(|node| node.replicas_max.min(shards)).sum();
+            if strict { room.min(shards * most) } else { room }
+        };
+        let usable = open.iter().filter(|node| node.replicas_max > 0).count() as u32;
+        let wanted = shards * replicas;
+        let lacking = wanted.saturating_sub((0..open.len() as u32).map(rack_room).sum());
+        let placed = place(&candidates, group);
+        if usable < replicas {
+            prop_assert_eq!(placed, Err(Rejection::Nodes { replicas, nodes: usable }));
+            return Ok(());
+        }
+        if lacking > 0 {
+            prop_assert_eq!(placed, Err(Rejection::Room { lacking: lacking.into(), wanted: wanted.into() }));
+            return Ok(());
+        }
+        let placed = placed?;
+        prop_assert_eq!(placed.len() as u32, wanted);
         for (at, node) in (0..).zip(&open) {
             let taken = placed.iter().filter(|it| **it == at).count() as u32;
             prop_assert!(taken <= node.replicas_max, "{} on node {}", taken, at);
         }
-        let most = RackLimits::new(&open, |_| true).most(replicas) as usize;
         let rack = |node: &u32| open[*node as usize].rack;
         for shard in placed.chunks(replicas as usize) {
             for (at, node) in shard.iter().enumerate() {
                 prop_assert!(!shard[..at].contains(node), "{:?}", shard);
                 let together = shard.iter().filter(|it| rack(it) == rack(node)).count();
-                prop_assert!(together <= most || !strict, "{:?}", shard);
+                prop_assert!(together <= most as usize || !strict, "{:?}", shard);
             }
         }
     }
