@@ -51,11 +51,13 @@ struct MemberFormat {
 
 impl MemberFormat {
     fn of(report: MemberReport) -> MemberFormat {
+        let format = report.status.as_ref().and_then(format);
+        let relayed = || "unknown: ask a member of version 0.3.0 or later".to_owned();
         MemberFormat {
             id: report.member.id,
-            format: report.status.as_ref().and_then(format),
+            format,
             version: report.status.map(|status| status.version),
-            error: report.error,
+            error: report.error.or_else(|| format.is_none().then(relayed)),
         }
     }
 
@@ -95,7 +97,12 @@ pub fn run(client: &Client, output: &Output, command: &DataFormatCommand) -> Res
                 return Err(Error::Declined("the data format is unchanged"));
             }
             let body = json!({ "format": number });
-            let raised: Value = client.put("/v1/data-format", Some(&body))?;
+            let raised: Value = match client.put("/v1/data-format", Some(&body)) {
+                Err(Error::Http { code, .. }) if code == "route_not_found" => {
+                    return Err(Error::OlderMember);
+                }
+                raised => raised?,
+            };
             Ok(output.message(&raised, &format!("the data format is {number}"))?)
         }
     }

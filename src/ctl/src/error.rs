@@ -140,6 +140,9 @@ pub enum Error {
     /// The operator did not confirm the data loss.
     #[error("nothing was changed: confirm the data loss at the prompt, or pass --accept-loss")]
     LossNotAccepted,
+    /// The contacted member does not know the request.
+    #[error("the contacted member runs an older version; upgrade all members first")]
+    OlderMember,
     /// The operator answered no; the text says what stays as it is.
     #[error("{0}")]
     Declined(&'static str),

@@ -135,7 +135,8 @@ impl Core {
     /// Whether a member has responded recently and is close to the end of the log. Always false on a non-leader.
     pub fn has_caught_up(&self, node_id: u64) -> bool {
         let lag = self.progress().into_iter().find_map(|peer| {
-            (peer.node_id == node_id).then(|| self.last_index().saturating_sub(peer.matched))
+            (peer.node_id == node_id && !peer.needs_snapshot(self.first_index()))
+                .then(|| self.last_index().saturating_sub(peer.matched))
         });
         self.is_reachable(node_id) && lag.is_some_and(|lag| lag <= PROMOTION_LAG_MAX)
     }

@@ -31,6 +31,14 @@ pub struct PeerProgress {
     pub silent_ticks: Option<u64>,
 }
 
+impl PeerProgress {
+    /// Whether the peer lacks entries that a log starting at `first_index` no longer has. However short its lag, it
+    /// cannot acknowledge anything before it has installed a snapshot.
+    pub fn needs_snapshot(&self, first_index: u64) -> bool {
+        self.matched + 1 < first_index
+    }
+}
+
 impl Core {
     /// Progress of all peers; empty on a non-leader.
     pub fn progress(&self) -> Vec<PeerProgress> {

@@ -251,6 +251,8 @@ impl Cluster {
                 reasons.push(format!("member {voter} is corrupt"));
             } else if lag > RESTART_LAG_MAX {
                 reasons.push(format!("member {voter} lags by {lag} entries"));
+            } else if progress.is_some_and(|peer| peer.needs_snapshot(status.first_index)) {
+                reasons.push(format!("member {voter} needs a snapshot"));
             } else {
                 healthy += 1;
             }

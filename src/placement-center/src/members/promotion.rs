@@ -36,6 +36,7 @@ impl PromotionTracker {
             let keeps_up = status.learners.contains(&peer.node_id)
                 && !stays_learner(peer.node_id)
                 && status.last_index.saturating_sub(peer.matched) <= LAG_MAX
+                && !peer.needs_snapshot(status.first_index)
                 && peer
                     .silent_ticks
                     .is_some_and(|ticks| ticks <= UNRESPONSIVE_TICKS_MAX);
@@ -196,6 +197,20 @@ mod tests {
         let mut tracker = PromotionTracker::default();
         for _ in 0..2 * CHECKS_REQUIRED {
             assert_eq!(tracker.check(&status(0, Some(1)), |id| id == 4), None);
+        }
+    }
+
+    #[test]
+    fn learner_that_needs_a_snapshot_is_not_promoted() {
+        for (first_index, expected) in [(4991, true), (4992, false)] {
+            let status = Status {
+                first_index,
+                ..status(10, Some(0))
+            };
+            let mut tracker = PromotionTracker::default();
+            let promoted =
+                (0..CHECKS_REQUIRED).any(|_| tracker.check(&status, |_| false).is_some());
+            assert_eq!(promoted, expected, "{first_index}");
         }
     }
 }
