@@ -5,6 +5,8 @@ use std::env;
 use std::error::Error;
 use std::path::PathBuf;
 
+use prost_build::{Config, Service, ServiceGenerator};
+
 /// The etcd client API.
 const ETCD: [&str; 4] = [
     "proto/etcd/auth.proto",
@@ -45,6 +47,31 @@ const SECRET: [&str; 5] = [
     ".placement.internal.v1.UserRecord",
 ];
 
+/// The native services of version 0.2.0. Programs implement their traits, so these get no further methods.
+const FROZEN_SERVICES: [&str; 4] = [
+    "CoordinationService",
+    "KvService",
+    "PlacementService",
+    "SchedulingService",
+];
+
+/// Generates the trait of every other native service with default methods that return UNIMPLEMENTED, so that a new
+/// method breaks no implementation. Frozen traits cannot have them: they change the signatures of streaming methods.
+struct Servers {
+    frozen: Box<dyn ServiceGenerator>,
+    extensible: Box<dyn ServiceGenerator>,
+}
+
+impl ServiceGenerator for Servers {
+    fn generate(&mut self, service: Service, code: &mut String) {
+        if FROZEN_SERVICES.contains(&service.proto_name.as_str()) {
+            self.frozen.generate(service, code);
+        } else {
+            self.extensible.generate(service, code);
+        }
+    }
+}
+
 /// Settings shared by all file sets. The internal files import some public ones, which are therefore generated twice:
 /// the output must match, and the complete public set must be generated after the internal one.
 fn builder() -> tonic_prost_build::Builder {
@@ -70,12 +97,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Servers are generated separately from clients because they send `WatchClusterResponse` as pre-encoded bytes.
     let servers = out.join("servers");
     std::fs::create_dir_all(&servers)?;
-    native()
-        .build_client(false)
+    let server = || native().build_client(false);
+    let mut config = Config::new();
+    config.service_generator(Box::new(Servers {
+        frozen: server().service_generator(),
+        extensible: server().generate_default_stubs(true).service_generator(),
+    }));
+    server()
+        .build_server(false)
         .out_dir(servers)
         .extern_path(".placement.v1", "crate::placement::v1")
         .extern_path(".placement.v1.WatchClusterResponse", "crate::Encoded")
-        .compile_protos(&NATIVE, &["proto"])?;
+        .compile_with_config(config, &NATIVE, &["proto"])?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
 }

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use harness::binary;
 use harness::server::center_command;
 
-use crate::pinned::{self, run};
+use crate::pinned::{self, Release, V0_2, run};
 
 /// The flags, variables and positional arguments that a help text declares. Mentions in descriptions do not count.
 fn declared(command: &mut Command) -> Result<BTreeSet<String>> {
@@ -40,15 +40,41 @@ fn names(text: &str) -> Vec<String> {
 
 #[test]
 fn released_server_flags_and_variables_still_exist() -> Result<()> {
-    let released = pinned::lines("server-flags.txt")?.into_iter().collect();
     let current = declared(&mut Command::new(binary::placement_center()?))?;
-    pinned::all_kept(&released, &current)
+    pinned::each(|release| {
+        let released = release.lines("server-flags.txt")?.into_iter().collect();
+        pinned::all_kept(&released, &current)
+    })
+}
+
+#[test]
+fn released_agent_flags_and_keys_still_exist() -> Result<()> {
+    let current = declared(&mut Command::new(binary::placement_agent()?))?;
+    let released = V0_2.lines("agent-flags.txt")?.into_iter().collect();
+    pinned::all_kept(&released, &current)?;
+    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let in_directory = |program| {
+        let mut command = Command::new(program);
+        command.current_dir(&directory);
+        command
+    };
+    for line in ["cert init", "cert issue client worker"] {
+        run(in_directory(binary::placement_ctl()?).args(line.split(' ')))?;
+    }
+    let file = |name| directory.path().join(name);
+    fs::write(file("password"), "secret")?;
+    fs::copy(V0_2.path("agent.toml"), file("placement-agent.toml"))?;
+    run(in_directory(binary::placement_agent()?).arg("--check-config")).map(drop)
 }
 
 #[test]
 fn released_commands_keep_their_arguments_and_flags() -> Result<()> {
+    pinned::each(keeps_commands)
+}
+
+fn keeps_commands(release: Release) -> Result<()> {
     let (mut released, mut current) = (BTreeSet::new(), BTreeSet::new());
-    for line in pinned::lines("commands.txt")? {
+    for line in release.lines("commands.txt")? {
         let (name, arguments) = line.split_once(" => ").unwrap_or((&line, ""));
         let mut command = Command::new(binary::placement_ctl()?);
         // Fails when the command does not exist.
@@ -65,6 +91,10 @@ fn released_commands_keep_their_arguments_and_flags() -> Result<()> {
 
 #[test]
 fn released_configuration_keys_are_accepted() -> Result<()> {
+    pinned::each(accepts_keys)
+}
+
+fn accepts_keys(release: Release) -> Result<()> {
     let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
     let check = |text: &str| {
         let file = directory.path().join("configuration.toml");
@@ -74,7 +104,7 @@ fn released_configuration_keys_are_accepted() -> Result<()> {
             .arg(binary::workspace().join("config/log4rs.yaml"))
             .current_dir(&directory))
     };
-    let released = fs::read_to_string(pinned::path("configuration.toml"))?;
+    let released = fs::read_to_string(release.path("configuration.toml"))?;
     check(&released)?;
     let unknown = check(&format!("{released}unknown_key = 1\n"));
     ensure!(unknown.is_err(), "a removed key would go unnoticed");

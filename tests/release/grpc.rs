@@ -1,17 +1,18 @@
 //! Released protobuf definitions keep their names, numbers and types, and the server serves every released RPC.
+//! The public ones get no additions either, which would break Rust programs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use harness::{Server, binary, client};
-use prost_reflect::{DescriptorPool, Kind};
+use prost_reflect::{DescriptorPool, FileDescriptor, Kind};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use crate::pinned;
+use crate::pinned::{self, Release, V0_2};
 
 /// Served RPCs whose definitions come from libraries.
 const STANDARD: [&str; 4] = [
@@ -21,19 +22,23 @@ const STANDARD: [&str; 4] = [
     "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
 
-fn released() -> Result<DescriptorPool> {
-    let bytes = pinned::decompressed("descriptors.pb.gz")?;
+fn released(release: Release) -> Result<DescriptorPool> {
+    let bytes = release.decompressed("descriptors.pb.gz")?;
     Ok(DescriptorPool::decode(&bytes[..])?)
 }
 
 /// Compiles the current definitions. The descriptors built into the server omit log records and the peer protocol.
 fn current() -> Result<DescriptorPool> {
-    let root = binary::workspace().join("src/protocol/proto");
+    compile(&binary::workspace().join("src/protocol/proto"))
+}
+
+fn compile(root: &Path) -> Result<DescriptorPool> {
     let mut protoc = Command::new(std::env::var_os("PROTOC").unwrap_or("protoc".into()));
     let output = tempfile::NamedTempFile::new()?;
-    protoc.arg("--include_imports").arg("-I").arg(&root);
+    protoc.args(["--include_imports", "--include_source_info", "-I"]);
+    protoc.arg(root);
     protoc.arg("-o").arg(output.path());
-    add_files(&root, &mut protoc)?;
+    add_files(root, &mut protoc)?;
     pinned::run(&mut protoc)?;
     Ok(DescriptorPool::decode(&std::fs::read(output.path())?[..])?)
 }
@@ -50,19 +55,39 @@ fn add_files(directory: &Path, protoc: &mut Command) -> Result<()> {
     Ok(())
 }
 
-fn facts(pool: &DescriptorPool) -> BTreeSet<String> {
-    let mut facts = BTreeSet::new();
+/// A service, message or enum.
+struct Definition {
+    /// Its methods, fields or values.
+    members: BTreeSet<String>,
+    comment: String,
+}
+
+/// All definitions by their full names.
+fn definitions(pool: &DescriptorPool) -> BTreeMap<String, Definition> {
+    let mut found = BTreeMap::new();
+    let mut add = |name: &str, file: FileDescriptor, path: &[i32], members| {
+        let source = file.file_descriptor_proto().source_code_info.iter();
+        let mut locations = source.flat_map(|source| &source.location);
+        let own = locations.find(|location| location.path == path);
+        let comment = own.map_or("", |own| own.leading_comments()).to_owned();
+        found.insert(name.to_owned(), Definition { members, comment });
+    };
     for service in pool.services() {
-        facts.extend(service.methods().map(|method| {
+        let methods = service.methods().map(|method| {
             let (input, output) = (method.input(), method.output());
             let streams = (method.is_client_streaming(), method.is_server_streaming());
             let (name, input, output) = (method.full_name(), input.full_name(), output.full_name());
             format!("rpc {name}({input}) returns {output}, streaming {streams:?}")
-        }));
+        });
+        add(
+            service.full_name(),
+            service.parent_file(),
+            service.path(),
+            methods.collect(),
+        );
     }
     for message in pool.all_messages() {
-        facts.insert(format!("message {}", message.full_name()));
-        facts.extend(message.fields().map(|field| {
+        let fields = message.fields().map(|field| {
             let kind = match field.kind() {
                 Kind::Message(message) => message.full_name().to_owned(),
                 Kind::Enum(enumeration) => enumeration.full_name().to_owned(),
@@ -73,21 +98,100 @@ fn facts(pool: &DescriptorPool) -> BTreeSet<String> {
                 (field.full_name(), field.number(), field.cardinality());
             let json = field.json_name();
             format!("{cardinality:?} {kind} {name} = {number}, JSON {json}, oneof {oneof:?}")
-        }));
+        });
+        add(
+            message.full_name(),
+            message.parent_file(),
+            message.path(),
+            fields.collect(),
+        );
     }
     for enumeration in pool.all_enums() {
         let name = enumeration.full_name();
         let values = enumeration.values();
-        facts.extend(values.map(|value| format!("{name}.{} = {}", value.name(), value.number())));
+        let values = values.map(|value| format!("{name}.{} = {}", value.name(), value.number()));
+        add(
+            name,
+            enumeration.parent_file(),
+            enumeration.path(),
+            values.collect(),
+        );
     }
     // These belong to the installed protoc.
-    facts.retain(|fact| !fact.contains("google.protobuf."));
-    facts
+    found.retain(|name, _| !name.starts_with("google.protobuf."));
+    found
+}
+
+fn facts(pool: &DescriptorPool) -> BTreeSet<String> {
+    let definitions = definitions(pool).into_iter();
+    let facts =
+        definitions.flat_map(|(name, definition)| definition.members.into_iter().chain([name]));
+    facts.collect()
 }
 
 #[test]
 fn released_messages_keep_their_fields_and_numbers() -> Result<()> {
-    pinned::all_kept(&facts(&released()?), &facts(&current()?))
+    let current = facts(&current()?);
+    pinned::each(|release| pinned::all_kept(&facts(&released(release)?), &current))
+}
+
+/// Fails if a public definition of `frozen` has grown, or if a new one does not say that it may.
+fn only_extensible_additions(frozen: &DescriptorPool, current: &DescriptorPool) -> Result<()> {
+    let frozen = definitions(frozen);
+    for (name, definition) in definitions(current) {
+        if name.starts_with("placement.internal.") || name.starts_with("placement.peer.") {
+            continue;
+        }
+        match frozen.get(&name) {
+            Some(released) => {
+                let added: Vec<_> = definition.members.difference(&released.members).collect();
+                ensure!(
+                    added.is_empty(),
+                    "{name} is frozen; put these into a new definition: {added:#?}"
+                );
+            }
+            // protoc makes a message for each map field.
+            None if current
+                .get_message_by_name(&name)
+                .is_some_and(|message| message.is_map_entry()) => {}
+            None => ensure!(
+                definition.comment.contains("Extensible."),
+                "the comment of the new {name} must say \"Extensible.\""
+            ),
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn public_definitions_of_version_0_2_do_not_grow() -> Result<()> {
+    only_extensible_additions(&released(V0_2)?, &current()?)
+}
+
+#[test]
+fn additions_that_break_rust_programs_are_detected() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let pool = |text: &str| {
+        let text = format!("syntax = \"proto3\";\npackage placement.v1;\n{text}\n");
+        std::fs::write(directory.path().join("a.proto"), text)?;
+        compile(directory.path())
+    };
+    let original =
+        "message M { /*field*/ } enum E { A = 0; /*value*/ } service S { /*method*/ } /*new*/";
+    let frozen = pool(original)?;
+    for (place, addition, is_compatible) in [
+        ("/*field*/", "bool b = 1;", false),
+        ("/*value*/", "B = 1;", false),
+        ("/*method*/", "rpc R(M) returns (M);", false),
+        ("/*new*/", "message N {}", false),
+        ("/*new*/", "service T {}", false),
+        ("/*new*/", "\n// Extensible.\nmessage N {}", true),
+    ] {
+        let verdict =
+            only_extensible_additions(&frozen, &pool(&original.replace(place, addition))?);
+        ensure!(verdict.is_ok() == is_compatible, "{addition}: {verdict:?}");
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -95,7 +199,9 @@ async fn every_released_rpc_is_served() -> Result<()> {
     let server = Server::center()?;
     let mut grpc = Grpc::new(client::connect(&server.url()).await?);
     let mut paths = BTreeSet::from(STANDARD.map(str::to_owned));
-    for service in released()?.services() {
+    // The newest release has every earlier RPC. The peer service has a port of its own.
+    let pool = released(V0_2)?;
+    for service in pool.services().filter(|service| service.name() != "Peer") {
         let name = service.full_name();
         paths.extend(
             service

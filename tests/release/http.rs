@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use harness::Server;
 use serde_json::{Value, json};
 
-use crate::pinned::{self, agent};
+use crate::pinned::{self, Release, V0_1, agent};
 
 /// An OpenAPI document as a set of statements on which a client may rely.
 struct Facts<'a> {
@@ -138,10 +138,10 @@ fn compatible(released: &Value, current: &Value) -> Result<()> {
     pinned::all_kept(&released.found, &current.found)
 }
 
-fn released() -> Result<Value> {
-    Ok(serde_json::from_slice(&pinned::decompressed(
-        "openapi.json.gz",
-    )?)?)
+fn released(release: Release) -> Result<Value> {
+    Ok(serde_json::from_slice(
+        &release.decompressed("openapi.json.gz")?,
+    )?)
 }
 
 #[test]
@@ -149,7 +149,8 @@ fn released_routes_and_json_fields_still_exist() -> Result<()> {
     let server = Server::center()?;
     let url = server.http_url();
     let mut response = agent().get(format!("{url}/v1/openapi.json")).call()?;
-    compatible(&released()?, &response.body_mut().read_json()?)?;
+    let current = response.body_mut().read_json()?;
+    pinned::each(|release| compatible(&released(release)?, &current))?;
 
     ensure!(agent().get(&url).call()?.status() == 200, "the console");
     let url = server.url();
@@ -157,7 +158,7 @@ fn released_routes_and_json_fields_still_exist() -> Result<()> {
     let status = |path: &str| Ok::<_, ureq::Error>(agent().post(path).send("{")?.status());
     ensure!(status(&format!("{url}/v3/kv/unknown"))? == 404);
     for prefix in ["v3", "v3beta"] {
-        for path in pinned::lines("gateway.txt")? {
+        for path in V0_1.lines("gateway.txt")? {
             let status = status(&format!("{url}/{prefix}/{path}"))?;
             ensure!(status == 400, "/{prefix}/{path}: {status}");
         }
@@ -167,7 +168,7 @@ fn released_routes_and_json_fields_still_exist() -> Result<()> {
 
 #[test]
 fn breaking_changes_of_the_document_are_detected() -> Result<()> {
-    let released = released()?;
+    let released = released(V0_1)?;
     let schemas = "/components/schemas";
     for (object, field, value, is_compatible) in [
         ("/paths", "/v1/leader", Value::Null, false),

@@ -3,7 +3,11 @@
 //! Revisions never go back across restores, forced recoveries and imports.
 
 mod bump;
+mod chart;
 mod command_line;
+mod fixture;
+mod fleets;
+mod format;
 mod grpc;
 mod http;
 mod import;

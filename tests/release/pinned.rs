@@ -1,7 +1,7 @@
-//! Reads the files that record the release, and compares them with this build.
+//! Reads the files that record the releases, and compares them with this build.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -11,21 +11,47 @@ use harness::binary;
 /// Upper bound of any one step on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// The path of a pinned file.
-pub fn path(name: &str) -> PathBuf {
-    binary::workspace().join("tests/release/3e66a85").join(name)
+/// A release, by the commit that names the directory of its files.
+#[derive(Clone, Copy, Debug)]
+pub struct Release(&'static str);
+
+pub const V0_1: Release = Release("3e66a85");
+pub const V0_2: Release = Release("c568056");
+
+/// Runs a check for every release.
+pub fn each(mut check: impl FnMut(Release) -> Result<()>) -> Result<()> {
+    [V0_1, V0_2]
+        .into_iter()
+        .try_for_each(|release| check(release).with_context(|| format!("{release:?}")))
 }
 
-/// The lines of a pinned text file.
-pub fn lines(name: &str) -> Result<Vec<String>> {
-    let text = std::fs::read_to_string(path(name)).with_context(|| format!("read {name}"))?;
-    ensure!(!text.is_empty(), "{name} is empty");
-    Ok(text.lines().map(str::to_owned).collect())
-}
+impl Release {
+    /// The path of a pinned file.
+    pub fn path(self, name: &str) -> PathBuf {
+        let releases = binary::workspace().join("tests/release");
+        releases.join(self.0).join(name)
+    }
 
-/// The content of a pinned gzip file.
-pub fn decompressed(name: &str) -> Result<Vec<u8>> {
-    run(Command::new("gzip").arg("-dc").arg(path(name)))
+    /// The lines of a pinned text file.
+    pub fn lines(self, name: &str) -> Result<Vec<String>> {
+        let text =
+            std::fs::read_to_string(self.path(name)).with_context(|| format!("read {name}"))?;
+        ensure!(!text.is_empty(), "{name} is empty");
+        Ok(text.lines().map(str::to_owned).collect())
+    }
+
+    /// The content of a pinned gzip file.
+    pub fn decompressed(self, name: &str) -> Result<Vec<u8>> {
+        run(Command::new("gzip").arg("-dc").arg(self.path(name)))
+    }
+
+    /// Unpacks a pinned archive.
+    pub fn unpack(self, archive: &str, directory: &Path) -> Result<()> {
+        let mut tar = Command::new("tar");
+        tar.args(["--no-same-owner", "-xzf"])
+            .arg(self.path(archive));
+        run(tar.current_dir(directory)).map(drop)
+    }
 }
 
 /// The standard output of a command that must succeed.

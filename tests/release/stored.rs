@@ -1,103 +1,21 @@
 //! Released data directories and backups give the released responses, and the server exports the released metrics.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener};
-use std::process::Command;
+use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use harness::etcdctl::Etcdctl;
-use harness::process::Process;
-use harness::server::center_command;
-use harness::{binary, wait};
+use harness::wait;
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use tokio::net::TcpSocket;
 
-use crate::pinned::{self, DEADLINE, agent, run};
-
-const GRPC: &str = "127.0.0.1:18871";
-const HTTP: &str = "http://127.0.0.1:18971";
-/// The ports of `configuration.toml`. The stored member records and a stored health check name them.
-const OWN_PORTS: [u16; 3] = [17871, 18871, 18971];
-/// Ports of stored members and brokers that no longer run. The server dials them.
-const DIALED_PORTS: [u16; 8] = [17872, 17874, 25801, 25802, 25803, 25804, 25805, 25806];
-
-/// An unpacked archive, with exclusive use of the ports that its data names.
-struct Fixture {
-    // Fields drop in order: the server ends before its directory and its ports are released.
-    server: Option<Process>,
-    directory: TempDir,
-    _dialed: Vec<TcpSocket>,
-    _lock: File,
-}
-
-impl Fixture {
-    fn unpack(archive: &str) -> Result<Fixture> {
-        let lock = File::create(std::env::temp_dir().join("placement-center-release-ports.lock"))?;
-        lock.lock().context("wait for the fixed ports")?;
-        let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        for port in OWN_PORTS {
-            let what = format!("port {port} to be free");
-            wait::until(&what, DEADLINE, || TcpListener::bind(address(port)).ok())?;
-        }
-        let mut dialed = Vec::new();
-        for port in DIALED_PORTS {
-            // Bound but not listening: connections are refused, and cannot reach another program.
-            let socket = TcpSocket::new_v4()?;
-            let what = format!("port {port} to be free");
-            wait::until(&what, DEADLINE, || socket.bind(address(port)).ok())?;
-            dialed.push(socket);
-        }
-        let directory = TempDir::new_in(binary::scratch()?)?;
-        run(Command::new("tar")
-            .args(["--no-same-owner", "-xzf"])
-            .arg(pinned::path(archive))
-            .current_dir(&directory))?;
-        Ok(Fixture {
-            server: None,
-            directory,
-            _dialed: dialed,
-            _lock: lock,
-        })
-    }
-
-    fn ctl(&self, arguments: &str) -> Result<()> {
-        let mut command = Command::new(binary::placement_ctl()?);
-        run(command
-            .args(arguments.split_whitespace())
-            .current_dir(&self.directory))?;
-        Ok(())
-    }
-
-    /// Starts the server with every released configuration key set.
-    fn start(&mut self, flags: &str) -> Result<()> {
-        let directory = self.directory.path();
-        let configuration = directory.join("configuration.toml");
-        fs::copy(pinned::path("configuration.toml"), &configuration)?;
-        let mut command = center_command(&configuration)?;
-        command
-            .arg("--log-config")
-            .arg(binary::workspace().join("config/log4rs.yaml"))
-            .args(flags.split_whitespace())
-            .current_dir(directory);
-        let mut server = Process::spawn("placement-center", command, &directory.join("output"))?;
-        let ready = wait::until("the server to serve", DEADLINE, || {
-            if !matches!(server.ended(), Ok(None)) {
-                return Some(false);
-            }
-            let response = agent().get(format!("{HTTP}/readyz")).call().ok()?;
-            response.status().is_success().then_some(true)
-        });
-        ensure!(matches!(ready, Ok(true)), "{}", server.printed());
-        self.server = Some(server);
-        Ok(())
-    }
-}
+use crate::fixture::{Fixture, GRPC, HTTP};
+use crate::format::directory_format;
+use crate::pinned::{self, DEADLINE, Release, V0_2, agent};
 
 /// Sends the requests of a pinned file in order and compares the responses.
-fn replay(answers: &str) -> Result<()> {
-    for line in pinned::lines(answers)? {
+fn replay(release: Release, answers: &str) -> Result<()> {
+    for line in release.lines(answers)? {
         let (request, expected) = line
             .split_once(" => ")
             .context("a request and a response")?;
@@ -168,27 +86,65 @@ fn only_added_fields_count_as_the_same_response() {
 
 #[test]
 fn a_killed_data_directory_gives_the_released_responses() -> Result<()> {
-    let mut fixture = Fixture::unpack("killed.tar.gz")?;
-    fixture.start("")?;
-    replay("answers.txt")
+    pinned::each(|release| {
+        let mut fixture = Fixture::unpack(release, "killed.tar.gz")?;
+        fixture.start("")?;
+        replay(release, "answers.txt")
+    })
 }
 
 #[test]
 fn a_cleanly_stopped_data_directory_gives_the_released_responses() -> Result<()> {
-    let mut fixture = Fixture::unpack("clean.tar.gz")?;
-    fixture.start("")?;
-    replay("answers.txt")
+    pinned::each(|release| {
+        let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
+        fixture.start("")?;
+        replay(release, "answers.txt")
+    })
 }
 
 #[test]
 fn a_restored_backup_gives_the_released_responses() -> Result<()> {
-    let mut fixture = Fixture::unpack("backup.tar.gz")?;
-    fixture.ctl(
-        "snapshot restore backup.snap --data-path data --node-id 1 --cluster-name bar \
-         --nodes 1=127.0.0.1:17871 --bump-revision 0",
-    )?;
+    pinned::each(|release| {
+        let mut fixture = Fixture::unpack(release, "backup.tar.gz")?;
+        fixture.ctl(
+            "snapshot restore backup.snap --data-path data --node-id 1 --cluster-name bar \
+             --nodes 1=127.0.0.1:17871 --bump-revision 0",
+        )?;
+        fixture.start("")?;
+        replay(release, "answers-backup.txt")
+    })
+}
+
+/// The column families that RocksDB's option files list for the log and the state.
+fn column_families(data: &Path) -> Result<BTreeSet<String>> {
+    let mut families = BTreeSet::new();
+    for database in ["raft", "state"] {
+        for entry in fs::read_dir(data.join(database))? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with("OPTIONS-") {
+                let options = fs::read_to_string(entry.path())?;
+                let sections = options
+                    .lines()
+                    .filter(|line| line.starts_with("[CFOptions"));
+                families.extend(sections.map(|section| format!("{database} {section}")));
+            }
+        }
+    }
+    ensure!(!families.is_empty(), "no option file lists a column family");
+    Ok(families)
+}
+
+/// RocksDB does not open a database that has a column family which the program does not name.
+#[test]
+fn a_released_directory_keeps_its_format_and_column_families() -> Result<()> {
+    let mut fixture = Fixture::unpack(V0_2, "clean.tar.gz")?;
+    let data = fixture.directory.path().join("data");
+    let released = column_families(&data)?;
     fixture.start("")?;
-    replay("answers-backup.txt")
+    replay(V0_2, "answers.txt")?;
+    assert_eq!(directory_format(&data)?, 1);
+    assert_eq!(column_families(&data)?, released);
+    Ok(())
 }
 
 /// `name type` for each metric family and `name{label}` for each label in use.
@@ -208,8 +164,12 @@ fn exported_metrics() -> Result<BTreeSet<String>> {
 
 #[test]
 fn released_metrics_keep_their_names_types_and_labels() -> Result<()> {
+    pinned::each(exports_released_metrics)
+}
+
+fn exports_released_metrics(release: Release) -> Result<()> {
     // Some metrics exist only with learners, brokers or certificates.
-    let mut fixture = Fixture::unpack("clean.tar.gz")?;
+    let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
     fixture.ctl("cert init --dir certs")?;
     fixture.ctl("cert issue --dir certs member 1")?;
     fixture.start(
@@ -217,7 +177,7 @@ fn released_metrics_keep_their_names_types_and_labels() -> Result<()> {
          --tls-peer-ca certs/peer-ca.crt --tls-peer-crl certs/peer-ca.crl",
     )?;
     send("etcdctl get empty")?;
-    let released = pinned::lines("metrics.txt")?.into_iter().collect();
+    let released = release.lines("metrics.txt")?.into_iter().collect();
     let mut kept = Ok(());
     // Series of peers and brokers appear shortly after the election.
     let waited = wait::until("all metrics", DEADLINE, || {

@@ -1,8 +1,10 @@
 //! A rolling upgrade under load, from a released server to this build. `make upgrade-test` runs it.
 
+mod first_release;
+mod rollback;
+
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use harness::load::{self, Acknowledged, Load, Record, Write};
-use harness::{Brokers, Cluster, binary, client, cluster, history, wait};
+use harness::{Cluster, binary, client, cluster, history, wait};
 use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use serde_json::Value;
@@ -23,19 +25,23 @@ const PREFIX: &str = "upgrade";
 /// Retains so little log that a member needs a snapshot after a short stop.
 const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 500\n[storage]\nwrite_buffer_mib = 1";
 
-/// The released server that `OLD` names, decompressed into `directory` if it is a `.zst` file.
-fn old_server(directory: &Path) -> Result<PathBuf> {
+/// The released server that `OLD` names.
+fn old_server() -> Result<PathBuf> {
     let old = PathBuf::from(std::env::var_os("OLD").context("OLD must name a released server")?);
-    let mut program = fs::read(&old).with_context(|| format!("read {}", old.display()))?;
-    if old.extension().is_some_and(|extension| extension == "zst") {
-        program = pinned::run(Command::new("zstd").arg("-dc").arg(&old))?;
-    }
-    let new = fs::read(binary::placement_center()?)?;
-    ensure!(program != new, "OLD is this build: nothing to upgrade");
-    let copy = directory.join("placement-center");
-    fs::write(&copy, program)?;
-    fs::set_permissions(&copy, fs::Permissions::from_mode(0o755))?;
-    Ok(copy)
+    let version = |program: &Path| pinned::run(Command::new(program).arg("--version"));
+    let is_other = version(&old)? != version(&binary::placement_center()?)?;
+    ensure!(is_other, "OLD is this build: nothing to upgrade");
+    Ok(old)
+}
+
+/// The protocol of links to the released server. The gRPC transport came with the same release as this flag.
+fn old_protocol() -> Result<&'static str> {
+    let help = String::from_utf8(pinned::run(Command::new(old_server()?).arg("--help"))?)?;
+    Ok(if help.contains("--metrics-port") {
+        "grpc"
+    } else {
+        "v1"
+    })
 }
 
 async fn write_more(load: &Load) -> Result<()> {
@@ -59,11 +65,10 @@ fn wait_until_restart_is_safe(cluster: &Cluster, id: u64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released server: make upgrade-test OLD=path"]
+#[ignore = "needs a released server: make upgrade-test"]
 async fn three_members_upgrade_one_at_a_time_under_load() -> Result<()> {
-    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
     let mut cluster = Cluster::start(cluster::Plan {
-        program: Some(old_server(directory.path())?),
+        program: Some(old_server()?),
         ..cluster::Plan::default()
     })?;
     let base = client::revision(&mut client::kv(&cluster.url(1)?).await?).await?;
@@ -90,10 +95,9 @@ async fn three_members_upgrade_one_at_a_time_under_load() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released server: make upgrade-test OLD=path"]
+#[ignore = "needs a released server: make upgrade-test"]
 async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Result<()> {
-    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
-    let old = old_server(directory.path())?;
+    let old = old_server()?;
     let mut cluster = Cluster::start(cluster::Plan {
         program: Some(old.clone()),
         config: SHORT_LOG.to_owned(),
@@ -183,12 +187,13 @@ async fn forward(
     })
 }
 
-/// Waits until the upgraded members use gRPC with each other and protocol 1 with the rest.
+/// Waits until the upgraded members use gRPC with each other and the released server's protocol with the rest.
 fn wait_for_links(cluster: &Cluster, upgraded: &[u64]) -> Result<()> {
+    let old_protocol = old_protocol()?;
     for id in upgraded {
         let expected = |link: &Value| match upgraded.iter().any(|other| link["id"] == *other) {
             true => link["protocol"] == "grpc",
-            false => link["protocol"] == "v1",
+            false => link["protocol"] == old_protocol,
         };
         wait::until(&format!("the links of member {id}"), DEADLINE, || {
             let status = cluster.get_json(*id, "/v1/status").ok()?;
@@ -215,106 +220,4 @@ async fn verify(cluster: &Cluster, base: i64, record: &Record) -> Result<()> {
     let (index, hash) = cluster.converged(&cluster.ids(), DEADLINE)?;
     println!("all members applied index {index} with chain hash {hash}");
     Ok(())
-}
-
-#[test]
-#[ignore = "needs a released server: make upgrade-test OLD=path"]
-fn broker_identities_are_recorded_only_after_the_last_member_is_upgraded() -> Result<()> {
-    const CLUSTER: &str = "/v1/clusters/example:test";
-    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
-    let mut cluster = Cluster::start(cluster::Plan {
-        program: Some(old_server(directory.path())?),
-        ..cluster::Plan::default()
-    })?;
-    let mut brokers = Brokers::under(&cluster)?;
-    for (node, rack) in (1..).zip(["a", "b", "c"]) {
-        brokers.add(node, rack)?;
-    }
-    brokers.create_group("orders", 6)?;
-    let load = brokers.load("orders", 4)?;
-    let is_healthy = |cluster: &Cluster| {
-        let health = cluster.get_json(1, &format!("{CLUSTER}/health")).ok()?;
-        (health["healthy"] == true).then_some(())
-    };
-    for id in cluster.ids() {
-        ensure!(cluster.get_json(1, CLUSTER)?["uuid"].is_null());
-        wait_until_restart_is_safe(&cluster, id)?;
-        cluster.stop(id)?;
-        cluster.member_mut(id)?.set_program(None);
-        cluster.restart(id)?;
-        // A broker registers under each leader, and member 1 reports health for leaders of both versions.
-        for (node, leader) in (1..).zip(cluster.ids()) {
-            make_leader(&cluster, leader)?;
-            brokers.stop(node, DEADLINE)?;
-            brokers.start(node)?;
-            wait::until("a healthy cluster", DEADLINE, || is_healthy(&cluster))?;
-        }
-    }
-    wait::until("a UUID and three data directories", DEADLINE, || {
-        cluster.get_json(1, CLUSTER).ok()?["uuid"].as_str()?;
-        let list = cluster.get_json(1, &format!("{CLUSTER}/nodes")).ok()?;
-        let nodes = list["nodes"].as_array()?.iter();
-        (nodes.filter(|it| it["durable"] == true).count() == 3).then_some(())
-    })?;
-    println!("{}", load.finish()?);
-    cluster.converged(&cluster.ids(), DEADLINE).map(drop)
-}
-
-#[test]
-#[ignore = "needs a released server: make upgrade-test OLD=path"]
-fn load_rules_and_assignment_groups_wait_for_the_last_member() -> Result<()> {
-    const CLUSTER: &str = "/v1/clusters/example:test";
-    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
-    let mut cluster = Cluster::start(cluster::Plan {
-        program: Some(old_server(directory.path())?),
-        ..cluster::Plan::default()
-    })?;
-    let mut brokers = Brokers::under(&cluster)?;
-    for (node, rack) in (1..).zip(["a", "b", "c"]) {
-        brokers.add(node, rack)?;
-    }
-    brokers.create_group("orders", 6)?;
-    let url = format!("{}{CLUSTER}", cluster.member(1)?.http_url());
-    let change = || -> Result<[u16; 3]> {
-        let group = serde_json::json!({ "name": "jobs", "shards": 3, "mode": "assignment" });
-        let rules = serde_json::json!({ "forbid": ["tier=hdd"] });
-        let settings = serde_json::json!({ "report_interval_ms": 500 });
-        let responses = [
-            agent().post(format!("{url}/groups")).send_json(group)?,
-            agent()
-                .put(format!("{url}/groups/orders/rules"))
-                .send_json(rules)?,
-            agent()
-                .patch(format!("{url}/load/settings"))
-                .send_json(settings)?,
-        ];
-        Ok(responses.map(|response| response.status().as_u16()))
-    };
-    for id in cluster.ids() {
-        wait_until_restart_is_safe(&cluster, id)?;
-        cluster.stop(id)?;
-        cluster.member_mut(id)?.set_program(None);
-        cluster.restart(id)?;
-        if id == 3 {
-            break;
-        }
-        for leader in [1, 3] {
-            make_leader(&cluster, leader)?;
-            // A broker sends its first report as it starts.
-            brokers.stop(1, DEADLINE)?;
-            brokers.start(1)?;
-            ensure!(change()? == [409; 3]);
-            ensure!(
-                cluster.get_json(1, &format!("{CLUSTER}/load"))?["nodes"] == serde_json::json!([])
-            );
-            cluster.get_json(1, &format!("{CLUSTER}/shards/orders/0/explain"))?;
-        }
-        cluster.converged(&cluster.ids(), DEADLINE)?;
-    }
-    wait::until("fresh reports", DEADLINE, || {
-        let load = cluster.get_json(1, &format!("{CLUSTER}/load")).ok()?;
-        load["waiting"].is_null().then_some(())
-    })?;
-    ensure!(change()? == [201, 200, 200]);
-    cluster.converged(&cluster.ids(), DEADLINE).map(drop)
 }

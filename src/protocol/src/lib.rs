@@ -3,6 +3,16 @@
 //! The public APIs (`etcdserverpb`, `v3lockpb`, `v3electionpb`, `mvccpb`, `placement::v1`) are separate packages from
 //! the internal messages (`placement::internal::v1`, such as the Raft log's commands), because they change for
 //! different reasons.
+//!
+//! # Compatibility
+//!
+//! The public messages, enums and services of version 0.2.0 are frozen: they get no further fields, values or methods,
+//! so struct literals, exhaustive matches and trait implementations keep compiling. A type whose documentation says
+//! "Extensible." may grow in any release. Build such a message with `..Default::default()`, and match such an enum or
+//! oneof with a wildcard arm. The methods of an extensible service's trait have default bodies.
+//!
+//! [`placement::internal`], [`placement::peer`] and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
+//! in any release.
 
 mod codec;
 mod encoded;
@@ -45,14 +55,14 @@ pub mod placement {
         /// The native client API.
         v1, "placement.v1", "servers/placement.v1");
 
-    /// The service that members call on each other.
+    /// The service that members call on each other. Not public API.
     pub mod peer {
         generated!(
             /// The gRPC service of the peer port.
             v1, "placement.peer.v1");
     }
 
-    /// Records that only members of the center exchange or store.
+    /// Records that only members of the center exchange or store. Not public API.
     pub mod internal {
         generated!(
             /// Commands of the replicated log.

@@ -1,0 +1,94 @@
+//! A server on a released data directory.
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpListener};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use harness::process::Process;
+use harness::server::center_command;
+use harness::{binary, wait};
+use tempfile::TempDir;
+use tokio::net::TcpSocket;
+
+use crate::pinned::{DEADLINE, Release, agent, run};
+
+pub const GRPC: &str = "127.0.0.1:18871";
+pub const HTTP: &str = "http://127.0.0.1:18971";
+/// The ports of `configuration.toml`. The stored member records and a stored health check name them.
+const OWN_PORTS: [u16; 3] = [17871, 18871, 18971];
+/// Ports of stored members and brokers that no longer run. The server dials them.
+const DIALED_PORTS: [u16; 11] = [
+    17872, 17874, 18891, 18892, 18893, 25801, 25802, 25803, 25804, 25805, 25806,
+];
+
+/// An unpacked archive, with exclusive use of the ports that its data names.
+pub struct Fixture {
+    // Fields drop in order: the server ends before its directory and its ports are released.
+    server: Option<Process>,
+    pub directory: TempDir,
+    release: Release,
+    _dialed: Vec<TcpSocket>,
+    _lock: File,
+}
+
+impl Fixture {
+    pub fn unpack(release: Release, archive: &str) -> Result<Fixture> {
+        let lock = File::create(std::env::temp_dir().join("placement-center-release-ports.lock"))?;
+        lock.lock().context("wait for the fixed ports")?;
+        let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
+        for port in OWN_PORTS {
+            let what = format!("port {port} to be free");
+            wait::until(&what, DEADLINE, || TcpListener::bind(address(port)).ok())?;
+        }
+        let mut dialed = Vec::new();
+        for port in DIALED_PORTS {
+            // Bound but not listening: connections are refused, and cannot reach another program.
+            let socket = TcpSocket::new_v4()?;
+            let what = format!("port {port} to be free");
+            wait::until(&what, DEADLINE, || socket.bind(address(port)).ok())?;
+            dialed.push(socket);
+        }
+        let directory = TempDir::new_in(binary::scratch()?)?;
+        release.unpack(archive, directory.path())?;
+        Ok(Fixture {
+            server: None,
+            directory,
+            release,
+            _dialed: dialed,
+            _lock: lock,
+        })
+    }
+
+    pub fn ctl(&self, arguments: &str) -> Result<()> {
+        let mut command = Command::new(binary::placement_ctl()?);
+        run(command
+            .args(arguments.split_whitespace())
+            .current_dir(&self.directory))?;
+        Ok(())
+    }
+
+    /// Starts the server with every released configuration key set.
+    pub fn start(&mut self, flags: &str) -> Result<()> {
+        let directory = self.directory.path();
+        let configuration = directory.join("configuration.toml");
+        fs::copy(self.release.path("configuration.toml"), &configuration)?;
+        let mut command = center_command(&configuration)?;
+        command
+            .arg("--log-config")
+            .arg(binary::workspace().join("config/log4rs.yaml"))
+            .args(flags.split_whitespace())
+            .current_dir(directory);
+        let mut server = Process::spawn("placement-center", command, &directory.join("output"))?;
+        let ready = wait::until("the server to serve", DEADLINE, || {
+            if !matches!(server.ended(), Ok(None)) {
+                return Some(false);
+            }
+            let response = agent().get(format!("{HTTP}/readyz")).call().ok()?;
+            response.status().is_success().then_some(true)
+        });
+        ensure!(matches!(ready, Ok(true)), "{}", server.printed());
+        self.server = Some(server);
+        Ok(())
+    }
+}

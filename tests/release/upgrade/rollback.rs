@@ -1,0 +1,74 @@
+//! A rollback works until the data format is raised, and is refused by name afterwards.
+
+use anyhow::{Result, ensure};
+use harness::{Cluster, cluster, wait};
+use serde_json::json;
+
+use super::{old_server, wait_until_restart_is_safe};
+use crate::format::{raise, raise_and_truncate, short_log};
+use crate::pinned::DEADLINE;
+use crate::requests::{put, read_at};
+
+#[test]
+#[ignore = "needs a released server: make upgrade-test"]
+fn all_members_roll_back_until_the_format_is_raised() -> Result<()> {
+    let old = old_server()?;
+    let mut cluster = Cluster::start(cluster::Plan {
+        program: Some(old.clone()),
+        ..cluster::Plan::default()
+    })?;
+    let mut written = Vec::new();
+    for program in [None, Some(old.clone()), None] {
+        for id in cluster.ids() {
+            wait_until_restart_is_safe(&cluster, id)?;
+            cluster.stop(id)?;
+            cluster.member_mut(id)?.set_program(program.clone());
+            cluster.restart(id)?;
+            let server = cluster.member(id)?;
+            let value = written.len().to_string();
+            let revision = wait::until("a write", DEADLINE, || put(server, "k", &value).ok())?;
+            written.push((revision, value));
+            if program.is_none() && id < 3 {
+                let refusal = raise(server, 2).expect_err("an old member remains");
+                ensure!(refusal.to_string().starts_with("member "), "{refusal}");
+            }
+        }
+    }
+    wait::until("the raise", DEADLINE, || {
+        raise(cluster.member(1).ok()?, 2).ok()
+    })?;
+    cluster.converged(&cluster.ids(), DEADLINE)?;
+    for id in cluster.ids() {
+        cluster.kill(id)?;
+        cluster.member_mut(id)?.set_program(Some(old.clone()));
+        let refusal = format!("{:#}", cluster.restart(id).expect_err("it is too old"));
+        ensure!(
+            refusal.contains("has format 2, this ") && refusal.contains(" reads format 1"),
+            "{refusal}"
+        );
+        cluster.member_mut(id)?.set_program(None);
+        cluster.restart(id)?;
+        for (revision, value) in &written {
+            assert_eq!(read_at(cluster.member(id)?, *revision)?, *value);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a released server: make upgrade-test"]
+fn old_member_that_cannot_read_the_snapshot_stays_a_learner() -> Result<()> {
+    let mut cluster = Cluster::start(short_log())?;
+    raise_and_truncate(&cluster)?;
+    cluster.set_program(Some(old_server()?));
+    cluster.begin_joining(2, 1)?;
+    // Longer than a learner must keep up to be promoted.
+    wait::until("five refused snapshots", DEADLINE, || {
+        let logged = cluster.member(1).ok()?.everything_logged();
+        (logged.matches("it has version 2").count() >= 5).then_some(())
+    })?;
+    assert_eq!(cluster.get_json(1, "/v1/status")?["learners"], json!([2]));
+    put(cluster.member(1)?, "k", "still writable")?;
+    cluster.member_mut(2)?.set_program(None);
+    cluster.restart(2).map(drop)
+}
