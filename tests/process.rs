@@ -187,8 +187,8 @@ fn with_own_peer(config: &str) -> Result<String> {
 }
 
 fn free_port() -> Result<u16> {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").context("find a free port")?;
-    Ok(listener.local_addr()?.port())
+    let [port] = harness::ports::several()?;
+    Ok(port)
 }
 
 /// Runs a server that must fail to start, and returns its output.

@@ -8,7 +8,7 @@ use harness::process::Process;
 use harness::{binary, ports, wait};
 use tempfile::TempDir;
 
-use crate::fleet::DEADLINE;
+use super::fleet::DEADLINE;
 
 #[test]
 fn agent_logs_in_over_tls() -> Result<()> {

@@ -10,7 +10,7 @@ use harness::process::Signal;
 use harness::{binary, wait};
 use serde_json::Value;
 
-use crate::fleet::{DEADLINE, Fleet};
+use super::fleet::{DEADLINE, Fleet};
 
 const SUPERVISED: &str = r#"
 program.command = [SCRIPT, "server"]

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use harness::process::Signal;
 use harness::{binary, ports, wait};
 
-use crate::fleet::{DEADLINE, Fleet, get_json};
+use super::fleet::{DEADLINE, Fleet, get_json};
 
 const PER_SHARD: &str =
     "program = { command = [SCRIPT, \"worker\", \"{shard}\"], per_shard = true }\n";

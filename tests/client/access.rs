@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 use tonic::Request;
 
-use crate::{DEADLINE, brokers};
+use super::{DEADLINE, brokers};
 
 /// Enables authentication with two users: `root`, and `ann`, who has no permissions.
 async fn enable_auth(server: &Server) -> Result<()> {

@@ -12,7 +12,7 @@ use protocol::placement::v1::{ListNodesRequest, LocateKeyRequest, UnregisterNode
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use crate::{DEADLINE, client};
+use super::{DEADLINE, client};
 
 /// The default broker lease.
 pub const LEASE: Duration = Duration::from_secs(3);

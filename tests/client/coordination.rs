@@ -13,7 +13,7 @@ use placement_client::registry::{
 use placement_client::{Client, Code, Lease};
 use tokio::time::timeout;
 
-use crate::{DEADLINE, bounce_leader, brokers, client};
+use super::{DEADLINE, bounce_leader, brokers, client};
 
 const TIME: Duration = Duration::from_secs(20);
 

@@ -12,8 +12,8 @@ use placement_client::registry::restart::State;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::brokers::{name, registration};
-use crate::{DEADLINE, bounce_leader, client};
+use super::brokers::{name, registration};
+use super::{DEADLINE, bounce_leader, client};
 use harness::Cluster;
 
 /// Interval at which a broker rechecks its shards even without a layout change.

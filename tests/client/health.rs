@@ -7,8 +7,8 @@ use harness::{Cluster, wait};
 use placement_client::balance::Policy;
 use placement_client::registry::{Check, Health, Registration, Service, check};
 
-use crate::coordination::registry;
-use crate::{DEADLINE, client};
+use super::coordination::registry;
+use super::{DEADLINE, client};
 
 /// The shortest settings allowed.
 const CHECK: Check = Check {

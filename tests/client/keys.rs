@@ -9,7 +9,7 @@ use placement_client::{
     Outcome, Read, Txn,
 };
 
-use crate::{DEADLINE, bounce_leader, client};
+use super::{DEADLINE, bounce_leader, client};
 
 fn keys(items: &[Item]) -> Vec<String> {
     let key = |item: &Item| String::from_utf8_lossy(&item.key).into_owned();

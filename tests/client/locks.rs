@@ -9,7 +9,7 @@ use harness::{Cluster, Server};
 use placement_client::{Code, Error, Operation, Txn, Watch};
 use tokio::time::timeout;
 
-use crate::{DEADLINE, bounce_leader, client};
+use super::{DEADLINE, bounce_leader, client};
 
 /// Longer than an election takes on a busy machine.
 const TIME: Duration = Duration::from_secs(20);

@@ -12,8 +12,8 @@ use placement_client::cluster::{
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::brokers::{name, registration, serving};
-use crate::{DEADLINE, client};
+use super::brokers::{name, registration, serving};
+use super::{DEADLINE, client};
 
 fn on_rack(node: u32) -> Rules {
     Rules {

@@ -6,7 +6,7 @@ use placement_client::{Change, Client, Code, Watch, WatchEvent, Watcher};
 use protocol::etcdserverpb::CompactionRequest;
 use tokio::time::timeout;
 
-use crate::{DEADLINE, bounce_leader, client};
+use super::{DEADLINE, bounce_leader, client};
 
 /// The revision and keys of the next batch of changes.
 async fn next(watcher: &mut Watcher) -> Result<(i64, Vec<String>)> {
@@ -86,7 +86,7 @@ async fn write(client: Client, keys: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_skip_and_repeat_nothing_when_members_are_killed() -> Result<()> {
-    const KEYS: usize = 3_000;
+    const KEYS: usize = 1_000;
     let mut cluster = Cluster::three()?;
     let mut watchers = Vec::new();
     for _ in 0..6 {

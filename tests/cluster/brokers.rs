@@ -11,7 +11,7 @@ use protocol::placement::v1::*;
 use std::time::Instant;
 use tonic::transport::Channel;
 
-use crate::helpers::DEADLINE;
+use super::helpers::DEADLINE;
 
 const SHARDS: u32 = 10_000;
 const BROKERS: u32 = 6;

@@ -8,8 +8,8 @@ use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest};
 
-use crate::helpers::DEADLINE;
-use crate::record::{Clients, Mix};
+use super::helpers::DEADLINE;
+use super::record::{Clients, Mix};
 
 /// Responses between two jumps.
 const RESPONSES: u64 = 300;

@@ -14,7 +14,7 @@ use protocol::placement::v1::*;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use crate::helpers::DEADLINE;
+use super::helpers::DEADLINE;
 use harness::fleet::{Fleet, cluster};
 
 const WORKERS: i64 = 4;

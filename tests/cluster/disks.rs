@@ -9,8 +9,8 @@ use harness::random::Random;
 use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::RangeRequest;
 
-use crate::helpers::{DEADLINE, load};
-use crate::record::{Clients, Mix};
+use super::helpers::{DEADLINE, load};
+use super::record::{Clients, Mix};
 
 /// Enough for the preallocated log files and the test's state.
 const DISK_BYTES: u64 = 320 << 20;

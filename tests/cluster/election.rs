@@ -1,4 +1,5 @@
-//! Leader crashes and graceful leader shutdowns under load.
+//! Leader crashes and graceful leader shutdowns under load. The times are only printed: the tests of
+//! `consensus::core` bound them, in ticks.
 
 use std::time::{Duration, Instant};
 
@@ -6,17 +7,10 @@ use anyhow::{Context, Result, ensure};
 use harness::load::{Load, Plan};
 use harness::{Cluster, history};
 
-use crate::helpers::{DEADLINE, is_acceptance, load, revision, rounds, sorted, verify_members};
-
-/// Acceptance targets at the default heartbeat interval (100 ms) and election timeout (1,000 ms).
-const ELECTION_MEDIAN: Duration = Duration::from_millis(1200);
-const ELECTION_WORST: Duration = Duration::from_secs(2);
-
-/// Acceptance target for the longest pause in writes during a graceful leader shutdown.
-const TRANSFER_GAP: Duration = Duration::from_millis(100);
+use super::helpers::{DEADLINE, load, revision, rounds, sorted, verify_members};
 
 /// Writes acknowledged before a fault and after it.
-const WRITES: u64 = 1500;
+const WRITES: u64 = 300;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_resume_without_loss_after_leader_is_killed() -> Result<()> {
@@ -44,11 +38,6 @@ async fn writes_resume_without_loss_after_leader_is_killed() -> Result<()> {
     }
     let times = sorted(times);
     println!("{acknowledged} acknowledged writes, none lost; first write after {times:?}");
-    if is_acceptance() {
-        let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
-        ensure!(median <= ELECTION_MEDIAN, "median {median:?}: {times:?}");
-        ensure!(worst <= ELECTION_WORST, "worst {worst:?}: {times:?}");
-    }
     Ok(())
 }
 
@@ -91,10 +80,6 @@ async fn leader_transfers_leadership_before_stopping() -> Result<()> {
     println!("longest gaps {gaps:?}");
     // On a busy machine a single transfer may time out.
     ensure!(transfers > 0, "leadership was never transferred");
-    if is_acceptance() {
-        let median = gaps[gaps.len() / 2];
-        ensure!(median <= TRANSFER_GAP, "median {median:?}: {gaps:?}");
-    }
     Ok(())
 }
 

@@ -10,17 +10,9 @@ use harness::{Cluster, client, history};
 /// Timeout for any step on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Runs with at least this many rounds are acceptance runs.
-const ACCEPTANCE_ROUNDS: u64 = 15;
-
 /// How often a fault is repeated.
 pub fn rounds(default: u64) -> u64 {
     count_from("CLUSTER_ROUNDS", default)
-}
-
-/// Whether this is an acceptance run, which checks latency targets and needs an idle machine.
-pub fn is_acceptance() -> bool {
-    rounds(0) >= ACCEPTANCE_ROUNDS
 }
 
 /// The current revision at member `at`.
@@ -30,7 +22,12 @@ pub async fn revision(cluster: &Cluster, at: u64) -> Result<i64> {
 
 /// Starts 64 writers across all members and waits for `acknowledged` writes.
 pub async fn load(cluster: &Cluster, prefix: &str, acknowledged: u64) -> Result<Load> {
-    let load = Load::start(&Plan::of_cluster(&cluster.urls(), prefix)).await?;
+    let plan = Plan {
+        // Otherwise the writers take all CPU while a test waits for an election, and each write is then verified.
+        rest: Duration::from_millis(count_from("CLUSTER_REST_MS", 100)),
+        ..Plan::of_cluster(&cluster.urls(), prefix)
+    };
+    let load = Load::start(&plan).await?;
     load.reached(acknowledged, DEADLINE).await?;
     Ok(load)
 }

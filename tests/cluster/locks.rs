@@ -18,7 +18,7 @@ use protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use crate::helpers::DEADLINE;
+use super::helpers::DEADLINE;
 
 /// Much longer than the test.
 const TTL: i64 = 600;

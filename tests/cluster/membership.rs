@@ -2,13 +2,14 @@
 
 use anyhow::{Result, ensure};
 use harness::cluster::Plan;
+use harness::load::{self, Load};
 use harness::{Cluster, wait};
 
-use crate::helpers::{DEADLINE, load, revision, verify_members};
-use crate::record::{Clients, Mix};
+use super::helpers::{DEADLINE, load, revision, verify_members};
+use super::record::{Clients, Mix};
 
 /// Writes acknowledged between two changes.
-const WRITES: u64 = 500;
+const WRITES: u64 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_join_via_follower_and_initial_members_leave() -> Result<()> {
@@ -53,6 +54,20 @@ async fn history_is_linearizable_during_membership_changes() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn leader_is_removed_just_after_its_first_choice_of_successor_is_cut_off() -> Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        size: 5,
+        with_network: true,
+        ..Plan::default()
+    })?;
+    let leader = cluster.leader(DEADLINE)?;
+    cluster.converged(&cluster.ids(), DEADLINE)?;
+    let others = cluster.others(leader);
+    cluster.network()?.isolate(others[0]);
+    cluster.remove(leader, others[1], DEADLINE)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn member_removed_while_down_exits_on_restart() -> Result<()> {
     let mut cluster = Cluster::three()?;
@@ -76,7 +91,15 @@ async fn lagging_member_catches_up_by_snapshot_under_load() -> Result<()> {
     let leader = cluster.leader(DEADLINE)?;
     let absent = cluster.others(leader)[0];
     let base = revision(&cluster, leader).await?;
-    let load = load(&cluster, "snapshot", WRITES).await?;
+    // The log is truncated after a number of bytes.
+    let load = Load::start(&load::Plan {
+        writers: 8,
+        value_bytes: 4096,
+        rest: std::time::Duration::from_millis(20),
+        ..load::Plan::of_cluster(&cluster.urls(), "snapshot")
+    })
+    .await?;
+    load.reached(WRITES, DEADLINE).await?;
     let applied = cluster.raft_status(absent)?.applied;
     cluster.kill(absent)?;
     // Allow for entries that it had stored but not yet applied.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, client, wait};
 
-use crate::helpers::{DEADLINE, rounds};
-use crate::record::{Clients, Mix};
+use super::helpers::{DEADLINE, rounds};
+use super::record::{Clients, Mix};
 
 /// Responses between two steps of a test.
 const RESPONSES: u64 = 150;

@@ -12,7 +12,7 @@ use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
 use tokio::runtime::Handle;
 
-use crate::helpers::DEADLINE;
+use super::helpers::DEADLINE;
 
 const BROKERS: u32 = 12;
 const SHARDS: u32 = 300;

@@ -8,7 +8,7 @@ use protocol::placement::peer::v1::Batch;
 use protocol::placement::peer::v1::peer_client::PeerClient;
 use tonic::Code;
 
-use crate::helpers::DEADLINE;
+use super::helpers::DEADLINE;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_use_grpc_and_refuse_callers_without_the_token() -> Result<()> {

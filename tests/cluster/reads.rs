@@ -8,8 +8,8 @@ use protocol::etcdserverpb::RangeRequest;
 use simulator::linear::CheckResult;
 use tonic::Request;
 
-use crate::helpers::DEADLINE;
-use crate::record::{Clients, Mix};
+use super::helpers::DEADLINE;
+use super::record::{Clients, Mix};
 
 /// Replication delay to the follower; much longer than a normal request.
 const LAG: Duration = Duration::from_millis(300);

@@ -12,7 +12,7 @@ use harness::{binary, wait};
 use simulator::linear::{Call, CheckResult, Operation, Response, check};
 use tokio::task::JoinSet;
 
-use crate::calls::execute;
+use super::calls::execute;
 
 /// Search limit per group of keys; ten times what the longest of these histories has needed.
 const STEPS_MAX: u64 = 20_000_000;

@@ -7,7 +7,7 @@ use harness::cluster::TOKEN;
 use harness::settings::{Member, Origin};
 use harness::{Cluster, Kind, Options, Server, client, wait};
 
-use crate::helpers::{DEADLINE, load};
+use super::helpers::{DEADLINE, load};
 
 /// Maximum log lines for one rejection that is retried for several seconds.
 const LINES_MAX: usize = 2;

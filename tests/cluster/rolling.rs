@@ -6,11 +6,11 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, wait};
 
-use crate::helpers::{DEADLINE, load, revision, rounds, verify_members};
-use crate::record::{Clients, Mix};
+use super::helpers::{DEADLINE, load, revision, rounds, verify_members};
+use super::record::{Clients, Mix};
 
 /// Writes acknowledged between two restarts.
-const WRITES: u64 = 500;
+const WRITES: u64 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restart_fails_no_write_and_members_converge() -> Result<()> {

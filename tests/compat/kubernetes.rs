@@ -9,7 +9,7 @@ use harness::{Cluster, binary, ports};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{await_start, eventually, installed, kill_leader, output};
+use super::{await_start, eventually, installed, kill_leader, output};
 
 const TOKEN: &str = "a-token-for-tests-only";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -13,7 +13,7 @@ use harness::{Cluster, binary, ports};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{DEADLINE, await_start, installed, kill_leader, output};
+use super::{DEADLINE, await_start, installed, kill_leader, output};
 
 const PASSWORD: &str = "a-password-for-tests-only";
 const STARTED: &str = "Server startup complete";

@@ -13,7 +13,7 @@ use harness::{binary, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::driver::{Driver, Element};
+use super::driver::{Driver, Element};
 
 /// Timeout for anything to appear.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use serde_json::{Value, json};
 
-use crate::browser::Browser;
-use crate::fixture::Fixture;
+use super::browser::Browser;
+use super::fixture::Fixture;
 
 /// A cluster that has no brokers.
 const FLEET: &str = "/v1/clusters/a:b";

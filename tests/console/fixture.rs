@@ -8,7 +8,7 @@ use harness::cluster::Plan;
 use harness::{Brokers, Cluster, wait};
 use serde_json::{Value, json};
 
-use crate::peers;
+use super::peers;
 
 /// Timeout for an action to take effect.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, ensure};
 
-use crate::browser::Browser;
-use crate::fixture::HOSTILE;
+use super::browser::Browser;
+use super::fixture::HOSTILE;
 
 /// Screenshot name, route, and expected texts.
 const PAGES: &[(&str, &str, &[&str])] = &[

@@ -9,7 +9,7 @@ use protocol::placement::v1::{
 };
 use tokio::runtime::Runtime;
 
-use crate::fixture::{FLEET, Fixture};
+use super::fixture::{FLEET, Fixture};
 
 fn cluster() -> Option<ClusterName> {
     Some(ClusterName {

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use harness::cluster::Plan;
 use harness::nginx::Nginx;
 
-use crate::browser::Browser;
-use crate::fixture::Fixture;
+use super::browser::Browser;
+use super::fixture::Fixture;
 
 #[test]
 #[ignore = "needs Chromium: make console-test"]

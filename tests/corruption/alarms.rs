@@ -9,7 +9,7 @@ use protocol::etcdserverpb::watch_client::WatchClient;
 use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
 
-use crate::helpers::*;
+use super::helpers::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn alarms_match_etcd_and_survive_restart() -> Result<()> {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use harness::{Cluster, Server, wait};
 
-use crate::helpers::{
+use super::helpers::{
     DEADLINE, assert_keys, copy, corrupt_value, expect_corruption_exit, flip, put,
 };
 

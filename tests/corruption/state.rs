@@ -9,7 +9,7 @@ use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{AlarmType, CompactionRequest, DefragmentRequest};
 use storage::{DataDir, Family, OpenOptions, Read};
 
-use crate::helpers::*;
+use super::helpers::*;
 
 /// The column families of data format 1.
 const COLUMN_FAMILIES: &[Family] = &[

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use harness::random::{Random, count_from};
 use harness::{Cluster, Server, wait};
 
-use crate::helpers::*;
+use super::helpers::*;
 
 /// Keys flushed to table files, and total keys; the rest are only in the write-ahead log.
 const FLUSHED: u64 = 40;

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use anyhow::{Result, ensure};
 
-use crate::host::{Host, printed, stop, succeed};
+use super::host::{Host, printed, stop, succeed};
 
 /// Checks that both tools reject the configuration `lines` and name `cause`.
 fn ensure_rejected(host: &Host, lines: &str, cause: &str) -> Result<()> {

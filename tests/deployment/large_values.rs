@@ -16,7 +16,7 @@ use protocol::etcdserverpb::{RequestOp, TxnRequest};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::host::succeed;
+use super::host::succeed;
 
 const LIMIT: usize = 12 << 20;
 const DEADLINE: Duration = Duration::from_secs(120);

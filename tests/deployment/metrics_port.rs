@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::ports;
 
-use crate::host::{Host, stop, succeed};
+use super::host::{Host, stop, succeed};
 
 #[test]
 fn metrics_port_serves_only_health_and_metrics_without_tls() -> Result<()> {

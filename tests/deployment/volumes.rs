@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::host::{Host, printed, stop, succeed};
+use super::host::{Host, printed, stop, succeed};
 
 fn put_and_stop(host: &Host) -> Result<()> {
     let server = host.serve()?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::wait;
 
-use crate::rig::{DEADLINE, GROUP, Rig};
+use super::rig::{DEADLINE, GROUP, Rig};
 
 /// `placement.lease_ms`.
 const LEASE: Duration = Duration::from_secs(3);

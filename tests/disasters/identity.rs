@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::rig::{DEADLINE, GROUP, Rig};
+use super::rig::{DEADLINE, GROUP, Rig};
 
 impl Rig {
     /// Starts a broker, which must exit with an error that names all of `parts`.

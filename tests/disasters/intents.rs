@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use crate::rig::{GROUP, Rig};
+use super::rig::{GROUP, Rig};
 
 #[test]
 fn a_blocked_drain_says_why_everywhere_and_finishes_with_the_remedy() -> Result<()> {

@@ -7,7 +7,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use harness::placement::View;
 
-use crate::rig::{DEADLINE, GROUP, Rig};
+use super::rig::{DEADLINE, GROUP, Rig};
 
 /// Kills every process under load, and starts all of them again, `wiped` without its data.
 async fn lose_power(wiped: Option<u32>) -> Result<()> {

@@ -10,8 +10,8 @@ use harness::client::{get, put};
 use prost::Message;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeResponse};
 
-use crate::watches::create;
-use crate::wire::{PUT, RANGE, WATCH, Wire, framed, plain};
+use super::watches::create;
+use super::wire::{PUT, RANGE, WATCH, Wire, framed, plain};
 
 const OK: (&str, &str) = ("0", "");
 

@@ -7,8 +7,8 @@ use harness::client::{get, put};
 use harness::server::START_DEADLINE;
 use harness::{Cluster, Server, wait};
 
-use crate::page;
-use crate::wire::{PUT, RANGE, Wire, plain};
+use super::page;
+use super::wire::{PUT, RANGE, Wire, plain};
 
 fn sample(server: &Server, series: &str) -> Result<f64> {
     let page = page(server, "/metrics")?;

@@ -4,13 +4,14 @@ use anyhow::{Result, ensure};
 use harness::Server;
 use harness::client::{get, put};
 use harness::process::Signal;
+use harness::usage::Usage;
 use protocol::WatchResponse;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 
-use crate::server;
-use crate::watches::create;
-use crate::wire::{PUT, RANGE, WATCH, Wire, plain};
+use super::server;
+use super::watches::create;
+use super::wire::{PUT, RANGE, WATCH, Wire, plain};
 
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 
@@ -41,7 +42,7 @@ fn requests_cancelled_during_pause_keep_connection() -> Result<()> {
 }
 
 #[test]
-fn reset_flood_closes_only_its_connection() -> Result<()> {
+fn reset_flood_takes_little_memory_and_spares_other_connections() -> Result<()> {
     let server = Server::center()?;
     let (mut flood, mut other) = (Wire::connect(&server)?, Wire::connect(&server)?);
     put_succeeds(&mut other)?;
@@ -49,8 +50,12 @@ fn reset_flood_closes_only_its_connection() -> Result<()> {
         let stream = flood.open(RANGE);
         flood.cancel(stream);
     }
-    let error = put_succeeds(&mut flood).expect_err("the flood is cut off");
-    println!("{error}");
+    let before = Usage::of(server.pid())?.peak_bytes;
+    // A server that falls behind closes the connection, and one that keeps up serves it.
+    println!("{:?}", put_succeeds(&mut flood));
+    let grown = Usage::of(server.pid())?.peak_bytes.saturating_sub(before);
+    println!("the flood took {grown} bytes");
+    ensure!(grown < 200 << 20);
     put_succeeds(&mut other)
 }
 

@@ -12,8 +12,8 @@ use protocol::etcdserverpb::{
 };
 use serde_json::Value;
 
-use crate::page;
-use crate::wire::{PUT, WATCH, Wire, framed, plain};
+use super::page;
+use super::wire::{PUT, WATCH, Wire, framed, plain};
 
 /// A request to watch one key from now on.
 pub fn create(key: &'static str) -> WatchRequest {

@@ -84,10 +84,14 @@ fn named(variable: &str, name: &str) -> Result<PathBuf> {
     Ok(built()?.join(name))
 }
 
-/// The profile directory, with all binaries up to date.
+/// The directory with all binaries up to date: `PLACEMENT_BINARIES`, where `make` has built them, or else the profile
+/// directory.
 fn built() -> Result<&'static Path> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let dir = BUILT.get_or_init(|| build_if_stale().map_err(|error| format!("{error:#}")));
+    let dir = BUILT.get_or_init(|| match std::env::var_os("PLACEMENT_BINARIES") {
+        Some(dir) => Ok(dir.into()),
+        None => build_if_stale().map_err(|error| format!("{error:#}")),
+    });
     dir.as_deref().map_err(|text| anyhow!("{text}"))
 }
 

@@ -19,8 +19,10 @@ use crate::{binary, ports, wait};
 /// The cluster token of all test clusters.
 pub const TOKEN: &str = "a-token-for-tests-only";
 
-/// Timeout for an HTTP request to a member.
-const HTTP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for an HTTP request to a member: well above the server's own, so that a test sees the server's answer.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for one attempt of a poll that may address a paused member.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Cluster configuration.
 #[derive(Clone, Debug)]
@@ -178,6 +180,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// Selects the server binary of members that join from now on; `None` is this workspace's.
+    pub fn set_program(&mut self, program: Option<PathBuf>) {
+        self.plan.program = program;
+    }
+
     /// The IDs of all members, running or not.
     pub fn ids(&self) -> Vec<u64> {
         self.members.keys().copied().collect()
@@ -291,7 +298,11 @@ impl Cluster {
 
     /// Queries a running member's status.
     pub fn raft_status(&self, id: u64) -> Result<RaftStatus> {
-        let status = self.get_json(id, "/v1/status")?;
+        self.raft_status_within(id, HTTP_TIMEOUT)
+    }
+
+    fn raft_status_within(&self, id: u64, timeout: Duration) -> Result<RaftStatus> {
+        let status = self.get_json_within(id, "/v1/status", timeout)?;
         let text = |name: &str| status[name].as_str().unwrap_or_default().to_owned();
         Ok(RaftStatus {
             leads: text("role") == "leader",
@@ -304,8 +315,13 @@ impl Cluster {
 
     /// Fetches JSON from a member's HTTP API.
     pub fn get_json(&self, id: u64, path: &str) -> Result<Value> {
+        self.get_json_within(id, path, HTTP_TIMEOUT)
+    }
+
+    fn get_json_within(&self, id: u64, path: &str, timeout: Duration) -> Result<Value> {
         let url = format!("{}{path}", self.member(id)?.http_url());
-        let mut response = self.agent.get(&url).call().with_context(|| url.clone())?;
+        let request = self.agent.get(&url).config().timeout_global(Some(timeout));
+        let mut response = request.build().call().with_context(|| url.clone())?;
         let text = response.body_mut().read_to_string()?;
         let status = response.status();
         ensure!(status.is_success(), "{url}: {status}, {text}");
@@ -361,7 +377,9 @@ impl Cluster {
         let majority = self.members.len() / 2 + 1;
         let mut seen = Vec::new();
         let found = wait::until("a leader", deadline, || {
-            let responses = queried.iter().map(|id| (*id, self.raft_status(*id)));
+            let responses = queried
+                .iter()
+                .map(|id| (*id, self.raft_status_within(*id, POLL_TIMEOUT)));
             seen = responses.collect();
             let known = seen
                 .iter()

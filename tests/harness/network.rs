@@ -5,7 +5,7 @@
 //! unregistered processes pass through unaffected.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, SocketAddrV4};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -228,13 +228,12 @@ async fn opener(local: SocketAddr, remote: SocketAddr, shared: &Shared) -> Resul
     let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else {
         bail!("proxies listen on 127.0.0.1");
     };
-    let check = |local: SocketAddrV4| {
-        let processes = shared.members().processes.clone();
-        sockets::owner(local, remote, &processes)
-    };
+    // Relaying it as unknown would carry its data through a partition.
+    let inode = sockets::inode(local, remote)?.context("the connection is closed")?;
     let mut found = None;
     let looked = wait::until_async("the owner of a connection", OWNER_TIME, || {
-        found = check(local);
+        let processes = shared.members().processes.clone();
+        found = sockets::owner(inode, &processes);
         found.is_some()
     });
     // On timeout, the process is not a member or has already exited.

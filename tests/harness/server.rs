@@ -20,9 +20,6 @@ pub const START_DEADLINE: Duration = Duration::from_secs(60);
 /// Timeout for a graceful shutdown.
 pub const STOP_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Start attempts, each on new ports, in case another process takes a port first.
-const START_ATTEMPTS: usize = 5;
-
 /// A server implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -138,27 +135,9 @@ impl Server {
         })
     }
 
-    /// Waits until it is ready. Restarts it on new ports if another process has taken one.
+    /// Waits until it is ready.
     pub fn ready(&mut self) -> Result<()> {
-        let mut attempt = 1;
-        loop {
-            let Err(error) = wait_until_ready(self.kind, self.ports, &mut self.process) else {
-                return Ok(());
-            };
-            let taken = self.process.printed().to_lowercase().contains("in use");
-            if !taken || attempt == START_ATTEMPTS {
-                return Err(error);
-            }
-            attempt += 1;
-            fs::remove_file(output_file(&self.dir))
-                .context("forget the output of a failed start")?;
-            // The peer port is part of the initial member list and cannot change.
-            self.ports = Ports {
-                peer: self.ports.peer,
-                ..ports::free(self.kind)?
-            };
-            self.respawn()?;
-        }
+        wait_until_ready(self.kind, self.ports, &mut self.process)
     }
 
     /// Restarts it on its data and returns the time until it was ready.

@@ -4,12 +4,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Short compared with anything awaited, long compared with the cost of a check.
+/// Bounds of the pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// Blocks until `check` returns a value. Fails with `what` after `deadline`.
 pub fn until<T>(what: &str, deadline: Duration, mut check: impl FnMut() -> Option<T>) -> Result<T> {
-    let end = Instant::now() + deadline;
+    let start = Instant::now();
+    let end = start + deadline;
     loop {
         if let Some(found) = check() {
             return Ok(found);
@@ -17,7 +19,8 @@ pub fn until<T>(what: &str, deadline: Duration, mut check: impl FnMut() -> Optio
         if Instant::now() >= end {
             bail!("{what}: not within {deadline:?}");
         }
-        std::thread::sleep(POLL_INTERVAL);
+        // A check may be a request or a process. Backing off adds at most a tenth to the wait.
+        std::thread::sleep((start.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX));
     }
 }
 

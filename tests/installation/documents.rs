@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::binary;
 use tempfile::TempDir;
 
-use crate::{isolated_shell, printed};
+use super::{isolated_shell, printed};
 
 /// Marks a block that cannot be run automatically.
 const BY_HAND: &str = "<!-- by hand: ";

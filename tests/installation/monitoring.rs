@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -13,7 +12,7 @@ use harness::{Options, Server, binary, server, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::printed;
+use super::printed;
 
 /// Prefixes of this server's metric names.
 const PREFIXES: [&str; 4] = ["etcd_", "grpc_server_", "placement_", "process_"];
@@ -108,7 +107,8 @@ fn dashboard_queries_return_data_in_prometheus() -> Result<()> {
     binary::require_from("prometheus", "installation")?;
     let dir = TempDir::new_in(binary::scratch()?)?;
     let node = node(&dir)?;
-    let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let [port] = harness::ports::several()?;
+    let address = format!("127.0.0.1:{port}");
     let config = format!(
         "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
          rule_files: [{:?}]\n\

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::binary;
 use tempfile::TempDir;
 
-use crate::printed;
+use super::printed;
 
 /// The output of `bin/dist.sh`, in a temporary directory.
 struct Packages {
@@ -27,6 +27,7 @@ impl Packages {
         let packed = Command::new("bash")
             .arg(binary::workspace().join("bin/dist.sh"))
             .env("DIST", dir.path())
+            .env("FAST", "1")
             .env("BIN", binary::placement_center()?)
             .env("CTL", binary::placement_ctl()?)
             .env("AGENT", binary::placement_agent()?)
@@ -35,6 +36,13 @@ impl Packages {
         let [archive, deb] = &packages[..] else {
             anyhow::bail!("two packages, not {packages:?}");
         };
+        for package in &packages {
+            let mut check = Command::new("sha256sum");
+            check
+                .arg("--check")
+                .arg(package.with_added_extension("sha256"));
+            printed(&check.current_dir(&dir).output()?)?;
+        }
         let mut tar = Command::new("tar");
         printed(
             &tar.arg("-xzf")

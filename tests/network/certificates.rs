@@ -7,9 +7,9 @@ use anyhow::{Context, Result, ensure};
 use harness::{Kind, Server};
 use placement_client::{Options, Outcome, Tls};
 
-use crate::members::Members;
-use crate::openssl::{MEMBER, P256, P384, P521, Pki, RSA};
-use crate::{ctl, etcdctl, logs, outcome, run};
+use super::members::Members;
+use super::openssl::{MEMBER, P256, P384, P521, Pki, RSA};
+use super::{ctl, etcdctl, logs, outcome, run};
 
 const NOT_A_CA: &str = "basicConstraints=critical,CA:FALSE";
 /// One command for each of the two client ports.
@@ -87,7 +87,7 @@ impl TlsClient<'_> {
         for command in COMMANDS {
             run(&mut self.ctl(server, command)?)?;
         }
-        self.put(server, crate::DEADLINE)?.context(own).map(drop)
+        self.put(server, super::DEADLINE)?.context(own).map(drop)
     }
 
     /// Checks that `placement-ctl` and the Rust client both report `cause` and know that nothing was written.

@@ -14,8 +14,8 @@ use placement_client::{Client, Options};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use crate::members::{ALL, Members};
-use crate::{DEADLINE, agent, ctl, run};
+use super::members::{ALL, Members};
+use super::{DEADLINE, agent, ctl, run};
 
 /// Under `localhost`, because the HTTP API refuses other domains when it listens on the loopback.
 const HOST: &str = "member.slow.test.localhost";

@@ -12,7 +12,7 @@ use harness::{binary, ports, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{DEADLINE, agent};
+use super::{DEADLINE, agent};
 
 pub const ALL: [u64; 3] = [1, 2, 3];
 

@@ -2,9 +2,9 @@
 
 use anyhow::{Result, ensure};
 
-use crate::members::{ALL, Members};
-use crate::openssl::{MEMBER, P256, Pki};
-use crate::{etcdctl, run};
+use super::members::{ALL, Members};
+use super::openssl::{MEMBER, P256, Pki};
+use super::{etcdctl, run};
 
 /// Moves some members at once. The others keep running with the old configuration.
 fn move_together(moved: &[u64]) -> Result<()> {
@@ -70,7 +70,7 @@ fn stale_nodes_entry_does_not_undo_member_update() -> Result<()> {
             .ok()
             .filter(|member| member.get("code").is_none())
     };
-    let member = harness::wait::until("the announcement", crate::DEADLINE, announced)?;
+    let member = harness::wait::until("the announcement", super::DEADLINE, announced)?;
     ensure!(member.to_string().contains(&members.address(3)), "{member}");
     members.kill(2);
     members.start(2, &stale)?;

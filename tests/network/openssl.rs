@@ -7,7 +7,7 @@ use anyhow::Result;
 use harness::binary;
 use tempfile::TempDir;
 
-use crate::run;
+use super::run;
 
 pub const RSA: &str = "-newkey rsa:2048";
 pub const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256";

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use harness::{Kind, Options, Server, binary, clock};
 
-use crate::{ctl, run};
+use super::{ctl, run};
 
 #[test]
 fn both_programs_run_with_libfaketime() -> Result<()> {

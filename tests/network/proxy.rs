@@ -7,7 +7,7 @@ use harness::Server;
 use harness::nginx::Nginx;
 use ureq::ResponseExt;
 
-use crate::agent;
+use super::agent;
 
 fn proxied() -> Result<(Server, Nginx, String)> {
     let server = Server::center()?;

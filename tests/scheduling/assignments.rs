@@ -12,7 +12,7 @@ use harness::process::{Process, Signal};
 use harness::{Cluster, binary, wait};
 use tempfile::TempDir;
 
-use crate::{DEADLINE, ctl};
+use super::{DEADLINE, ctl};
 
 const SHARDS: u32 = 12;
 const WORKERS: u32 = 4;

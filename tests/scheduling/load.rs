@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use harness::{Brokers, Cluster, wait};
 use serde_json::Value;
 
-use crate::{DEADLINE, ctl};
+use super::{DEADLINE, ctl};
 
 const GROUP: &str = "orders";
 const CLUSTER: &str = "/v1/clusters/example:test";

@@ -75,6 +75,16 @@ fn dependencies_run_one_way() {
 }
 
 #[test]
+fn every_system_test_is_compiled() {
+    let tree = Tree::load();
+    let paths = tree.sources().map(|file| file.path.as_str());
+    none(workspace::undeclared_tests(
+        paths,
+        tree.text("tests/system.rs"),
+    ));
+}
+
+#[test]
 fn server_modules_import_one_way() {
     none(imports::cycles(&Tree::load()));
 }

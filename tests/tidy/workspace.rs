@@ -75,6 +75,21 @@ pub fn dependencies(tree: &Tree) -> Vec<Finding> {
         .collect()
 }
 
+/// Cargo does not discover the root package's tests, so each must be a module of `system`, the text of tests/system.rs.
+pub fn undeclared_tests<'a>(paths: impl Iterator<Item = &'a str>, system: &str) -> Vec<Finding> {
+    let is_undeclared = |path: &&str| {
+        let module = path
+            .strip_prefix("tests/")
+            .and_then(|rest| rest.split(['/', '.']).next());
+        module.is_some_and(|module| {
+            !["harness", "release", "system", "tidy"].contains(&module)
+                && !system.contains(&format!("\nmod {module};"))
+        })
+    };
+    let finding = |path| Finding::file(path, "never runs: declare its module in tests/system.rs");
+    paths.filter(is_undeclared).map(finding).collect()
+}
+
 fn manifest(path: &str, text: &str) -> Vec<Finding> {
     let table: Table = text.parse().expect("Cargo has read it");
     let package = table["package"]["name"].as_str().unwrap_or_default();
@@ -133,6 +148,18 @@ fn dependency_names(table: &Table) -> Vec<(String, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn undeclared_tests_are_found() {
+        let paths = [
+            "src/a.rs",
+            "tests/a.rs",
+            "tests/a/b.rs",
+            "tests/b.rs",
+            "tests/c/mod.rs",
+        ];
+        assert_eq!(undeclared_tests(paths.into_iter(), "\nmod a;\n").len(), 2);
+    }
 
     #[test]
     fn dependencies_against_the_direction_are_found() {

@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::browser::Browser;
-use crate::fixture::Fixture;
+use crate::console::browser::Browser;
+use crate::console::fixture::Fixture;
 
 /// Manages users and roles, and signs in once authentication is enabled.
 pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {

@@ -3,9 +3,9 @@
 use anyhow::Result;
 use serde_json::Value;
 
-use crate::browser::Browser;
-use crate::fixture::{FLEET, Fixture};
-use crate::idle::IdleBrokers;
+use crate::console::browser::Browser;
+use crate::console::fixture::{FLEET, Fixture};
+use crate::console::idle::IdleBrokers;
 
 /// Brokers, shards and plans.
 pub fn check_brokers(browser: &Browser, fixture: &Fixture) -> Result<()> {

@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::browser::Browser;
-use crate::fixture::{FLEET, Fixture};
-use crate::peers;
+use crate::console::browser::Browser;
+use crate::console::fixture::{FLEET, Fixture};
+use crate::console::peers;
 
 /// Exercises every coordination page.
 pub fn check_coordination(browser: &Browser, fixture: &Fixture) -> Result<()> {

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, ensure};
 
-use crate::browser::Browser;
-use crate::fixture::Fixture;
+use crate::console::browser::Browser;
+use crate::console::fixture::Fixture;
 
 /// Creates, edits and deletes a key, views its previous version, and revokes a lease.
 pub fn check_data(browser: &Browser, fixture: &Fixture) -> Result<()> {

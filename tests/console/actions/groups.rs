@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::browser::Browser;
-use crate::fixture::{FLEET, Fixture};
+use crate::console::browser::Browser;
+use crate::console::fixture::{FLEET, Fixture};
 
 /// Creates, updates and deletes a group.
 pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {

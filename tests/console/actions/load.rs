@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 use harness::wait;
 use serde_json::json;
 
-use crate::browser::Browser;
-use crate::fixture::{FLEET, Fixture};
+use crate::console::browser::Browser;
+use crate::console::fixture::{FLEET, Fixture};
 
 /// Shows the reported load, changes a watermark and a group's rules, and creates an assignment group.
 pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {

@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::browser::Browser;
-use crate::fixture::{FLEET, Fixture};
+use crate::console::browser::Browser;
+use crate::console::fixture::{FLEET, Fixture};
 
 /// The shard's replicas: the first is in sync, the second falls behind.
 const REPLICAS: [u32; 2] = [5, 6];

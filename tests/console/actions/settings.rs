@@ -2,8 +2,8 @@
 
 use anyhow::{Result, ensure};
 
-use crate::browser::Browser;
-use crate::fixture::{FLEET, Fixture};
+use crate::console::browser::Browser;
+use crate::console::fixture::{FLEET, Fixture};
 
 /// Creates, updates and removes a setting, and changes a limit.
 pub fn check_settings(browser: &Browser, fixture: &Fixture) -> Result<()> {

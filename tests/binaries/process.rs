@@ -59,7 +59,7 @@ impl Sandbox {
 
     /// The server command, in this sandbox.
     pub fn server(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_placement-center"));
+        let mut command = Command::new(harness::binary::placement_center().expect("it builds"));
         command
             .current_dir(self.directory.path())
             .arg(format!("--addr={}", self.address))
@@ -70,7 +70,7 @@ impl Sandbox {
 
     /// The client command, pointed at this sandbox.
     pub fn ctl(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_placement-ctl"));
+        let mut command = Command::new(harness::binary::placement_ctl().expect("it builds"));
         command
             .args(arguments)
             .env("PLACEMENT_CTL_ENDPOINT", format!("{}:8871", self.address));

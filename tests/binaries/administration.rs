@@ -51,7 +51,8 @@ impl Server {
 
     /// Runs a command on a pseudo-terminal, where `input` is typed. Both outputs arrive as the standard output.
     pub fn ctl_on_terminal(&self, line: &str, input: &str) -> Output {
-        let program = env!("CARGO_BIN_EXE_placement-ctl");
+        let program = harness::binary::placement_ctl().expect("it builds");
+        let program = program.display();
         let line = format!(
             "'{program}' --endpoint {0} --http-endpoint {0} {line}",
             self.address

@@ -9,10 +9,6 @@ use std::fmt::Debug;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The system allocator took a third of each seed's run time.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Seeds within which each mutant must be detected; most are within a hundred.
 const SEEDS: u64 = 2_000;
 

@@ -1,4 +1,4 @@
-//! The two binaries as processes.
+//! The server and `placement-ctl` as processes: arguments, output and exit codes.
 
 mod access;
 mod administration;

@@ -99,7 +99,9 @@ fn shell_on_a_terminal_completes_and_runs_every_pasted_line() {
     let _server = serving(&sandbox, &[]);
     let line = format!(
         "'{}' --endpoint {}:8871 shell",
-        env!("CARGO_BIN_EXE_placement-ctl"),
+        harness::binary::placement_ctl()
+            .expect("it builds")
+            .display(),
         sandbox.address
     );
     let mut script = std::process::Command::new("script");

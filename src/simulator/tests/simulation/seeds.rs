@@ -5,10 +5,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// The system allocator took a third of each seed's run time.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Seeds in the long run. `SIM_SEEDS` overrides the count, and `SIM_FIRST` sets the first seed.
 const SEEDS: u64 = 1_000;
 /// Seeds of `make test`, which runs unoptimized.

@@ -4,4 +4,5 @@
 mod access;
 mod fleet;
 mod hooks;
+mod linking;
 mod workers;

@@ -1,8 +1,8 @@
 //! Clusters of real processes under load and faults: acknowledged writes survive, reads are not stale, rejected writes
 //! have no effect, and all members converge.
 //!
-//! `CLUSTER_ROUNDS` sets how often each fault is repeated. From 15 on, the run is an acceptance run for an idle
-//! machine, and also checks election times. `CLUSTER_SEED` sets the seed.
+//! `CLUSTER_ROUNDS` sets how often each fault is repeated. `CLUSTER_SEED` sets the seed, and `CLUSTER_REST_MS` the
+//! pause of each writer; 0 saturates the cluster.
 
 mod brokers;
 mod calls;

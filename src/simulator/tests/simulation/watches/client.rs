@@ -1,6 +1,6 @@
 //! A client with one stream that makes random requests and records what each of its watchers receives.
 
-use crate::store::KEYS;
+use super::store::KEYS;
 use simulator::Rng;
 use simulator::watches::{Change, Delivery, WatchHistory, WatchOptions, changes};
 use state::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};

@@ -1,0 +1,35 @@
+//! The system tests, which drive real processes. They are one binary; `make test ARGS=cluster::` runs one module.
+
+mod agent;
+mod api;
+mod backup;
+mod binaries;
+mod brokers;
+mod client;
+mod cluster;
+mod compat;
+mod console;
+mod corruption;
+mod deployment;
+mod differential_etcd;
+mod disasters;
+mod etcd_clients;
+mod etcdctl;
+mod full_disk;
+mod gateway;
+mod history_verification;
+mod import;
+mod import_progress;
+mod installation;
+mod kv_etcd_client;
+mod malformed;
+mod network;
+mod pipeline;
+mod power_fail;
+mod process;
+mod scale;
+mod scheduling;
+mod scripts;
+mod secrets;
+mod tls;
+mod users;
