@@ -1,37 +1,50 @@
 # Builds, runs and checks this repository. `make` alone lists the targets.
-# Tests and lints use the dev profile, everything else the release profile. Both link one RocksDB (bin/rocksdb.sh).
+# All targets use the release profile and the features of the whole workspace, so each dependency is compiled once.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
+# Cargo uses all CPUs, and its builds must not overlap.
+.NOTPARALLEL:
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 
 CARGO ?= cargo
-FLAGS := --release --locked
-# `make test PROFILE=release` tests the optimized build.
-PROFILE ?= dev
-TEST_FLAGS := --profile $(PROFILE) --locked --workspace
+TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
+FLAGS := --release --locked --workspace
+# `make test PROFILE=release` tests the optimized build. Otherwise only the intermediate files are shared with it, so
+# that an unoptimized binary never lands in target/release.
+ifeq ($(PROFILE),release)
+TEST_FLAGS := $(FLAGS)
+TEST_BINARIES := $(TARGET_DIR)/release
+else
+UNOPTIMIZED := $(FLAGS) --config .config/unoptimized.toml --config 'build.build-dir="$(TARGET_DIR)"'
+TEST_FLAGS := $(UNOPTIMIZED) --target-dir "$(TARGET_DIR)/test"
+TEST_BINARIES := $(TARGET_DIR)/test/release
+endif
+SERVER := $(TARGET_DIR)/release/placement-center
+# The commits of the releases, oldest first.
+RELEASES := 3e66a85 c568056
+PUBLIC_CRATES := placement-client protocol consensus storage replica
+TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center/tools
+export PATH := $(PATH):$(TOOLS)/bin
 CONF ?= config/placement-center.toml
 FUZZ_SECONDS ?= 60
 # Rustdoc output is for contributors: it includes private items and may link to them.
 RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
-# Test binaries with ignored tests that need privileges, and those among their ignored tests that need extra packages.
-PRIVILEGED := --test cluster --test full_disk --test power_fail --test installation
-NEEDS_PACKAGES := --skip monitoring:: --skip zsh_and_fish
-# Two tests per CPU, because most of them wait for elections, leases and timeouts. They run at the niceness of the
-# server's password thread, which the other tests would otherwise starve.
-NEXTEST = nice -n 10 $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TEST_FLAGS)) \
-	--test-threads $$((2 * $$(nproc)))
+CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
+# The tests run at the niceness of the server's password thread, which they would otherwise starve.
+NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" nice -n 10 $(CARGO) nextest run $(TEST_FLAGS)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
-SCRIPTS += $(wildcard example/redis/*.sh tests/agent/*.sh)
+SCRIPTS += $(wildcard example/redis/*.sh tests/agent/*.sh tests/release/*.sh)
 PYTHON := $(wildcard example/*/*.py tests/*/*.py)
 # The tests of example/redis run the binaries of PROFILE.
-REDIS_TESTS = BINARIES="$(or $(CARGO_TARGET_DIR),target)/$(PROFILE:dev=debug)" PATH="$$PATH:/usr/sbin" bin/python.sh python
+REDIS_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 
-.PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
-	test test-long corruption-test upgrade-test console-test installation-test api-test compat-test chart-test \
-	redis-test fuzz check fix bench bench-control bench-redis deny clean
+.PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
+	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
+	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
+	advisories clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -41,16 +54,19 @@ setup: ## install missing build dependencies (Debian) and compile RocksDB once
 	@bin/rocksdb.sh
 
 build: setup ## build the binaries into target/release
-	@$(CARGO) build $(FLAGS) --package cmd --bins
+	@$(CARGO) build $(FLAGS) --bins
 
 examples: setup ## build the example programs into target/release/examples
-	@$(CARGO) build $(FLAGS) --package cmd --package examples --examples
+	@$(CARGO) build $(FLAGS) --examples
 
 dist: build ## build a tar.gz and a Debian package into target/dist
 	@bin/dist.sh
 
-run: setup ## start one server; ARGS="--grpc-port=9000" adds flags, CONF=FILE selects the configuration
-	@$(CARGO) run $(FLAGS) --package cmd --bin placement-center -- --conf=$(CONF) $(ARGS)
+server: setup
+	@$(CARGO) build $(FLAGS) --no-default-features --bin placement-center
+
+run: server ## start one server; ARGS="--grpc-port=9000" adds flags, CONF=FILE selects the configuration
+	@exec "$(SERVER)" --conf=$(CONF) $(ARGS)
 
 cluster: build ## start a local three-member cluster in the background
 	@bin/cluster.sh start
@@ -72,69 +88,79 @@ demo-redis: build ## start three members and three Redis servers under placement
 demo-redis-stop: ## stop the Redis demo
 	@example/redis/demo.sh stop
 
-# Build the binaries first, or the first test to need them would do so within its own timeout. The second run covers the
-# privileged tests that tests/privileges.sh finds this machine to allow.
-test: setup ## run the tests; ARGS=name runs those whose name contains it
+# The programs that the system tests start. With the test binaries, so that both have the same features.
+test-programs: setup
 	@bin/setup.sh test
+	@$(CARGO) build $(TEST_FLAGS) --bins --examples --tests
+
+# A full run starts the optimized server of `make run`, which halves its time. For a selection, the unoptimized one is
+# ready sooner. The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
+test: test-programs $(if $(ARGS),,server) ## run the unit and system tests; ARGS=name selects by name
 	@bin/python.sh true
-	@$(CARGO) build $(TEST_FLAGS) --bins --examples
+	@bin/cargo-tool.sh "$(TOOLS)" nextest
 	@skips=$$(tests/privileges.sh); status=0; \
-	if $(CARGO) nextest --version >/dev/null 2>&1; then \
-	    $(CARGO) test $(TEST_FLAGS) --doc --quiet $(ARGS) || status=$$?; \
-	    run="$(NEXTEST) --no-tests=warn"; \
-	else \
-	    run="$(CARGO) test $(TEST_FLAGS) --no-fail-fast"; \
-	fi; \
-	$$run $(ARGS) || status=$$?; \
-	$$run $(PRIVILEGED) $(ARGS) -- --ignored $(NEEDS_PACKAGES) $$skips || status=$$?; \
+	$(CARGO_TEST) --doc --quiet $(ARGS) || status=$$?; \
+	$(if $(ARGS),,PLACEMENT_SERVER_BIN="$(SERVER)") \
+	$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips || status=$$?; \
 	exit $$status
 
+test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some; takes an hour
+	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
+
 test-long: setup ## simulate 1,000 seeds and every mutant, optimized; ARGS=name runs one of these tests
-	@$(CARGO) test $(FLAGS) --package simulator --test seeds --test mutants -- --ignored --nocapture $(ARGS)
+	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
 
-corruption-test: setup ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
-	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO) test $(TEST_FLAGS) --test corruption -- --nocapture sweep::
+corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
+	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
 
-console-test: setup ## test the console in a headless browser; screenshots go to target/console-screenshots
+console-test: test-programs ## test the console in a headless browser; screenshots go to target/console-screenshots
 	@bin/setup.sh browser
-	@$(CARGO) test $(TEST_FLAGS) --test console -- --include-ignored --nocapture $(ARGS)
+	@$(CARGO_TEST) --test system -- --include-ignored --nocapture $(or $(ARGS),console::)
 
-installation-test: setup ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
+installation-test: test-programs ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
 	@bin/setup.sh installation
-	@$(CARGO) test $(TEST_FLAGS) --test installation -- --include-ignored $$(tests/privileges.sh) $(ARGS)
+	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
 
-upgrade-test: setup ## upgrade three members one at a time under load; OLD=path names the released server
-	@bin/setup.sh test
-	@test -f "$(OLD)" || { echo "upgrade-test: OLD=path must name a released placement-center binary" >&2; exit 2; }
-	@OLD="$(abspath $(OLD))" $(CARGO) test $(TEST_FLAGS) --test release -- --ignored --nocapture upgrade::
+# Only the first release lacks the flag, and has features to wait for.
+upgrade-test: test-programs ## upgrade from each release under load, and roll back; OLD="path ..." names its binaries
+	@for release in $(or $(OLD),$(RELEASES)); do \
+	    old=$$(tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
+	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
+	    "$$old" --version; \
+	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture $$skip $(or $(ARGS),upgrade::); \
+	done
 
-api-test: setup ## test every HTTP route with generated requests (schemathesis); takes minutes
+# As a minor release: between versions 0.x the tool would allow every break.
+semver-test: setup ## compare the Rust API of the public crates with the last release
+	@bin/cargo-tool.sh "$(TOOLS)" semver-checks
+	@$(CARGO) semver-checks --baseline-rev $(lastword $(RELEASES)) --release-type minor --default-features \
+	    $(addprefix --package ,$(PUBLIC_CRATES))
+
+api-test: test-programs ## test every HTTP route with generated requests (schemathesis); takes minutes
 	@tests/api/install.sh
-	@$(CARGO) test $(TEST_FLAGS) --test api -- --include-ignored --nocapture
+	@$(CARGO_TEST) --test system -- --include-ignored --nocapture api::
 
-compat-test: COMPAT_DIR ?= $(or $(CARGO_TARGET_DIR),target)/compat
-compat-test: setup ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
+compat-test: COMPAT_DIR ?= $(TARGET_DIR)/compat
+compat-test: test-programs ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
 	@tests/compat/install.sh "$(abspath $(COMPAT_DIR))"
-	@$(CARGO) build $(TEST_FLAGS) --bins
-	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO) test $(TEST_FLAGS) --test compat -- --ignored --nocapture --test-threads 1
+	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
 
-chart-test: TARGET_DIR = $(or $(CARGO_TARGET_DIR),target)
 chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
-chart-test: setup ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
+chart-test: test-programs ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
 	@bin/setup.sh chart
 	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
-	@$(CARGO) build $(TEST_FLAGS) --bins
-	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TARGET_DIR)/$(PROFILE:dev=debug)" $(addprefix -k ,$(ARGS))
+	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
 
-redis-test: setup ## test failover, drain and replacement of Redis under the agent, in namespaces; installs Redis
+redis-test: test-programs ## test failover, drain and replacement of Redis under the agent; installs Redis
 	@bin/setup.sh redis
-	@$(CARGO) build $(TEST_FLAGS) --bins
 	@$(REDIS_TESTS) tests/redis/lifecycle.py $(ARGS)
 
+workflow-test: ## check the hosted workflows; installs actionlint from conda-forge
+	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
+	@"$(TARGET_DIR)/actionlint/bin/actionlint" .github/workflows/*.yml
+
 fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/testing.md
-	@if ! $(CARGO) fuzz --version >/dev/null 2>&1; then \
-	    echo "fuzz: cargo-fuzz is not installed; \`cargo install cargo-fuzz --locked\` installs it"; exit 1; \
-	fi
+	@bin/cargo-tool.sh "$(TOOLS)" fuzz
 	@for target in $(or $(ARGS),$(shell cd fuzz && ls corpus)); do \
 	    mkdir -p fuzz/target/corpus/$$target; \
 	    RUSTC_BOOTSTRAP=1 $(CARGO) fuzz run --sanitizer none $$target \
@@ -161,24 +187,24 @@ fix: setup ## format the code and apply automatic lint fixes
 	@bin/python.sh ruff format --quiet $(PYTHON)
 
 bench: setup ## benchmark against etcd and print the table in docs/benchmarks.md; ARGS="--quick" for a short run
-	@$(CARGO) bench --profile release --locked --bench compare -- $(ARGS)
+	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
 
 bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes
-	@$(CARGO) bench --profile release --locked --bench control -- $(ARGS)
-	@$(CARGO) bench --profile release --locked --bench planner -- --large --rounds 1
-	@$(CARGO) bench --profile release --locked --bench load
+	@$(CARGO) bench --profile release --locked --workspace --bench control -- $(ARGS)
+	@$(CARGO) bench --profile release --locked --workspace --bench planner -- --large --rounds 1
+	@$(CARGO) bench --profile release --locked --workspace --bench load
 
-bench-redis: setup ## compare the failover of Redis under the agent and under Sentinel; takes minutes
+bench-redis: test-programs ## compare the failover of Redis under the agent and under Sentinel; takes minutes
 	@bin/setup.sh redis
-	@$(CARGO) build $(TEST_FLAGS) --bins
 	@$(REDIS_TESTS) tests/redis/compare.py $(ARGS)
 
-deny: ## check licenses, sources and advisories of the dependencies
-	@if $(CARGO) deny --version >/dev/null 2>&1; then \
-	    $(CARGO) deny --locked --workspace check --config .deny.toml; \
-	else \
-	    echo "deny: cargo-deny is not installed; \`cargo install cargo-deny --locked\` installs it"; exit 1; \
-	fi
+deny: ## check the licenses and sources of the dependencies
+	@bin/cargo-tool.sh "$(TOOLS)" deny
+	@$(CARGO) deny --locked --workspace --config .deny.toml check bans licenses sources
+
+advisories: ## check the dependencies against the RustSec database
+	@bin/cargo-tool.sh "$(TOOLS)" deny
+	@$(CARGO) deny --locked --workspace --config .deny.toml check advisories
 
 clean: ## remove the build output
 	@$(CARGO) clean

@@ -1,5 +1,5 @@
-//! Stamps the product version (version.ini) and the git revision into the binaries. Used by the root
-//! package, `src/cmd` and `src/ctl`. It decides nothing: a version that Cargo.toml contradicts ends the build.
+//! Stamps the product version (version.ini) and the git revision into the binaries. It runs again at every
+//! commit, so only `src/cmd` uses it. It decides nothing: a version that Cargo.toml contradicts ends the build.
 //! Also links the server's C++ allocations to mimalloc.
 
 use std::env;
@@ -20,9 +20,9 @@ fn main() -> Result<(), String> {
              make [workspace.package] version equal to version.ini"
         ));
     }
-    println!("cargo::rustc-env=PLACEMENT_CENTER_VERSION={version}");
+    // Cargo also passes this to the programs that it runs, so the name must not be a setting's.
     println!(
-        "cargo::rustc-env=PLACEMENT_CENTER_GIT_REVISION={}",
+        "cargo::rustc-env=BUILD_VERSION={version} ({})",
         revision(&root)
     );
     for source in SOURCES {
@@ -30,7 +30,7 @@ fn main() -> Result<(), String> {
     }
     let is_lp64_linux = variable("CARGO_CFG_TARGET_OS")? == "linux"
         && variable("CARGO_CFG_TARGET_POINTER_WIDTH")? == "64";
-    if variable("CARGO_PKG_NAME")? == "cmd" && is_lp64_linux {
+    if is_lp64_linux {
         link_cxx_allocator();
     }
     Ok(())

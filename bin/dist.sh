@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Packages the build as DIST/placement-center-VERSION-linux-ARCH.tar.gz, and as a .deb if dpkg-deb is installed.
+# Each gets a .sha256 file.
 # Usage: bin/dist.sh    DIST (default: target/dist) receives the packages; BIN, CTL and AGENT override the binaries
+# FAST=1 compresses as little as possible, for tests.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -69,7 +71,7 @@ completions() {
 
 documents() {
     local file
-    for file in README.md README.zh-CN.md CHANGELOG.md docs/*.md docs/*.png docs/decisions/*.md; do
+    for file in ./*.md docs/*.md docs/*.png docs/decisions/*.md; do
         copy "$file" "$1/$file"
     done
 }
@@ -86,6 +88,12 @@ installed_configuration() {
     done
 }
 
+# finish PACKAGE: writes its checksum for `sha256sum --check`, and prints its path.
+finish() {
+    (cd "$dist" && sha256sum "$1" >"$1.sha256")
+    echo "$dist/$1"
+}
+
 pack_tar() {
     local root=$work/$name
     programs "$root/bin"
@@ -100,9 +108,9 @@ pack_tar() {
         "$root/completions/placement-ctl.fish"
     documents "$root"
     copy LICENSE "$root/LICENSE"
-    tar --create --gzip --file "$dist/$name.tar.gz" --owner=0 --group=0 --numeric-owner --sort=name \
-        --directory "$work" "$name"
-    echo "$dist/$name.tar.gz"
+    tar --create --owner=0 --group=0 --numeric-owner --sort=name --directory "$work" "$name" |
+        gzip ${FAST:+-1} >"$dist/$name.tar.gz"
+    finish "$name.tar.gz"
 }
 
 # dependencies ROOT: the packages of the shared libraries that the binaries need.
@@ -138,8 +146,9 @@ pack_deb() {
     install --mode=644 packaging/debian/conffiles "$root/DEBIAN/"
     install --mode=755 packaging/debian/{postinst,prerm,postrm} "$root/DEBIAN/"
     chmod --recursive u=rwX,go=rX "$root"
-    dpkg-deb --root-owner-group -z3 --build "$root" "$dist/placement-center_${version}_$architecture.deb" >/dev/null
-    echo "$dist/placement-center_${version}_$architecture.deb"
+    dpkg-deb --root-owner-group -z3 ${FAST:+-Zgzip -z1} \
+        --build "$root" "$dist/placement-center_${version}_$architecture.deb" >/dev/null
+    finish "placement-center_${version}_$architecture.deb"
 }
 
 pack_tar

@@ -1,4 +1,4 @@
-# From the repository's root: docker build --file packaging/Dockerfile --tag placement-center:0.1.0 .
+# From the repository's root: docker build --file packaging/Dockerfile --tag placement-center:0.3.0 .
 FROM rust:1.95-bookworm AS build
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends libclang-dev libprotobuf-dev protobuf-compiler \
@@ -6,7 +6,9 @@ RUN apt-get update \
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo install --locked --path src/cmd --root /programs \
+    --mount=type=cache,target=/root/.cache \
+    bin/rocksdb.sh \
+    && cargo install --locked --path src/cmd --root /programs \
     && strip /programs/bin/*
 
 FROM debian:bookworm-slim

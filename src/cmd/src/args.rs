@@ -5,8 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
-use crate::version;
-use ctl::bump::BumpArguments;
+use placement_center::config::bump::BumpArguments;
 use placement_center::config::settings::keys::Kind;
 use placement_center::config::settings::{KEYS, Key, Layers, Settings};
 
@@ -82,7 +81,7 @@ fn command() -> clap::Command {
     ServerFlags::command()
         .mut_arg("bump_revision", forced)
         .mut_arg("mark_compacted", forced)
-        .version(version::text())
+        .version(crate::VERSION)
         .args(flags)
 }
 

@@ -3,4 +3,6 @@
 
 pub mod args;
 pub mod server;
-pub mod version;
+
+/// Version and git revision, for example `0.3.0 (1a2b3c4d5e6f)`.
+const VERSION: &str = env!("BUILD_VERSION");

@@ -20,7 +20,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use crate::{args, version};
+use crate::args;
 use placement_center::config::settings::Effective;
 use placement_center::logging::{LogOptions, Logging};
 use signals::{Hangups, Signals};
@@ -108,7 +108,7 @@ fn serve(effective: &Effective) -> u8 {
     log_panics();
     log::info!(
         "placement-center {} starts with\n{}",
-        version::text(),
+        crate::VERSION,
         effective.to_toml().trim_end()
     );
     log_settings_warnings(effective);
@@ -237,7 +237,7 @@ async fn node(
     let addresses = node.addresses();
     let serving = format!(
         "placement-center {} serving: gRPC {scheme}://{}, HTTP {scheme}://{}, data {}\n",
-        version::number(),
+        placement_center::VERSION,
         addresses.grpc,
         addresses.http,
         data_path.display()

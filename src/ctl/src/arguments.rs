@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::num::NonZeroU8;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use clap::builder::{OsStringValueParser, PathBufValueParser, TypedValueParser};
@@ -19,6 +20,7 @@ use super::bench::{self, Bench};
 use super::center::{CenterArguments, GLOBAL};
 use super::cert::CertCommand;
 use super::completion::{self, Completion};
+use super::data_format;
 use super::doctor::{self, Doctor};
 use super::import::arguments::ImportEtcd;
 use super::kv::arguments::KvCommand;
@@ -29,7 +31,7 @@ use super::user::arguments::{
     AccessCommand, ROLE_EXAMPLES, RoleCommand, USER_EXAMPLES, UserCommand,
 };
 use super::watch::{self, Watch};
-use crate::bump::BumpArguments;
+use placement_center::config::bump::BumpArguments;
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success, 1 failure, 2 invalid usage, 3 not found
@@ -63,16 +65,13 @@ Examples:
   placement-ctl cert issue client alice
   placement-ctl cert revoke certs/client-alice.crt";
 
-const VERSION: &str = concat!(
-    env!("PLACEMENT_CENTER_VERSION"),
-    " (",
-    env!("PLACEMENT_CENTER_GIT_REVISION"),
-    ")"
-);
+/// The version with its git revision. The binary sets it, so that a commit does not recompile this crate.
+pub static VERSION: OnceLock<&'static str> = OnceLock::new();
 
 /// Command-line client for a placement center
 #[derive(Debug, Parser)]
-#[command(name = "placement-ctl", version = VERSION, after_help = EXIT_CODES)]
+#[command(name = "placement-ctl", after_help = EXIT_CODES)]
+#[command(version = VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION")))]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub struct Arguments {
     /// Connection options
@@ -114,6 +113,13 @@ pub enum Command {
         /// Subcommand
         #[command(subcommand)]
         command: LeaderCommand,
+    },
+    /// Show or raise the format of the stored data
+    #[command(after_help = data_format::EXAMPLES)]
+    DataFormat {
+        /// Subcommand
+        #[command(subcommand)]
+        command: data_format::DataFormatCommand,
     },
     /// Placement commands
     #[command(flatten)]

@@ -6,10 +6,10 @@ mod access;
 mod api;
 mod arguments;
 mod bench;
-pub mod bump;
 mod center;
 mod cert;
 mod completion;
+mod data_format;
 mod doctor;
 mod endpoint;
 mod error;
@@ -25,6 +25,7 @@ mod output;
 mod placement;
 mod profile;
 mod progress;
+mod prompt;
 mod session;
 mod shell;
 mod snapshot;
@@ -47,8 +48,10 @@ use kv::arguments::KvCommand;
 use output::Output;
 use session::Session;
 
-/// Runs one command and returns its exit code: 0 success, 1 failure, 2 invalid usage, 3 not found.
-pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
+/// Runs one command and returns its exit code: 0 success, 1 failure, 2 invalid usage, 3 not found. `version` is the
+/// text of `--version`.
+pub fn run(arguments: impl IntoIterator<Item = OsString>, version: &'static str) -> u8 {
+    arguments::VERSION.get_or_init(|| version);
     let words: Vec<OsString> = arguments.into_iter().skip(1).collect();
     match execute(&words) {
         Ok(()) => 0,
@@ -129,6 +132,7 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
         Command::Snapshot { command } => snapshot::run(output, command),
         Command::Member { command } => member::run(&center.client()?, output, command),
         Command::Leader { command } => leader::run(&center.client()?, output, command),
+        Command::DataFormat { command } => data_format::run(&center.client()?, output, command),
         Command::User { command } => user::users(&center.client()?, output, command),
         Command::Role { command } => user::roles(&center.client()?, output, command),
         Command::Access { command } => access::run(&center.client()?, output, command),

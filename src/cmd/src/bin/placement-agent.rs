@@ -1,7 +1,9 @@
-//! Entry point of the sidecar; see `agent`.
+//! Entry point of the sidecar; see `agent`. It is copied into other images, so it must not name this package's library,
+//! which would link RocksDB and libstdc++.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ExitCode::from(agent::run(std::env::args_os(), cmd::version::text()))
+    let version = env!("BUILD_VERSION").to_owned();
+    ExitCode::from(agent::run(std::env::args_os(), version))
 }

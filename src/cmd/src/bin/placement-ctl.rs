@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ExitCode::from(ctl::run(std::env::args_os()))
+    ExitCode::from(ctl::run(std::env::args_os(), env!("BUILD_VERSION")))
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::bump::BumpArguments;
 use crate::endpoint::Endpoints;
 use crate::login::User;
+use placement_center::config::bump::BumpArguments;
 
 /// `import etcd`
 #[derive(Debug, Args)]

@@ -3,6 +3,7 @@
 
 mod address;
 mod auth;
+pub mod bump;
 mod data_path;
 mod placement;
 mod ports;
