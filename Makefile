@@ -93,7 +93,7 @@ test-programs: setup
 	@bin/setup.sh test
 	@$(CARGO) build $(TEST_FLAGS) --bins --examples --tests
 
-# A full run starts the optimized server of `make run`, which halves its time. For a selection, the unoptimized one is
+# A full run starts the optimized server of `make run`, which needs less CPU. For a selection, the unoptimized one is
 # ready sooner. The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
 test: test-programs $(if $(ARGS),,server) ## run the unit and system tests; ARGS=name selects by name
 	@bin/python.sh true
@@ -104,7 +104,7 @@ test: test-programs $(if $(ARGS),,server) ## run the unit and system tests; ARGS
 	$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips || status=$$?; \
 	exit $$status
 
-test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some; takes an hour
+test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
 
 test-long: setup ## simulate 1,000 seeds and every mutant, optimized; ARGS=name runs one of these tests
