@@ -32,8 +32,7 @@ FUZZ_SECONDS ?= 60
 # Rustdoc output is for contributors: it includes private items and may link to them.
 RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
 CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
-# The tests run at the niceness of the server's password thread, which they would otherwise starve.
-NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" nice -n 10 $(CARGO) nextest run $(TEST_FLAGS)
+NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
 SCRIPTS += $(wildcard example/redis/*.sh tests/agent/*.sh tests/release/*.sh)
@@ -127,7 +126,8 @@ upgrade-test: test-programs ## upgrade from each release under load, and roll ba
 	    old=$$(tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
 	    "$$old" --version; \
-	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture $$skip $(or $(ARGS),upgrade::); \
+	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
+	        $(or $(ARGS),upgrade::); \
 	done
 
 # As a minor release: between versions 0.x the tool would allow every break.

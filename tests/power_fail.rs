@@ -96,7 +96,9 @@ async fn take_images(
 /// other error is a failure.
 fn paused_too_long(load: &Load, images: &[Image]) -> Result<()> {
     let timeout = |status: &tonic::Status| {
-        status.code() == Code::DeadlineExceeded || status.message().contains("timed out")
+        // The client reports its own timeout as cancelled.
+        matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
+            || status.message().contains("timed out")
     };
     let ends = load.so_far().unanswered;
     ensure!(

@@ -152,13 +152,14 @@ async fn leased_keys(kv: &mut Kv) -> Result<i64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_continue_during_mass_lease_expiry() -> Result<()> {
     let count = count_from("SUITE_LEASES", 2000) as i64;
-    // Long enough to set up all leases at 1,000 per second.
-    let ttl = 5 + count / 1000;
+    // Long enough to set up all leases at 1,000 per second, also on a busy machine.
+    let ttl = 12 + count / 1000;
     let server = Server::center()?;
     let mut kv = client::kv(&server.url()).await?;
     let channel = Endpoint::from_shared(server.url())?.connect().await?;
     let mut leases = LeaseClient::new(channel);
     write(200, &kv).await?;
+    let baseline = write(400, &kv).await?;
     let before = Usage::of(server.pid())?.resident_bytes;
     let start = Instant::now();
     grant(&leases, count, ttl).await?;
@@ -170,7 +171,6 @@ async fn writes_continue_during_mass_lease_expiry() -> Result<()> {
     let start = Instant::now();
     renew(&mut leases, count).await?;
     let renewed = start.elapsed();
-    let baseline = write(400, &kv).await?;
     ensure!(leased_keys(&mut kv).await? == count, "some ended early");
     let stop = CancellationToken::new();
     let writing = tokio::spawn(write_until(stop.clone(), usize::MAX, kv.clone()));

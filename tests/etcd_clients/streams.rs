@@ -43,7 +43,8 @@ fn requests_cancelled_during_pause_keep_connection() -> Result<()> {
 
 #[test]
 fn reset_flood_takes_little_memory_and_spares_other_connections() -> Result<()> {
-    let server = Server::center()?;
+    // The other connection answers no ping during the flood.
+    let server = server("[limits]\nkeepalive_ms = 600000")?;
     let (mut flood, mut other) = (Wire::connect(&server)?, Wire::connect(&server)?);
     put_succeeds(&mut other)?;
     for _ in 0..150_000 {
