@@ -175,3 +175,37 @@ async fn invalid_watch_is_rejected() -> Result<()> {
     ensure!(error.code() == Some(Code::FailedPrecondition), "{error:?}");
     Ok(())
 }
+
+/// Each event arrives in a frame of its own, and h2 closes a connection that has too many small ones unread.
+#[tokio::test(flavor = "multi_thread")]
+async fn unread_events_do_not_cost_the_connection() -> Result<()> {
+    let server = Server::center()?;
+    let client = client([server.url()])?;
+    let mut watchers = Vec::new();
+    for _ in 0..100 {
+        watchers.push(client.watch(Watch::key("key")).await?);
+    }
+    let mut kv = wire::kv(&server.url()).await?;
+    let connections = || {
+        let page = ureq::get(format!("{}/metrics", server.http_url()))
+            .call()?
+            .body_mut()
+            .read_to_string()?;
+        let line = page
+            .lines()
+            .find(|line| line.starts_with("placement_grpc_connections_accepted_total"));
+        line.map(str::to_owned).context("the metric")
+    };
+    kv.put(wire::put("key", "")).await?;
+    let before = connections()?;
+    for _ in 0..600 {
+        kv.put(wire::put("key", "")).await?;
+        harness::wait::rest(std::time::Duration::from_millis(2)).await;
+    }
+    for _ in 0..=600 {
+        next(&mut watchers[0]).await?;
+    }
+    client.put("other", "").await?;
+    ensure!(connections()? == before, "the client had to reconnect");
+    Ok(())
+}

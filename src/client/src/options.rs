@@ -17,7 +17,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// HTTP/2 ping timeout.
 const PING_TIME_MAX: Duration = Duration::from_secs(4);
-/// HTTP/2 flow control window per stream, sized for a page of large values. A connection gets twice as much.
+/// HTTP/2 flow control window per stream, sized for a page of large values.
 const WINDOW_BYTES: u32 = 4 << 20;
 
 /// How to reach the placement center.
@@ -168,8 +168,7 @@ pub(crate) fn member(address: &Address, tls: Option<&Tls>) -> io::Result<Member>
         .endpoint()?
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIME_MAX)
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(2 * WINDOW_BYTES);
+        .initial_stream_window_size(WINDOW_BYTES);
     Ok(Member::new(address.clone(), endpoint, connector))
 }
 
