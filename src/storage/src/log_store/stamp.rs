@@ -15,6 +15,7 @@ use crate::engine::{Change, Changes, Durability, Engine, MemoryMarker, Profile, 
 use crate::{Error, Result};
 use rocksdb::Cache;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -70,13 +71,8 @@ pub(crate) struct Stamper {
 impl Stamper {
     /// Opens the log database in `directory`, unless recovery would drop synced writes. Changes no file in that case.
     pub(crate) fn open_disk(directory: &Path, cache: &Cache) -> Result<(Engine, Stamper)> {
-        if let Some(prefix) = prefix_of(directory)? {
-            let synced = last_synced_in(directory, &prefix)?;
-            if synced > 0 {
-                // Opening for writing would discard everything after the bad record.
-                let trial = RocksEngine::open_read_only(directory, LOG_FAMILIES, cache)?;
-                check(&Engine::rocks(trial), synced, directory)?;
-            }
+        if directory.exists() {
+            check_disk(directory, cache)?;
         }
         let engine = RocksEngine::open(directory, &Profile::Log, LOG_FAMILIES, cache)?;
         let engine = Engine::rocks(engine);
@@ -138,6 +134,40 @@ impl Stamper {
     }
 }
 
+/// Fails if recovery would drop synced writes. The prefix has three sources, so that no single lost or replaced file
+/// turns the check off: the database's id, the marker, and the last stamp that recovery reaches.
+fn check_disk(directory: &Path, cache: &Cache) -> Result<()> {
+    let path = directory.join(MARKER_NAME);
+    let marker = read_if_exists(&path)?.and_then(|marker| prefix_in(&marker));
+    let mut prefixes = BTreeSet::from_iter(prefix_of(directory)?.into_iter().chain(marker));
+    let synced = last_synced_in(directory, &prefixes)?;
+    // A database whose creation was interrupted cannot be opened read-only.
+    let trial = match RocksEngine::open_read_only(directory, LOG_FAMILIES, cache) {
+        Err(_) if synced == 0 => return Ok(()),
+        // Opening for writing would discard everything after the bad record.
+        trial => Engine::rocks(trial?),
+    };
+    check(&trial, synced, directory)?;
+    let row = trial.latest().get(META_FAMILY, KEY)?;
+    if row.is_some_and(|row| prefix_in(&row).is_some_and(|prefix| prefixes.insert(prefix))) {
+        check(&trial, last_synced_in(directory, &prefixes)?, directory)?;
+    }
+    Ok(())
+}
+
+/// The prefix of the intact stamp at the start of `bytes`.
+fn prefix_in(bytes: &[u8]) -> Option<Prefix> {
+    Stamp::decode(bytes).and(bytes.first_chunk().copied())
+}
+
+fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(file_error("read", path)(error)),
+    }
+}
+
 /// Whether a row of the meta column family is intact.
 pub(super) fn is_intact(key: &[u8], value: &[u8]) -> bool {
     match key {
@@ -168,22 +198,19 @@ fn check(engine: &Engine, synced: u64, directory: &Path) -> Result<()> {
 
 /// Derived from the random id that RocksDB gives a database; `None` before its creation.
 fn prefix_of(directory: &Path) -> Result<Option<Prefix>> {
-    let path = directory.join("IDENTITY");
-    match fs::read(&path) {
-        Ok(id) => Ok(Some(xxhash_rust::xxh3::xxh3_128(&id).to_be_bytes())),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(file_error("read", &path)(error)),
-    }
+    let id = read_if_exists(&directory.join("IDENTITY"))?;
+    Ok(id.map(|id| xxhash_rust::xxh3::xxh3_128(&id).to_be_bytes()))
 }
 
 /// The highest synced write that the marker or a WAL file proves. Older stamps in recycled files are harmless.
-fn last_synced_in(directory: &Path, prefix: &Prefix) -> Result<u64> {
+fn last_synced_in(directory: &Path, prefixes: &BTreeSet<Prefix>) -> Result<u64> {
     let mut synced = 0;
     for entry in fs::read_dir(directory).map_err(file_error("list", directory))? {
         let path = entry.map_err(file_error("list", directory))?.path();
         if path.ends_with(MARKER_NAME) || path.extension().is_some_and(|kind| kind == "log") {
             let bytes = fs::read(&path).map_err(file_error("read", &path))?;
-            synced = synced.max(last_synced(&bytes, prefix));
+            let proven = prefixes.iter().map(|prefix| last_synced(&bytes, prefix));
+            synced = proven.fold(synced, u64::max);
         }
     }
     Ok(synced)

@@ -126,3 +126,22 @@ fn foreign_stamp_in_payload_is_ignored() -> Result<()> {
     assert_eq!(node.open()?.1.log.last_index(), 1);
     Ok(())
 }
+
+#[test]
+fn no_missing_or_replaced_file_turns_the_check_off() -> Result<()> {
+    for (identity, has_marker) in [(None, true), (None, false), (Some("another"), true)] {
+        let (node, raft) = killed(RECORDS)?;
+        let (file, at) = corrupt(&raft, RECORDS / 2);
+        let path = raft.join("IDENTITY");
+        identity
+            .map_or_else(|| fs::remove_file(&path), |id| fs::write(&path, id))
+            .unwrap();
+        if !has_marker {
+            lose_marker(&raft);
+        }
+        assert!(is_refused(&node), "{identity:?}, {has_marker}");
+        flip(&file, at);
+        assert_eq!(node.open()?.1.log.last_index(), RECORDS);
+    }
+    Ok(())
+}
