@@ -1,5 +1,6 @@
-//! Password hashing and verification with argon2id. The work runs on one low-priority thread, so a login flood cannot
-//! exhaust CPU or memory. Recently verified passwords are cached, because a restarting fleet logs in all at once,
+//! Password hashing and verification with argon2id. The work runs on one thread with a bounded share of the CPU, so a
+//! login flood cannot exhaust CPU or memory.
+//! Recently verified passwords are cached, because a restarting fleet logs in all at once,
 //! mostly as the same user.
 
 use argon2::password_hash::SaltString;
@@ -7,6 +8,7 @@ use argon2::{Argon2, PasswordHash, PasswordHasher, PasswordVerifier};
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use replica::peer::random;
+use rustix::time::{ClockId, clock_gettime};
 use sha2::Sha256;
 use std::collections::HashMap;
 use std::fmt;
@@ -18,8 +20,11 @@ use tokio::time::Instant;
 
 /// Maximum number of queued jobs; more are rejected. At about 30 ms each, later ones would exceed the request timeout.
 const WAITING_MAX: usize = 512;
-/// Nice value of the thread: it gets about a tenth of a contended core.
-const NICENESS: i32 = 10;
+/// The thread uses at most this fraction of the machine's cores. A low priority instead would starve it when other
+/// programs are busy.
+const CPU_SHARE_DIVISOR: u32 = 4;
+/// How far the thread may run ahead of its share, so that a few logins in a row are not slowed.
+const BURST: Duration = Duration::from_secs(2);
 /// How long a verified password stays cached.
 const CACHE_TTL: Duration = Duration::from_secs(300);
 /// Cache capacity. The cache is cleared when full.
@@ -201,11 +206,8 @@ impl Drop for Worker {
 }
 
 fn run(jobs_rx: &Receiver<Job>, dummy_hash: &str) {
-    if let Err(error) =
-        rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS)
-    {
-        log::warn!("lower the priority of the password thread: {error}");
-    }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let mut share = CpuShare::new(u32::try_from(cores).unwrap_or(u32::MAX));
     // Skip jobs whose caller has gone away; a failed send is harmless for the same reason.
     while let Ok(job) = jobs_rx.recv() {
         match job {
@@ -218,6 +220,36 @@ fn run(jobs_rx: &Receiver<Job>, dummy_hash: &str) {
             }
             Job::Hash(..) | Job::Check(..) => {}
         }
+        let used = clock_gettime(ClockId::ThreadCPUTime)
+            .try_into()
+            .unwrap_or_default();
+        std::thread::park_timeout(share.pause(used, Instant::now()));
+    }
+}
+
+/// Paces a thread by its CPU time.
+struct CpuShare {
+    cores: u32,
+    used: Duration,
+    /// When the work so far is covered by the share.
+    covered_at: Instant,
+}
+
+impl CpuShare {
+    fn new(cores: u32) -> CpuShare {
+        CpuShare {
+            cores,
+            used: Duration::ZERO,
+            covered_at: Instant::now(),
+        }
+    }
+
+    /// How long to pause, given the thread's total CPU time.
+    fn pause(&mut self, used: Duration, now: Instant) -> Duration {
+        let work = used.saturating_sub(std::mem::replace(&mut self.used, used));
+        let start = now.checked_sub(work).unwrap_or(now);
+        self.covered_at = self.covered_at.max(start) + work * CPU_SHARE_DIVISOR / self.cores;
+        self.covered_at.saturating_duration_since(now + BURST)
     }
 }
 
@@ -321,6 +353,23 @@ mod tests {
         assert_eq!(rejected.count(), WAITING_MAX);
         drop((all, permit));
         assert_eq!(passwords.check(password("x"), None).await, Ok(false));
+    }
+
+    #[test]
+    fn a_flood_gets_a_quarter_of_the_cores_after_a_burst() {
+        let job = Duration::from_millis(30);
+        for (cores, seconds) in [(1, 118), (2, 58), (4, 30), (16, 30)] {
+            let mut share = CpuShare::new(cores);
+            let start = share.covered_at;
+            let mut now = start;
+            for count in 1..=1000 {
+                now += job;
+                let pause = share.pause(count * job, now);
+                assert!(count > 10 || pause.is_zero());
+                now += pause;
+            }
+            assert_eq!((now - start).as_secs(), seconds, "{cores} cores");
+        }
     }
 
     #[test]
