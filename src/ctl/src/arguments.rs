@@ -275,6 +275,9 @@ pub enum SnapshotCommand {
     Save {
         /// Output file; must not exist
         file: PathBuf,
+        /// Accept a backup from a member without a leader, which may lack recent writes
+        #[arg(long)]
+        allow_stale: bool,
     },
     /// Verify a backup and summarize its contents
     #[command(after_help = "Example:\n  placement-ctl snapshot status backup.snap")]

@@ -28,7 +28,7 @@ const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
 /// Global connection flags.
 #[derive(Clone, Debug, Default, Args)]
 pub struct CenterArguments {
-    /// gRPC addresses of members, comma-separated; the first reachable one is used [default: $PLACEMENT_CTL_ENDPOINT,
+    /// gRPC addresses of members, comma-separated; the first healthy one is used [default: $PLACEMENT_CTL_ENDPOINT,
     /// else 127.0.0.1:8871]
     #[arg(long, value_name = "HOST:PORT", global = true, help_heading = GLOBAL)]
     pub endpoint: Option<Endpoints>,
@@ -220,7 +220,7 @@ impl Center {
         Ok(self.target.get_or_init(|| target))
     }
 
-    /// Connects to the first reachable endpoint and logs in.
+    /// Connects to the first healthy endpoint and logs in.
     pub async fn session(&self) -> Result<Session, Error> {
         let target = self.target()?;
         self.session_with(&target.endpoints).await
@@ -245,11 +245,13 @@ impl Center {
 
     async fn session_with(&self, endpoints: &Endpoints) -> Result<Session, Error> {
         let target = self.target()?;
-        let mut session = Session::open(endpoints, target.trust.as_ref(), target.time).await?;
-        if let Some(login) = &target.login {
-            session.log_in(login.clone()).await?;
-        }
-        Ok(session)
+        Session::open(
+            endpoints,
+            target.trust.as_ref(),
+            target.time,
+            target.login.clone(),
+        )
+        .await
     }
 
     /// A client of the HTTP API.

@@ -1,5 +1,6 @@
 //! `placement-ctl doctor`: diagnoses common problems and suggests remedies.
 
+mod certificates;
 mod fleet;
 mod here;
 mod members;

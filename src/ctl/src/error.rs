@@ -72,6 +72,11 @@ pub enum Error {
         /// Why a restart is unsafe.
         reasons: String,
     },
+    /// No member could confirm that its state is current.
+    #[error(
+        "{0}; --allow-stale saves the state of a member without a leader, which may lack recent writes"
+    )]
+    NoCurrentBackup(Box<Error>),
     /// The request timed out.
     #[error("no response from {endpoint} within {time:?}{}; --timeout waits longer", unknown(*write))]
     Timeout {

@@ -1,9 +1,11 @@
 //! HTTP client of the administration commands: endpoint selection, timeouts and error responses.
 
+mod failover;
 mod transport;
 
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
-use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use rustls::ClientConfig;
@@ -20,6 +22,7 @@ use super::endpoint::{Endpoint, Endpoints};
 use super::login::Login;
 use super::session::connect_time;
 use super::trust::Trust;
+use failover::Failure;
 
 /// Header that says whether a failed request may have taken effect.
 const OUTCOME_HEADER: &str = "placement-outcome";
@@ -39,6 +42,8 @@ pub struct Client {
     time: Duration,
     /// Base URL of each endpoint.
     bases: Vec<String>,
+    /// The position of the endpoint to try first, once one was chosen.
+    preferred: Arc<OnceLock<AtomicUsize>>,
     login: Option<Login>,
 }
 
@@ -51,7 +56,7 @@ struct ErrorBody {
 }
 
 impl Client {
-    /// Creates a client that uses the first reachable endpoint, with `time` as the request timeout.
+    /// Creates a client that uses the first healthy endpoint, with `time` as the request timeout.
     pub fn new(
         endpoints: Endpoints,
         trust: Option<&Trust>,
@@ -68,35 +73,16 @@ impl Client {
             tls,
             time,
             bases,
+            preferred: Arc::default(),
             login,
         })
     }
 
-    /// Pins the client to the first responsive endpoint, and applies one timeout to all of its requests together.
-    /// Endpoints are probed because a hung member still accepts connections.
+    /// Applies one timeout to all of the client's requests together.
     pub fn with_one_timeout(mut self) -> Client {
         self.deadline = Some(Instant::now() + self.time);
-        if self.bases.len() == 1 {
-            return self;
-        }
-        let members = self.endpoints.iter().zip(&self.bases);
-        let mut members = members.map(|(endpoint, base)| Client {
-            endpoints: Endpoints::one(endpoint),
-            bases: vec![base.clone()],
-            ..self.clone()
-        });
-        let responds = |member: &Client| {
-            let time = self.time / 5;
-            Client {
-                time,
-                ..member.clone()
-            }
-            .text("/livez")
-            .is_ok()
-        };
-        let responsive = members.find(responds);
-        drop(members);
-        responsive.unwrap_or(self)
+        self.preferred();
+        self
     }
 
     /// Whether less than half of the shared timeout is left.
@@ -132,20 +118,10 @@ impl Client {
 
     /// Fetches a path as text, with the response's `Date` header.
     pub fn text(&self, path: &str) -> Result<(String, Option<SystemTime>), Error> {
-        let (endpoint, base, agent) = self.reachable()?;
-        let failed = |error| self.failed(endpoint, &Method::GET, error);
-        let mut request = agent.get(format!("{base}{path}"));
-        if let Some(login) = &self.login {
-            request = request.header("authorization", login.header());
-        }
-        let mut response = request.call().map_err(failed)?;
-        if !response.status().is_success() {
-            return Err(declined(endpoint, &mut response));
-        }
+        let (_, response) = self.exchange(&Method::GET, path, None)?;
         let date = response.headers().get("date");
         let date = date.and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-        let text = read_text(&mut response).map_err(failed)?;
-        Ok((text, date))
+        Ok((response.into_body(), date))
     }
 
     /// A client for another member's advertised URL, with the same credentials.
@@ -153,6 +129,7 @@ impl Client {
         Some(Client {
             endpoints: url.parse().ok()?,
             bases: vec![url.trim_end_matches('/').to_owned()],
+            preferred: Arc::default(),
             ..self.clone()
         })
     }
@@ -184,8 +161,26 @@ impl Client {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, Error> {
-        let (endpoint, base, agent) = self.reachable()?;
-        let failed = |error| self.failed(endpoint, method, error);
+        let (endpoint, response) = self.exchange(method, path, body)?;
+        serde_json::from_str(response.body()).map_err(|error| Error::UnexpectedResponse {
+            endpoint: endpoint.to_string(),
+            reason: error.to_string(),
+        })
+    }
+
+    /// Sends a request to the endpoint at `position`.
+    fn send(
+        &self,
+        position: usize,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Response<String>, Failure> {
+        let (endpoint, base) = (self.endpoint(position), &self.bases[position]);
+        let time = connect_time(&self.endpoints, self.time_left());
+        let address = connect(endpoint, time).map_err(Failure::Unreachable)?;
+        let agent = transport::agent(self.config(), address, self.tls.clone());
+        let failed = |error| Failure::Lost(self.failed(endpoint, method, error));
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{base}{path}"));
@@ -204,33 +199,14 @@ impl Client {
                 .and_then(|request| agent.run(request)),
         };
         let mut response = response.map_err(failed)?;
+        if response.status().is_server_error() {
+            return Err(Failure::Unavailable(declined(endpoint, &mut response)));
+        }
         if !response.status().is_success() {
-            return Err(declined(endpoint, &mut response));
+            return Err(Failure::Rejected(declined(endpoint, &mut response)));
         }
         let text = read_text(&mut response).map_err(failed)?;
-        serde_json::from_str(&text).map_err(|error| Error::UnexpectedResponse {
-            endpoint: endpoint.to_string(),
-            reason: error.to_string(),
-        })
-    }
-
-    /// The first endpoint that accepts a connection. There is no failover after that, because the request may have
-    /// reached the server.
-    fn reachable(&self) -> Result<(&Endpoint, &str, Agent), Error> {
-        let time = connect_time(&self.endpoints, self.time_left());
-        let mut failures = Vec::new();
-        for (endpoint, base) in self.endpoints.iter().zip(&self.bases) {
-            match connect(endpoint, time) {
-                Ok(address) => {
-                    let agent = transport::agent(self.config(), address, self.tls.clone());
-                    return Ok((endpoint, base, agent));
-                }
-                Err(reason) => failures.push((endpoint, reason)),
-            }
-        }
-        Err(Error::HttpUnreachable(Box::new(Error::unreachable(
-            &failures,
-        ))))
+        Ok(response.map(|_| text))
     }
 
     fn failed(&self, endpoint: &Endpoint, method: &Method, error: ureq::Error) -> Error {

@@ -114,10 +114,8 @@ pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Re
         Error::NoPassword => Error::ImportLogin("--etcd-user has no password".to_owned()),
         error => error,
     })?;
-    let mut source = Session::open(&arguments.endpoints, trust.as_ref(), target.time()).await?;
-    if let Some(login) = login {
-        source.log_in(login).await.map_err(explain_denial)?;
-    }
+    let source = Session::open(&arguments.endpoints, trust.as_ref(), target.time(), login);
+    let source = source.await.map_err(explain_denial)?;
     let mut interrupted = signal(SignalKind::interrupt()).map_err(Error::Runtime)?;
     let mut terminated = signal(SignalKind::terminate()).map_err(Error::Runtime)?;
     let mut import = Import::begin(source, target, arguments).await?;
@@ -232,7 +230,8 @@ impl Import {
                 again => return Ok(again),
             }
         }
-        self.follow(once).await
+        let source = self.source.clone();
+        source.retrying(async || self.follow(once).await).await
     }
 
     fn writer(&mut self) -> Writer<'_> {

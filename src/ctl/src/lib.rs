@@ -124,8 +124,8 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
         Command::Status(all) if all.all => status::all::run(&center.client()?, output, all).await,
         Command::Status(_) => status::run(center.session().await?, output).await,
         Command::Snapshot {
-            command: SnapshotCommand::Save { file },
-        } => snapshot::save(center.session().await?, output, file).await,
+            command: SnapshotCommand::Save { file, allow_stale },
+        } => snapshot::save(center.session().await?, output, file, *allow_stale).await,
         Command::Import {
             command: ImportCommand::Etcd(etcd),
         } => import::run(center.session().await?, output, etcd).await,

@@ -1,4 +1,6 @@
-//! A gRPC connection to one member, with authentication and request timeouts.
+//! A gRPC connection to one of several members, with authentication, request timeouts and failover.
+
+mod failover;
 
 use std::fmt;
 use std::future::Future;
@@ -14,7 +16,7 @@ use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::watch_client::WatchClient;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -24,12 +26,16 @@ use super::endpoint::{Endpoint, Endpoints};
 use super::error::innermost;
 use super::login::Login;
 use super::trust::Trust;
+use failover::Health;
 
 /// Maximum response size: a full page of the largest values.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Maximum connect timeout when there are several endpoints.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The interval and the timeout of pings. etcd closes a connection that pings more often than every five seconds.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The connect timeout for each endpoint.
 pub fn connect_time(endpoints: &Endpoints, time: Duration) -> Duration {
@@ -57,6 +63,9 @@ fn connector(
 
 async fn connect(connector: &Connector) -> Result<Channel, String> {
     let target = connector.endpoint().map_err(|error| error.to_string())?;
+    // So that a stream notices a member that hangs.
+    let target = target.http2_keep_alive_interval(PING_INTERVAL);
+    let target = target.keep_alive_timeout(PING_INTERVAL);
     let connected = target.connect_with_connector(connector.clone()).await;
     connected.map_err(|error| innermost(&error))
 }
@@ -70,16 +79,23 @@ pub enum Effect {
     Write,
 }
 
-/// A connection to one member.
+/// A connection to one member at a time. Clones share it, so a failover or a login holds for all of them.
 #[derive(Clone, Debug)]
 pub struct Session {
-    channel: Channel,
-    connector: Connector,
-    endpoint: Endpoint,
+    members: Arc<[(Endpoint, Connector)]>,
+    current: Arc<Mutex<Current>>,
     time: Duration,
     login: Option<Login>,
-    /// Shared by clones, so that one login renews it for all of them.
-    token: Arc<Mutex<Option<Token>>>,
+}
+
+#[derive(Clone, Debug)]
+struct Current {
+    /// The position in `members`.
+    member: usize,
+    channel: Channel,
+    token: Option<Token>,
+    /// When the recent failovers happened.
+    failovers: Vec<Instant>,
 }
 
 /// An authentication token. `Debug` hides it.
@@ -93,40 +109,79 @@ impl fmt::Debug for Token {
 }
 
 impl Session {
-    /// Connects to the first reachable endpoint.
+    /// Connects and logs in: to the first endpoint that has a leader, or else to the first that is reachable.
     pub async fn open(
         endpoints: &Endpoints,
         trust: Option<&Trust>,
         time: Duration,
+        login: Option<Login>,
     ) -> Result<Session, Error> {
-        let mut failures = Vec::new();
-        for endpoint in endpoints.iter() {
+        let member = |endpoint: &Endpoint| {
             let connector = connector(endpoint, trust, connect_time(endpoints, time))?;
-            match connect(&connector).await {
-                Ok(channel) => {
-                    return Ok(Session {
-                        channel,
-                        connector,
-                        endpoint: endpoint.clone(),
-                        time,
-                        login: None,
-                        token: Arc::default(),
-                    });
-                }
+            Ok((endpoint.clone(), connector))
+        };
+        let members: Arc<[_]> = endpoints.iter().map(member).collect::<Result<_, Error>>()?;
+        let (mut failures, mut fallback) = (Vec::new(), None);
+        for (member, (endpoint, _)) in members.iter().enumerate() {
+            match Session::connect(&members, member, time, login.as_ref()).await {
+                Ok(session) if members.len() == 1 => return session.logged_in().await,
+                Ok(session) => match session.health().await {
+                    Health::Healthy => return session.logged_in().await,
+                    Health::NoLeader
+                        if fallback
+                            .as_ref()
+                            .is_none_or(|(it, _)| *it == Health::Silent) =>
+                    {
+                        fallback = Some((Health::NoLeader, session));
+                    }
+                    health => fallback = fallback.or(Some((health, session))),
+                },
                 Err(reason) => failures.push((endpoint, reason)),
             }
         }
-        Err(Error::unreachable(&failures))
+        let (_, session) = fallback.ok_or_else(|| Error::unreachable(&failures))?;
+        session.logged_in().await
+    }
+
+    async fn connect(
+        members: &Arc<[(Endpoint, Connector)]>,
+        member: usize,
+        time: Duration,
+        login: Option<&Login>,
+    ) -> Result<Session, String> {
+        let current = Current {
+            member,
+            channel: connect(&members[member].1).await?,
+            token: None,
+            failovers: Vec::new(),
+        };
+        Ok(Session {
+            members: Arc::clone(members),
+            current: Arc::new(Mutex::new(current)),
+            time,
+            login: login.cloned(),
+        })
     }
 
     /// Authenticates all further requests. Succeeds without a token if authentication is disabled.
-    pub async fn log_in(&mut self, login: Login) -> Result<(), Error> {
-        self.login = Some(login.clone());
-        self.authenticate(login).await
+    async fn logged_in(self) -> Result<Session, Error> {
+        if let Some(login) = &self.login {
+            self.retrying(async || self.authenticate(login.clone()).await)
+                .await?;
+        }
+        Ok(self)
     }
 
-    fn token(&self) -> std::sync::MutexGuard<'_, Option<Token>> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner)
+    fn current(&self) -> std::sync::MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn channel(&self) -> Channel {
+        self.current().channel.clone()
+    }
+
+    fn member(&self) -> &(Endpoint, Connector) {
+        &self.members[self.current().member]
     }
 
     async fn authenticate(&self, login: Login) -> Result<(), Error> {
@@ -134,7 +189,7 @@ impl Session {
             name: login.name,
             password: login.password,
         };
-        let mut client = AuthClient::new(self.channel.clone());
+        let mut client = AuthClient::new(self.channel());
         // Without the old token: etcd rejects a login that carries an expired one.
         let mut request = Request::new(request);
         request.set_timeout(self.time);
@@ -148,16 +203,21 @@ impl Session {
             Err(error) => return Err(error),
         };
         let token = token.parse().map_err(|_| Error::UnexpectedResponse {
-            endpoint: self.endpoint.to_string(),
+            endpoint: self.endpoint().to_string(),
             reason: "the token is not valid metadata".to_owned(),
         })?;
-        *self.token() = Some(Token(token));
+        self.current().token = Some(Token(token));
         Ok(())
     }
 
     /// The connected endpoint.
     pub fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
+        &self.member().0
+    }
+
+    /// Whether several endpoints were given.
+    pub fn has_other_members(&self) -> bool {
+        self.members.len() > 1
     }
 
     /// The request timeout.
@@ -167,32 +227,32 @@ impl Session {
 
     /// The key-value service of etcd.
     pub fn etcd(&self) -> KvClient<Channel> {
-        KvClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+        KvClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// The lease service.
     pub fn leases(&self) -> LeaseClient<Channel> {
-        LeaseClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+        LeaseClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// The watch service.
     pub fn watch(&self) -> WatchClient<Channel> {
-        WatchClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+        WatchClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// The native key-value service.
     pub fn kv(&self) -> KvServiceClient<Channel> {
-        KvServiceClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+        KvServiceClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// The maintenance service.
     pub fn maintenance(&self) -> MaintenanceClient<Channel> {
-        MaintenanceClient::new(self.channel.clone())
+        MaintenanceClient::new(self.channel())
     }
 
     /// The cluster service.
     pub fn cluster(&self) -> ClusterClient<Channel> {
-        ClusterClient::new(self.channel.clone())
+        ClusterClient::new(self.channel())
     }
 
     /// Builds a request with the token and a deadline.
@@ -205,14 +265,33 @@ impl Session {
     /// Builds a request with the token and no deadline, for streams.
     pub fn streaming_request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(Token(token)) = &*self.token() {
+        if let Some(Token(token)) = &self.current().token {
             request.metadata_mut().insert("token", token.clone());
         }
         request
     }
 
-    /// Like [`Session::wait`], for commands that outlive a token: if the token is rejected, logs in and retries once.
+    /// Like [`Session::streaming_request`]. A member without a leader rejects the request or ends the stream, instead
+    /// of serving old data.
+    pub fn request_with_leader<T>(&self, message: T) -> Request<T> {
+        let mut request = self.streaming_request(message);
+        let required = MetadataValue::from_static("true");
+        request.metadata_mut().insert("hasleader", required);
+        request
+    }
+
+    /// Like [`Session::wait`], and goes on with another member if this one fails; see [`Session::fail_over`].
     pub async fn call<T>(
+        &self,
+        effect: Effect,
+        send: impl AsyncFn() -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        self.retrying(async || self.call_member(effect, &send).await)
+            .await
+    }
+
+    /// If the token is rejected, logs in and retries once.
+    async fn call_member<T>(
         &self,
         effect: Effect,
         send: impl AsyncFn() -> Result<Response<T>, Status>,
@@ -237,9 +316,10 @@ impl Session {
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Error> {
         let write = effect == Effect::Write;
-        let endpoint = self.endpoint.to_string();
+        let (endpoint, connector) = self.member();
+        let endpoint = endpoint.to_string();
         let result = timeout(self.time, call).await;
-        match result.map(|result| result.map_err(|status| self.connector.explain(status))) {
+        match result.map(|result| result.map_err(|status| connector.explain(status))) {
             Ok(Ok(response)) => Ok(response.into_inner()),
             // tonic also enforces the request's deadline, and reports `Cancelled` if it fires first.
             Ok(Err(status)) if status.code() != Code::Cancelled => {

@@ -25,6 +25,9 @@ const LOG_AGE_MS_MIN: u64 = 10 * 60 * 1000;
 /// Quota usage at which to warn.
 const QUOTA_PERCENT_MAX: u64 = 80;
 
+/// Quota usage at which to warn if history has never been compacted.
+const UNCOMPACTED_PERCENT_MAX: u64 = 10;
+
 /// Same threshold as for the local disk.
 const SYNC_SECONDS_MAX: f64 = 0.025;
 
@@ -60,7 +63,10 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         log_age(&cluster),
         versions(&cluster),
     ]);
-    findings.extend(client.get("/v1/status").ok().as_ref().map(quota));
+    if let Ok(status) = client.get("/v1/status") {
+        findings.push(quota(&status));
+        findings.extend(compaction(&status));
+    }
     for entry in &cluster.members {
         findings.extend(check_member(client, entry));
     }
@@ -242,7 +248,26 @@ fn quota(status: &Value) -> Finding {
     }
 }
 
-/// Checks one member's clock and disk through its own HTTP address.
+/// Nothing for a release that does not report the setting.
+fn compaction(status: &Value) -> Option<Finding> {
+    let number = |name: &str| status["kv"][name].as_u64();
+    if status["kv"]["auto_compaction"].as_bool()? {
+        return Some(Finding::good("compaction", "automatic"));
+    }
+    let percent = number("logical_bytes")?.saturating_mul(100) / number("quota_bytes")?.max(1);
+    Some(match number("compacted_revision")? {
+        0 if percent < UNCOMPACTED_PERCENT_MAX => Finding::good(
+            "compaction",
+            "none yet; history grows unless a client compacts or storage.auto_compaction_period_ms is set",
+        ),
+        0 => Finding::new("compaction", CheckResult::Warning, "history has never been compacted").advise(
+            "it grows until writes stop at the quota: storage.auto_compaction_period_ms = 3600000 keeps an hour of it",
+        ),
+        revision => Finding::good("compaction", format!("by a client, up to revision {revision}")),
+    })
+}
+
+/// Checks one member's clock, disk and certificates through its own HTTP address.
 fn check_member(client: &Client, entry: &MemberReport) -> Vec<Finding> {
     let member = &entry.member;
     if entry.status.is_none() {
@@ -256,7 +281,8 @@ fn check_member(client: &Client, entry: &MemberReport) -> Vec<Finding> {
             let now = clock::unix_seconds();
             let clock = date.map(|date| clock_of(&member.alias, date, now));
             let disk = sync_seconds(&metrics).map(|seconds| disk_of(&member.alias, seconds));
-            clock.into_iter().chain(disk).collect()
+            let certificates = super::certificates::check(&member.alias, &metrics, now);
+            clock.into_iter().chain(disk).chain(certificates).collect()
         }
         Some(Err(error)) => {
             vec![

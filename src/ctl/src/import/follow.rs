@@ -44,7 +44,7 @@ impl<'a> Changes<'a> {
     async fn open(source: &'a Session, create: WatchCreateRequest) -> Result<Changes<'a>, Error> {
         let (requests_tx, requests_rx) = mpsc::channel(2);
         let mut client = source.watch();
-        let opening = client.watch(source.streaming_request(ReceiverStream::new(requests_rx)));
+        let opening = client.watch(source.request_with_leader(ReceiverStream::new(requests_rx)));
         let create = request(RequestUnion::CreateRequest(create));
         // Cannot fail: the channel is empty and its receiver is alive.
         let _ = requests_tx.try_send(create);

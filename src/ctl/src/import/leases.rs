@@ -200,6 +200,12 @@ impl Leases {
     }
 
     async fn renew(&self, ids: BTreeSet<i64>) -> Result<(), Error> {
+        self.target
+            .retrying(async || self.renew_once(ids.clone()).await)
+            .await
+    }
+
+    async fn renew_once(&self, ids: BTreeSet<i64>) -> Result<(), Error> {
         // The stream cannot be retried, so refresh an expired token with a unary call first.
         super::checkpoint::read(&self.target).await?;
         let count = ids.len();

@@ -16,10 +16,8 @@ pub async fn run(session: Session, output: &Output, get: &Get) -> Result<(), Err
         consistency: Consistency::Linearizable.into(),
         revision: get.revision,
     };
-    let mut client = session.kv();
-    let response = session
-        .wait(Effect::Read, client.get(session.request(request)))
-        .await?;
+    let send = async || session.kv().get(session.request(request.clone())).await;
+    let response = session.call(Effect::Read, send).await?;
     let Some(item) = response.item else {
         return Err(Error::NotFound(escaped(&key)));
     };

@@ -74,7 +74,6 @@ pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), E
 
 /// Reads all pages at the revision of the first, for a consistent listing.
 async fn read(session: &Session, list: &List) -> Result<Found, Error> {
-    let mut client = session.kv();
     let mut found = Found {
         revision: list.revision,
         more: true,
@@ -103,9 +102,13 @@ async fn read(session: &Session, list: &List) -> Result<Found, Error> {
             revision: found.revision,
             keys_only: list.keys_only,
         };
-        let page = session
-            .wait(Effect::Read, client.list_prefix(session.request(request)))
-            .await?;
+        let send = async || {
+            session
+                .kv()
+                .list_prefix(session.request(request.clone()))
+                .await
+        };
+        let page = session.call(Effect::Read, send).await?;
         found.add(page);
     }
     Ok(found)

@@ -17,8 +17,30 @@ use crate::arguments::{Format, bytes};
 use crate::output::{ItemView, Output, escaped, printable_json};
 use crate::session::{Effect, Session};
 
-/// Prints changes until interrupted. If the connection is lost, the error gives the revision to resume from.
+/// Prints changes until interrupted. If no member is left to go on with, the error gives the revision to resume from.
 pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result<(), Error> {
+    let (mut next, mut was_open) = (watch.from, false);
+    let following = async || follow(&session, output, watch, &mut next, &mut was_open).await;
+    session
+        .retrying(following)
+        .await
+        .map_err(|error| match error {
+            Error::Unreachable { reason, .. }
+            | Error::Refused {
+                message: reason, ..
+            } if was_open => Error::WatchEnded { reason, next },
+            error => error,
+        })
+}
+
+/// Prints the changes from revision `next` on, as one member sends them.
+async fn follow(
+    session: &Session,
+    output: &Output,
+    watch: &WatchKeys,
+    next: &mut i64,
+    was_open: &mut bool,
+) -> Result<(), Error> {
     let (key, range_end) = match &watch.key {
         Some(key) => (bytes(key), Bytes::new()),
         None => prefix_range(bytes(&watch.prefix)),
@@ -26,7 +48,7 @@ pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result
     let create = WatchCreateRequest {
         key,
         range_end,
-        start_revision: watch.from,
+        start_revision: *next,
         ..WatchCreateRequest::default()
     };
     let create = WatchRequest {
@@ -38,11 +60,15 @@ pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result
     let _ = requests_tx.try_send(create);
     let mut client = session.watch();
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests_rx);
-    let opening = client.watch(session.streaming_request(requests));
+    let opening = client.watch(match session.has_other_members() {
+        true => session.request_with_leader(requests),
+        false => session.streaming_request(requests),
+    });
     let mut responses = session.wait(Effect::Read, opening).await?;
-    let mut next = watch.from;
+    *was_open = true;
     loop {
-        let lost = |reason: String| Error::WatchEnded { reason, next };
+        let endpoint = session.endpoint().to_string();
+        let lost = |reason: String| Error::Unreachable { endpoint, reason };
         let response = match responses.message().await {
             Ok(Some(response)) => response,
             Ok(None) => return Err(lost("the stream has ended".to_owned())),
@@ -50,7 +76,10 @@ pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result
         };
         if response.canceled {
             return Err(match response.compact_revision {
-                0 => lost(response.cancel_reason),
+                0 => Error::WatchEnded {
+                    reason: response.cancel_reason,
+                    next: *next,
+                },
                 oldest => Error::Compacted(oldest),
             });
         }
@@ -64,7 +93,7 @@ pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result
             print(output, &event)?;
             delivered = event.kv.map(|kv| kv.mod_revision);
         }
-        next = resume_revision(next, header, delivered);
+        *next = resume_revision(*next, header, delivered);
     }
 }
 

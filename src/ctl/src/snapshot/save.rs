@@ -7,6 +7,7 @@ use std::time::Duration;
 use protocol::etcdserverpb::SnapshotRequest;
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
+use tonic::Code;
 
 use super::View;
 use crate::Error;
@@ -18,7 +19,12 @@ use crate::session::{Effect, Session};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Saves a backup. Only the owner can read the file, as it holds all of the center's data.
-pub async fn run(session: Session, output: &Output, path: &Path) -> Result<(), Error> {
+pub async fn run(
+    session: Session,
+    output: &Output,
+    path: &Path,
+    allows_stale: bool,
+) -> Result<(), Error> {
     let failed = |operation: &'static str| {
         move |source: io::Error| Error::File {
             operation,
@@ -33,12 +39,29 @@ pub async fn run(session: Session, output: &Output, path: &Path) -> Result<(), E
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    let mut file = NamedTempFile::with_prefix_in(".saving-", parent).map_err(failed("create"))?;
-    receive(&session, &mut file)
+    let download = async || {
+        let mut file =
+            NamedTempFile::with_prefix_in(".saving-", parent).map_err(failed("create"))?;
+        match receive(&session, &mut file, allows_stale).await {
+            Ok(()) => Ok(file),
+            Err(Failed::Write(source)) => Err(failed("write")(source)),
+            Err(Failed::Receive(error)) => Err(error),
+        }
+    };
+    let file = session
+        .retrying(download)
         .await
         .map_err(|error| match error {
-            Failed::Write(source) => failed("write")(source),
-            Failed::Receive(error) => error,
+            Error::Refused {
+                code: Code::Unavailable,
+                ..
+            }
+            | Error::Timeout { .. }
+                if !allows_stale =>
+            {
+                Error::NoCurrentBackup(Box::new(error))
+            }
+            error => error,
         })?;
     file.as_file().sync_all().map_err(failed("write"))?;
     let backup = super::verify(file.path(), "checking")?;
@@ -54,9 +77,16 @@ enum Failed {
     Receive(Error),
 }
 
-async fn receive(session: &Session, file: &mut NamedTempFile) -> Result<(), Failed> {
+async fn receive(
+    session: &Session,
+    file: &mut NamedTempFile,
+    allows_stale: bool,
+) -> Result<(), Failed> {
     let mut client = session.maintenance();
-    let opening = client.snapshot(session.streaming_request(SnapshotRequest {}));
+    let opening = client.snapshot(match allows_stale {
+        true => session.streaming_request(SnapshotRequest {}),
+        false => session.request_with_leader(SnapshotRequest {}),
+    });
     let opened = session.wait(Effect::Read, opening).await;
     let mut chunks = opened.map_err(Failed::Receive)?;
     let mut progress = None;
