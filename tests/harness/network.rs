@@ -35,6 +35,8 @@ type Link = (u64, u64);
 #[derive(Clone, Copy, Debug, Default)]
 struct Fault {
     held: bool,
+    /// The source cannot open connections to the destination.
+    refused: bool,
     delay: Duration,
     /// Number of times the connections were cut.
     cuts: u64,
@@ -129,6 +131,11 @@ impl Network {
         }
     }
 
+    /// Closes the new connections that `from` opens to `to`. Those that `to` opens carry data in both directions.
+    pub fn refuse(&self, from: u64, to: u64) {
+        self.change(from, to, |fault| fault.refused = true);
+    }
+
     /// Delays what `from` sends to `to`.
     pub fn delay(&self, from: u64, to: u64, delay: Duration) {
         self.change(from, to, |fault| fault.delay = delay);
@@ -143,7 +150,7 @@ impl Network {
     pub fn heal(&self) {
         self.shared.faults.send_modify(|faults| {
             for fault in faults.values_mut() {
-                fault.held = false;
+                (fault.held, fault.refused) = (false, false);
                 fault.delay = Duration::ZERO;
             }
         });
@@ -205,6 +212,13 @@ async fn relay(
         count((from, to)) + count((to, from))
     };
     let before = cuts(&faults.borrow_and_update());
+    if faults
+        .borrow()
+        .get(&(from, to))
+        .is_some_and(|fault| fault.refused)
+    {
+        return Ok(());
+    }
     wait_until_open(&mut faults, (from, to)).await?;
     let port = shared.members().ports.get(&to).copied();
     let port = port.context("the member has not started yet")?;

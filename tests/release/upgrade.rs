@@ -221,3 +221,37 @@ async fn verify(cluster: &Cluster, base: i64, record: &Record) -> Result<()> {
     println!("all members applied index {index} with chain hash {hash}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a released server: make upgrade-test"]
+async fn mixed_cluster_forms_through_a_slow_tunnel() -> Result<()> {
+    let mut cluster = Cluster::start(cluster::Plan {
+        with_network: true,
+        program: Some(old_server()?),
+        config: "[raft]\nelection_ms = 2500".to_owned(),
+        ..cluster::Plan::default()
+    })?;
+    for id in [1, 2] {
+        cluster.member_mut(id)?.set_program(None);
+    }
+    for round_trip_ms in [50, 120, 250, 500] {
+        for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {
+            cluster
+                .network()?
+                .delay(from, to, Duration::from_millis(round_trip_ms / 2));
+        }
+        for id in cluster.ids() {
+            cluster.respawn(id)?;
+        }
+        // Each version as leader, and as a follower that forwards writes.
+        for leader in [1, 3] {
+            make_leader(&cluster, leader)?;
+            for id in cluster.ids() {
+                let url = format!("{}/v1/kv/key", cluster.member(id)?.http_url());
+                let what = format!("a write through member {id} at {round_trip_ms} ms");
+                wait::until(&what, DEADLINE, || agent().put(&url).send("value").ok())?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -20,6 +20,10 @@ use tonic::transport::{Endpoint, Uri};
 use tonic::{ConnectError, Status};
 
 const HTTP_2: &[u8] = b"h2";
+/// The largest flow-control window that HTTP/2 allows. The windows of the streams limit memory. With less for the
+/// connection, a few unread streams would block all others, and h2 would close it once they hold more than one small
+/// frame per 512 bytes of it.
+const WINDOW_BYTES_MAX: u32 = (1 << 31) - 1;
 
 /// Connects a channel to one server: pass it to `connect_with_connector` of its own [`Connector::endpoint`].
 #[derive(Clone, Debug)]
@@ -73,7 +77,8 @@ impl Connector {
             uri.map_err(io::Error::other)
         };
         // With `https` here, tonic would add a second layer of TLS.
-        let endpoint = Endpoint::from(uri("http")?);
+        let endpoint =
+            Endpoint::from(uri("http")?).initial_connection_window_size(WINDOW_BYTES_MAX);
         Ok(match self.tls {
             Some(_) => endpoint.origin(uri("https")?),
             None => endpoint,

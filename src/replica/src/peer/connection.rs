@@ -1,10 +1,15 @@
 //! An authenticated connection to a member, independent of the protocol that carries it.
 
 use super::batch::{self, Incoming, Outgoing};
+use super::callback::Callbacks;
 use super::settings::Settings;
+use super::traffic::Traffic;
 use crate::encryption::Revocation;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
 /// A version of the peer protocol.
@@ -52,6 +57,8 @@ pub(super) struct Local {
     pub(super) protocols: RangeInclusive<u32>,
     /// Owns the tasks of its connections.
     pub(super) tasks: TaskTracker,
+    pub(super) callbacks: Callbacks,
+    pub(super) traffic: Mutex<BTreeMap<u64, Arc<Traffic>>>,
 }
 
 impl Local {
@@ -60,7 +67,13 @@ impl Local {
             settings,
             protocols: SUPPORTED,
             tasks: TaskTracker::new(),
+            callbacks: Callbacks::default(),
+            traffic: Mutex::default(),
         }
+    }
+
+    pub(super) fn traffic(&self, member: u64) -> Arc<Traffic> {
+        Arc::clone(self.traffic.lock().entry(member).or_default())
     }
 
     pub(super) fn supports(&self, protocol: Protocol) -> bool {
@@ -90,6 +103,14 @@ impl Connection {
                 revoked.await;
                 io::Error::other("the member's certificate was revoked")
             })
+        })
+    }
+
+    /// Adds what the connection carries to `traffic`.
+    pub(super) fn counted(self, traffic: Arc<Traffic>) -> Connection {
+        Connection::new(self.negotiated, move |outgoing| {
+            let incoming = (self.start)(Arc::clone(&traffic).outgoing(outgoing));
+            traffic.incoming(incoming)
         })
     }
 

@@ -41,6 +41,8 @@ pub(super) struct Call<'a> {
     pub(super) purpose: Purpose,
     /// The address that this node advertises in its hello; empty for none.
     pub(super) own_address: &'a str,
+    /// The member is asked to open the TCP connection.
+    pub(super) is_callback: bool,
 }
 
 impl<'a> Call<'a> {
@@ -50,6 +52,7 @@ impl<'a> Call<'a> {
             to,
             purpose,
             own_address: "",
+            is_callback: false,
         }
     }
 
@@ -58,22 +61,21 @@ impl<'a> Call<'a> {
         &self,
         sockets: &[SocketAddr],
     ) -> Result<(Connection, SocketAddr), Refused> {
-        let stream = self.open(sockets).await?;
+        self.handshake(self.open(sockets).await?).await
+    }
+
+    /// Completes the handshake on a stream from [`Call::open`], and returns the address of its other end.
+    pub(super) async fn handshake(
+        &self,
+        stream: TcpStream,
+    ) -> Result<(Connection, SocketAddr), Refused> {
         let socket = stream.peer_addr()?;
-        // An HTTP or TLS port fails the first attempt, and then waits for a request while the fallback waits for a
-        // challenge.
-        let silence = async {
-            sleep(PROBE_TIME).await;
-            self.probe(socket).await
-        };
-        let handshake_result = tokio::select! {
-            biased;
-            handshake_result = timeout(HANDSHAKE_TIME, Box::pin(negotiation::connect(self, stream, socket))) => handshake_result,
-            Some(wrong_port) = silence => return Err(wrong_port),
-        };
-        match handshake_result {
-            Ok(Ok(connection)) => Ok((connection, socket)),
-            Ok(Err(Refused::Io(error))) if error.kind() == io::ErrorKind::InvalidData => {
+        let negotiating = Box::pin(negotiation::connect(self, stream, socket));
+        match timeout(HANDSHAKE_TIME, negotiating).await {
+            Ok(Ok(connection)) => Ok((connection.counted(self.local.traffic(self.to)), socket)),
+            Ok(Err(Refused::Io(error)))
+                if error.kind() == io::ErrorKind::InvalidData && !self.is_callback =>
+            {
                 Err(self.probe(socket).await.unwrap_or(Refused::Io(error)))
             }
             Ok(Err(refused)) => Err(refused),
@@ -84,10 +86,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Opens a TCP connection to one of the addresses.
+    /// Opens a TCP connection to one of the addresses, or has the member open one.
     pub(super) async fn open(&self, sockets: &[SocketAddr]) -> io::Result<TcpStream> {
         let settings = &self.local.settings;
-        let stream = network::connect(sockets, settings.dead_after).await?;
+        let stream = match self.is_callback {
+            true => timeout(HANDSHAKE_TIME, self.local.callbacks.request(self.to)).await??,
+            false => network::connect(sockets, settings.dead_after).await?,
+        };
         let dead_after = match self.purpose {
             // The receiver reads nothing while its disk stalls.
             Purpose::Snapshot => STALL_TIME,
@@ -106,6 +111,16 @@ impl<'a> Call<'a> {
         };
         let revoked = settings.revocation(&socket);
         Ok((socket, revoked))
+    }
+
+    /// Probes a port that sends no challenge of protocol 1: an HTTP or TLS port waits for a request instead. A port
+    /// that has completed a member's TLS handshake is the right one, and would log the probe as a caller without TLS.
+    pub(super) async fn probe_silent_port(&self, socket: SocketAddr) -> Option<Refused> {
+        if self.local.settings.tls.is_some() {
+            return None;
+        }
+        sleep(PROBE_TIME).await;
+        self.probe(socket).await
     }
 
     /// Sends an HTTP request on a second connection; returns an error if the response shows what the port is.

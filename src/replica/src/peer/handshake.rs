@@ -9,7 +9,7 @@ use super::settings::{Settings, random};
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use protocol::placement::internal::v1::{
-    PeerHello, PeerHelloAddress, PeerProvenHello, PeerRefused, PeerWelcome,
+    PeerHello, PeerHelloAddress, PeerHelloSupport, PeerProvenHello, PeerRefused, PeerWelcome,
 };
 use std::io;
 use std::time::Duration;
@@ -79,7 +79,7 @@ pub(super) struct Greeting<'a> {
 }
 
 impl<'a> Greeting<'a> {
-    /// Responds to the accepting side's challenge. The hello offers `protocol` and all later supported versions.
+    /// Responds to the accepting side's challenge. The hello offers `protocol` only.
     pub(super) fn new(
         call: &Call<'a>,
         protocol: Protocol,
@@ -89,7 +89,7 @@ impl<'a> Greeting<'a> {
         let nonce = random::<NONCE_BYTES>()?;
         let hello = PeerHello {
             protocol_min: protocol.number(),
-            protocol_max: *call.local.protocols.end(),
+            protocol_max: protocol.number(),
             cluster_id: settings.cluster_id,
             from: settings.node_id,
             to: call.to,
@@ -101,7 +101,16 @@ impl<'a> Greeting<'a> {
         };
         let peer_address = call.own_address.to_owned();
         let address = PeerHelloAddress { peer_address };
-        let hello = [hello.encode_to_vec(), address.encode_to_vec()].concat();
+        let support = PeerHelloSupport {
+            grpc: call.local.supports(Protocol::Grpc),
+            callback: protocol == Protocol::Grpc && !call.is_callback,
+        };
+        let hello = [
+            hello.encode_to_vec(),
+            address.encode_to_vec(),
+            support.encode_to_vec(),
+        ]
+        .concat();
         let proof = Proof::connecting(challenge, &hello).make(&settings.token);
         let proven = PeerProvenHello {
             hello: hello.into(),
@@ -169,6 +178,8 @@ pub(super) struct Accepted {
     pub(super) purpose: Purpose,
     /// The peer's advertised address, which may be empty.
     pub(super) advertised: String,
+    /// Whether the peer opens connections on request.
+    pub(super) calls_back: bool,
     /// The response to send.
     pub(super) welcome: PeerWelcome,
 }
@@ -192,6 +203,7 @@ pub(super) fn accept(
     // An undecodable hello becomes an empty one, which fails the checks.
     let message = PeerHello::decode(proven.hello.clone()).unwrap_or_default();
     let address = PeerHelloAddress::decode(proven.hello.clone()).unwrap_or_default();
+    let support = PeerHelloSupport::decode(proven.hello.clone()).unwrap_or_default();
     let is_proven =
         Proof::connecting(challenge, &proven.hello).holds(&settings.token, &proven.proof);
     let checked = match is_proven {
@@ -214,6 +226,7 @@ pub(super) fn accept(
                 hello,
                 purpose,
                 advertised: address.peer_address,
+                calls_back: support.callback && protocol == Protocol::Grpc,
                 welcome,
             })
         }

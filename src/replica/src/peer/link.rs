@@ -4,6 +4,7 @@
 use super::LOG_TARGET;
 use super::backoff::Backoff;
 use super::batch::{self, BATCH_BYTES, Batch};
+use super::callback::CALLBACKS_MAX;
 use super::connection::{Connection, Local};
 use super::dial::Call;
 use super::dismissal::Dismissals;
@@ -11,19 +12,23 @@ use super::handshake::Refused;
 use super::links::LinkState;
 use super::route::{Reached, Route};
 use consensus::{Message, PeerHandle};
-use futures::StreamExt;
 use futures::stream::{self, FuturesUnordered};
+use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum distinct failure reasons remembered for log deduplication.
 const REASONS_MAX: usize = 32;
+/// How long a member that has connected to this one is dialed before it is asked to call back.
+const DIRECT_HEAD_START: Duration = Duration::from_millis(250);
 
 /// Outgoing messages for one member, limited in bytes.
 #[derive(Default)]
@@ -121,10 +126,22 @@ pub(super) struct Link {
 /// What the attempts at the addresses of one member share.
 #[derive(Default)]
 struct Search {
-    /// Held while connecting: the member keeps only the newest connection of a link, so there must not be two.
+    /// Held during a handshake: the member keeps only the newest connection of a link, so there must not be two.
     turn: tokio::sync::Mutex<()>,
     /// Cancelled when the recorded address has failed.
     fall_back: CancellationToken,
+}
+
+impl Search {
+    async fn connect(
+        &self,
+        call: &Call<'_>,
+        sockets: &[SocketAddr],
+    ) -> Result<(Connection, SocketAddr), Refused> {
+        let stream = call.open(sockets).await?;
+        let _turn = self.turn.lock().await;
+        call.handshake(stream).await
+    }
 }
 
 impl Link {
@@ -150,7 +167,10 @@ impl Link {
             };
             let (address, connected_at) = (reached.address.clone(), Instant::now());
             let protocol = reached.negotiated.protocol.name();
-            if address == route.recorded {
+            let socket = reached.socket;
+            if socket.is_none() {
+                log::info!(target: LOG_TARGET, "connected to node {node_id} by a callback, since {address} does not respond ({protocol})");
+            } else if address == route.recorded {
                 is_confirmed = true;
                 log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} ({protocol})");
             } else {
@@ -161,7 +181,7 @@ impl Link {
             self.reached.send_replace(Some(reached));
             self.queue.set_connected(true);
             self.state.send_replace(LinkState::Connected);
-            let ended = self.send(connection).await.to_string();
+            let ended = self.send(connection, socket).await.to_string();
             backoff.connected(Instant::now().duration_since(connected_at));
             self.inbox.unreachable(node_id);
             self.queue.set_connected(false);
@@ -193,6 +213,37 @@ impl Link {
         tokio::select! {
             found = recorded => found,
             Some(found) = attempts.next() => found,
+            found = self.call_back(&route.recorded, search) => found,
+        }
+    }
+
+    /// Asks the member to call back while it is connected to this one, until that succeeds.
+    async fn call_back(&self, address: &str, search: &Search) -> (Connection, Reached) {
+        let mut call = Call::new(&self.local, self.node_id, Purpose::Messages);
+        (call.own_address, call.is_callback) = (&self.own_address, true);
+        let mut backoff = Backoff::new(self.local.settings.node_id, self.node_id);
+        loop {
+            self.local.callbacks.available(self.node_id).await;
+            sleep(DIRECT_HEAD_START).await;
+            let attempt = tokio::select! {
+                attempt = search.connect(&call, &[]) => attempt,
+                // The request went to a process that is gone.
+                () = self.local.callbacks.reconnected(self.node_id) => continue,
+            };
+            match attempt {
+                Ok((connection, _)) => {
+                    let reached = Reached {
+                        address: address.to_owned(),
+                        socket: None,
+                        negotiated: connection.negotiated.clone(),
+                    };
+                    return (connection, reached);
+                }
+                Err(refused) => {
+                    log::debug!(target: LOG_TARGET, "a callback of node {}: {refused}", self.node_id);
+                    sleep(backoff.refused()).await;
+                }
+            }
         }
     }
 
@@ -210,18 +261,18 @@ impl Link {
         let mut last = self.reached.borrow().clone();
         loop {
             let attempt = async {
-                let sockets = match last.take().filter(|last| last.address == address) {
-                    Some(last) => vec![last.socket],
+                let last = last.take().filter(|last| last.address == address);
+                let sockets = match last.and_then(|last| last.socket) {
+                    Some(socket) => vec![socket],
                     None => network::lookup(address).await?,
                 };
-                let _turn = search.turn.lock().await;
-                call.connect(&sockets).await
+                search.connect(&call, &sockets).await
             };
             let refused = match attempt.await {
                 Ok((connection, socket)) => {
                     let reached = Reached {
                         address: address.to_owned(),
-                        socket,
+                        socket: Some(socket),
                         negotiated: connection.negotiated.clone(),
                     };
                     return (connection, reached);
@@ -241,7 +292,8 @@ impl Link {
             let reason = refused.to_string();
             self.warn(address, &reason);
             failed(reason);
-            sleep(wait).await;
+            // A member that connects to this one is probably reachable again.
+            let _ = timeout(wait, self.local.callbacks.reconnected(self.node_id)).await;
         }
     }
 
@@ -256,18 +308,26 @@ impl Link {
         }
     }
 
-    /// Sends until the connection ends.
-    async fn send(&self, connection: Connection) -> io::Error {
+    /// Sends until the connection ends, and calls the member back at `socket` when it asks.
+    async fn send(&self, connection: Connection, socket: Option<SocketAddr>) -> io::Error {
         // The connection takes batches straight from the queue, which saves a wakeup for each.
         let batches = stream::unfold(Arc::clone(&self.queue), |queue| async {
             Some((queue.batch().await, queue))
         });
-        // The member sends no batches, so this returns only when the connection ends.
-        match connection.exchange(batches.boxed()).next().await {
-            Some(Ok(_)) => batch::malformed("unexpected data from the member"),
-            Some(Err(error)) => error,
-            None => batch::closed(),
-        }
+        let answer = |request| async move {
+            let call = Call::new(&self.local, self.node_id, Purpose::Messages);
+            let answered = match call.open(socket.as_slice()).await {
+                Ok(stream) => self.local.callbacks.answer(request, stream).await,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = answered {
+                log::debug!(target: LOG_TARGET, "call node {} back: {error}", self.node_id);
+            }
+            Ok(())
+        };
+        let requests = connection.exchange(batches.boxed());
+        let ended = requests.try_for_each_concurrent(CALLBACKS_MAX, answer);
+        ended.await.err().unwrap_or_else(batch::closed)
     }
 }
 

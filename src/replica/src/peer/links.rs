@@ -1,6 +1,6 @@
 //! This member's outgoing links. They follow the membership and are fed by the Raft driver.
 
-use super::connection::{Local, Negotiated};
+use super::connection::{Local, Negotiated, Protocol};
 use super::dismissal::{Dismissal, Dismissals};
 use super::link::{Link, Queue};
 use super::requests::{CALLS_MAX, CALLS_RESERVED, Call, RequestError, Requests};
@@ -66,7 +66,7 @@ impl Drop for Entry {
 }
 
 pub(super) struct Links {
-    local: Arc<Local>,
+    pub(super) local: Arc<Local>,
     inbox: PeerHandle,
     stop: CancellationToken,
     failed: CancellationToken,
@@ -95,6 +95,8 @@ impl Links {
         let mut entries = self.entries.lock();
         let fallbacks = self.fallbacks.lock();
         entries.retain(|id, _| members.contains_key(id));
+        let is_member = |id: &u64, _: &mut _| members.contains_key(id);
+        self.local.traffic.lock().retain(is_member);
         for (id, address) in members {
             if *id == self.local.settings.node_id {
                 continue;
@@ -208,6 +210,15 @@ impl Links {
 
     pub(super) fn negotiated(&self, member: u64) -> Option<Negotiated> {
         self.entries.lock().get(&member)?.destination.negotiated()
+    }
+
+    /// Whether any link is connected with `protocol`.
+    pub(super) fn use_protocol(&self, protocol: Protocol) -> bool {
+        let entries = self.entries.lock();
+        let mut links = entries
+            .values()
+            .filter_map(|it| it.destination.negotiated());
+        links.any(|link| link.protocol == protocol)
     }
 
     /// Sends a snapshot on a connection of its own; false if the member is not known.

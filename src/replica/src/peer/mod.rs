@@ -8,6 +8,7 @@
 
 mod backoff;
 mod batch;
+mod callback;
 mod connection;
 mod dial;
 mod dismissal;
@@ -30,6 +31,7 @@ mod server;
 mod session;
 mod settings;
 mod snapshot;
+mod traffic;
 mod v1;
 
 pub use batch::FRAME_BYTES_MAX;
@@ -41,6 +43,7 @@ pub use join::{JoinError, join};
 pub use links::{LinkState, LinkStatus, Sender};
 pub use requests::RequestError;
 pub use settings::{Settings, random};
+pub use traffic::Traffic;
 
 use bytes::Bytes;
 use connection::Local;
@@ -162,6 +165,11 @@ impl Transport {
     /// The protocol of the link to `member` and that member's version; `None` unless the link is connected.
     pub fn negotiated(&self, member: u64) -> Option<Negotiated> {
         self.links.negotiated(member)
+    }
+
+    /// The bytes exchanged with `member`.
+    pub fn traffic(&self, member: u64) -> Arc<Traffic> {
+        self.links.local.traffic(member)
     }
 
     /// Queues a request to a member without waiting. Requests to one member arrive in call order. The caller must apply

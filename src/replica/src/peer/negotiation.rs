@@ -1,8 +1,8 @@
 //! Chooses the protocol of each connection. This is the only module that refers to protocol 1.
 //!
 //! No choice is remembered. Every connection tries gRPC first, so a link follows an upgrade or a rollback of its member
-//! as soon as it reconnects. Two members that both support gRPC never use protocol 1, whatever happens on the path: the
-//! proof of the token covers the caller's supported versions, and the receiver then refuses the older one.
+//! as soon as it reconnects. A member refuses protocol 1 from a caller that supports gRPC, whatever happens on the
+//! path, because the proof of the token covers what the caller supports.
 
 use super::connection::{Connection, Protocol};
 use super::dial::Call;
@@ -13,14 +13,18 @@ use crate::socket::Socket;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep};
 
-/// How long the port waits for a caller's first bytes. A gRPC client sends its preface as soon as it has connected,
-/// whereas a protocol 1 client waits for the challenge.
-const FIRST_BYTES_TIME: Duration = Duration::from_millis(100);
+/// How long a caller may be silent before it is taken for one of protocol 1, which waits five seconds for the
+/// challenge. A gRPC client sends its preface as soon as it has connected, but a tunnel or a proxy delays it.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The same while a member is known to use protocol 1, and no gRPC client has been that late. A wrong guess costs the
+/// caller one more connection.
+const SILENCE_EXPECTED: Duration = Duration::from_millis(100);
 /// Size of the buffer for the first bytes. Larger reads bypass it.
 const FIRST_BYTES: usize = 24;
 
@@ -33,11 +37,17 @@ pub(super) async fn connect(
     if call.local.supports(Protocol::Grpc) {
         match connect_grpc(call, stream, address).await? {
             Ok(connection) => return Ok(connection),
+            Err(no_response) if call.is_callback => return Err(no_response.into()),
             Err(_no_response) => stream = call.open(&[address]).await?,
         }
     }
     let (socket, revoked) = call.secure(stream).await?;
-    match v1::connect(socket, call).await {
+    let connected = tokio::select! {
+        biased;
+        connected = v1::connect(socket, call) => connected,
+        Some(wrong_port) = call.probe_silent_port(address) => Err(wrong_port),
+    };
+    match connected {
         Ok(connection) => Ok(connection.until_revoked(revoked)),
         // The first failure was transient.
         Err(Refused::ByPeer(refusal)) if refusal.reason == v1::USE_GRPC => {
@@ -62,7 +72,28 @@ async fn connect_grpc(
     }
 }
 
-/// Serves an incoming connection.
+/// Whether `first_bytes` resolves before the caller has to be taken for one of protocol 1.
+pub(super) async fn speaks_first(port: &Port, first_bytes: impl Future) -> bool {
+    let silence = async {
+        let deadline = Instant::now() + SILENCE_MAX;
+        let is_expected =
+            || !port.has_late_callers.load(Relaxed) && port.links.use_protocol(Protocol::V1);
+        loop {
+            sleep(SILENCE_EXPECTED).await;
+            if is_expected() || Instant::now() >= deadline {
+                return;
+            }
+        }
+    };
+    port.local.supports(Protocol::Grpc)
+        && tokio::select! {
+            biased;
+            _ = first_bytes => true,
+            () = silence => false,
+        }
+}
+
+/// Serves an incoming connection. `has_spoken` is the result of [`speaks_first`] for its TCP stream.
 ///
 /// # Errors
 /// If it ended before the caller made a request.
@@ -71,13 +102,17 @@ pub(super) async fn serve(
     services: &grpc::StandardServices,
     socket: Socket,
     origin: Arc<Origin>,
+    has_spoken: bool,
 ) -> io::Result<()> {
+    let is_plain = matches!(socket, Socket::Plain(_));
     let chose_http2 =
         matches!(&socket, Socket::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"));
     let mut socket = BufReader::with_capacity(FIRST_BYTES, socket);
     // HTTP/2 checks that the bytes are its preface.
-    let is_grpc = port.local.supports(Protocol::Grpc)
-        && (chose_http2 || timeout(FIRST_BYTES_TIME, socket.fill_buf()).await.is_ok());
+    let is_grpc = match is_plain {
+        true => has_spoken,
+        false => chose_http2 || speaks_first(port, socket.fill_buf()).await,
+    };
     match is_grpc {
         true => grpc::serve(port, services, socket, origin).await,
         false => v1::serve(port, socket.into_inner(), &origin).await,

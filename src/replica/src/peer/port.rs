@@ -14,6 +14,7 @@ use protocol::placement::internal::v1::{PeerHello, PeerProvenHello, PeerRefused,
 use rustls::pki_types::CertificateDer;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use storage::StateStore;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -36,6 +37,8 @@ pub(super) struct Port {
     pub(super) joining: Semaphore,
     pub(super) snapshots: Semaphore,
     pub(super) stop: CancellationToken,
+    /// A gRPC client was taken for one of protocol 1, because its first bytes were late.
+    pub(super) has_late_callers: AtomicBool,
     refusals: Refusals,
 }
 
@@ -60,6 +63,8 @@ pub(super) struct Session {
     pub(super) address: IpAddr,
     pub(super) revoked: CancellationToken,
     pub(super) members_changes: watch::Receiver<()>,
+    /// Whether the caller opens connections on request.
+    pub(super) calls_back: bool,
     /// Set if a member may have only one session for this purpose.
     pub(super) slot: Option<Member>,
 }
@@ -84,6 +89,7 @@ impl Port {
             joining: Semaphore::new(JOINING_MAX),
             snapshots: Semaphore::new(SNAPSHOTS_MAX),
             stop,
+            has_late_callers: AtomicBool::new(false),
             refusals: Refusals::default(),
         }
     }
@@ -143,6 +149,7 @@ impl Port {
             address: origin.address,
             revoked: origin.revoked.clone(),
             members_changes,
+            calls_back: accepted.calls_back,
             slot: is_exclusive.then(|| self.incoming.member(from, purpose)),
         };
         Ok((session, accepted.welcome))

@@ -3,6 +3,7 @@
 //! The recorded address is replicated state, and changing it takes a leader. Members that moved together have none, so
 //! when the recorded address fails, a link also tries the address that the member gave when it connected to this node,
 //! and those in this node's configuration. The handshake verifies who responds, so a wrong address is harmless.
+//! If none of them works but the member is connected to this one, it is asked to call back.
 
 use super::connection::{Connection, Local, Negotiated};
 use super::dial::{self, Call};
@@ -58,8 +59,8 @@ impl Fallbacks {
 #[derive(Clone, Debug)]
 pub(super) struct Reached {
     pub(super) address: String,
-    /// What the address resolved to.
-    pub(super) socket: SocketAddr,
+    /// What the address resolved to; `None` if the member called back.
+    pub(super) socket: Option<SocketAddr>,
     pub(super) negotiated: Negotiated,
 }
 
@@ -102,7 +103,8 @@ impl Destination {
         let Some(reached) = self.reached() else {
             return dial::connect(&self.address(), local, to, purpose).await;
         };
-        let call = Call::new(local, to, purpose);
-        Ok(call.connect(&[reached.socket]).await?.0)
+        let mut call = Call::new(local, to, purpose);
+        call.is_callback = reached.socket.is_none();
+        Ok(call.connect(reached.socket.as_slice()).await?.0)
     }
 }

@@ -3,7 +3,7 @@
 use super::grpc::StandardServices;
 use super::handshake::{self, HANDSHAKE_TIME};
 use super::port::{Origin, Port};
-use super::{LOG_TARGET, negotiation};
+use super::{LOG_TARGET, callback, negotiation};
 use crate::accept_errors::accept_failed;
 use crate::socket::{Socket, prepare};
 use parking_lot::Mutex;
@@ -18,19 +18,24 @@ use tokio_util::sync::CancellationToken;
 pub(super) async fn run(port: Arc<Port>, listener: TcpListener) {
     let services = Arc::new(StandardServices::new().await);
     loop {
-        let (stream, address) = tokio::select! {
+        let (stream, is_callback) = tokio::select! {
             () = port.stop.cancelled() => return,
+            Some(stream) = port.local.callbacks.opened() => (stream, true),
             accepted = listener.accept() => match accepted {
-                Ok((stream, address)) => (stream, address.ip()),
+                Ok((stream, _)) => (stream, false),
                 Err(error) => {
                     accept_failed(LOG_TARGET, &error).await;
                     continue;
                 }
             },
         };
+        // Fails if the connection is already reset.
+        let Ok(address) = stream.peer_addr().map(|address| address.ip()) else {
+            continue;
+        };
         let (tasks, port, services) = (&port.local.tasks, Arc::clone(&port), Arc::clone(&services));
         tasks.spawn(async move {
-            let serving = Box::pin(serve(&port, &services, stream, address));
+            let serving = Box::pin(serve(&port, &services, stream, address, is_callback));
             if let Some(Err(error)) = port.stop.run_until_cancelled(serving).await {
                 port.refused(address, 0, &error.to_string());
             }
@@ -44,6 +49,7 @@ async fn serve(
     services: &StandardServices,
     stream: TcpStream,
     address: IpAddr,
+    is_callback: bool,
 ) -> io::Result<()> {
     // At the limit, close the connection at once; the peer retries.
     let Some(permit) = port.incoming.unauthenticated(address) else {
@@ -51,6 +57,23 @@ async fn serve(
     };
     let (settings, deadline) = (&port.local.settings, Instant::now() + HANDSHAKE_TIME);
     prepare(&stream, settings.dead_after)?;
+    let mut first = [0];
+    let peeking = stream.peek(&mut first);
+    let has_spoken = match is_callback || settings.tls.is_some() {
+        true => timeout_at(deadline, peeking)
+            .await
+            .map_err(|_| handshake::timed_out())?
+            .is_ok(),
+        false => negotiation::speaks_first(port, peeking).await,
+    };
+    if first == [callback::MARKER] {
+        let accepted = timeout_at(deadline, port.local.callbacks.accept(stream)).await;
+        return accepted.map_err(|_| handshake::timed_out())?;
+    }
+    if is_callback && first == [0] {
+        // The member has connected otherwise in the meantime.
+        return Ok(());
+    }
     let socket = match &settings.tls {
         Some(tls) => {
             let accepted = timeout_at(deadline, tls.accept(stream)).await;
@@ -68,7 +91,7 @@ async fn serve(
         revoked: CancellationToken::new(),
     });
     tokio::select! {
-        ended = negotiation::serve(port, services, socket, Arc::clone(&origin)) => ended,
+        ended = negotiation::serve(port, services, socket, Arc::clone(&origin), has_spoken) => ended,
         () = revoked => {
             origin.revoked.cancel();
             port.refused(address, *origin.member.lock(), "its certificate was revoked");

@@ -5,12 +5,13 @@ use super::batch::{
 };
 use super::handshake::{HANDSHAKE_TIME, Hello};
 use super::port::{Port, Session};
-use super::{Answer, LOG_TARGET, snapshot};
+use super::{Answer, LOG_TARGET, Traffic, snapshot};
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::io;
+use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -25,6 +26,9 @@ pub(super) async fn run(
     responses: mpsc::Sender<Batch>,
 ) -> io::Result<()> {
     let (hello, purpose) = (&session.hello, session.purpose);
+    if session.calls_back && purpose == Purpose::Messages {
+        port.local.callbacks.register(hello.from, &responses);
+    }
     let replaced = async {
         match &session.slot {
             Some(slot) => slot.replaced().await,
@@ -55,9 +59,11 @@ async fn dispatch(
     incoming: Incoming,
     responses: &mpsc::Sender<Batch>,
 ) -> io::Result<()> {
+    let traffic = port.local.traffic(from);
+    let incoming = Arc::clone(&traffic).incoming(incoming);
     let response = match purpose {
         Purpose::Messages => return messages(port, from, incoming).await,
-        Purpose::Requests => return requests(port, from, incoming, responses).await,
+        Purpose::Requests => return requests(port, from, incoming, responses, &traffic).await,
         Purpose::Join => join(port, incoming).await?,
         Purpose::Snapshot => match port.snapshots.try_acquire() {
             Ok(_permit) => snapshot::receive(incoming, from, &port.state, &port.inbox).await?,
@@ -100,6 +106,7 @@ async fn requests(
     from: u64,
     mut incoming: Incoming,
     responses: &mpsc::Sender<Batch>,
+    traffic: &Traffic,
 ) -> io::Result<()> {
     let mut in_flight = FuturesUnordered::new();
     loop {
@@ -125,6 +132,7 @@ async fn requests(
                     bytes += next.payload.len();
                     batch.push(next);
                 }
+                traffic.count_sent(&batch);
                 room.send(batch);
             }
         }

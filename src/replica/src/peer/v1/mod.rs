@@ -22,10 +22,13 @@ use frame::{CHALLENGE, HELLO, REFUSED, WELCOME};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
-use protocol::placement::internal::v1::{PeerChallenge, PeerHello, PeerProvenHello, PeerRefused};
+use protocol::placement::internal::v1::{
+    PeerChallenge, PeerHello, PeerHelloSupport, PeerProvenHello, PeerRefused,
+};
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{timeout, timeout_at};
@@ -125,7 +128,10 @@ where
     let proven: PeerProvenHello = expect(stream, HELLO).await?;
     // Not logged: a transient gRPC failure leads here too. A hello that was altered to avoid this fails its proof.
     let hello: PeerHello = batch::decode(proven.hello.clone())?;
-    if hello.protocol_max >= Protocol::Grpc.number() && port.local.supports(Protocol::Grpc) {
+    let support: PeerHelloSupport = batch::decode(proven.hello.clone())?;
+    let supports_grpc = support.grpc || hello.protocol_max >= Protocol::Grpc.number();
+    if supports_grpc && port.local.supports(Protocol::Grpc) {
+        port.has_late_callers.store(true, Relaxed);
         let refusal = PeerRefused {
             reason: USE_GRPC.to_owned(),
             ..PeerRefused::default()

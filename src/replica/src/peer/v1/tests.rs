@@ -271,8 +271,9 @@ async fn hello_cannot_be_rewritten_to_hide_grpc() {
     let call = Call::new(&one, 2, Purpose::Messages);
     let greeting = Greeting::new(&call, Protocol::V1, &challenge.nonce);
     let mut proven = greeting.expect("a nonce").proven;
-    let mut hello = PeerHello::decode(proven.hello).expect("a hello");
-    assert_eq!(std::mem::replace(&mut hello.protocol_max, 1), 2);
+    let support = PeerHelloSupport::decode(proven.hello.clone());
+    assert!(support.expect("a hello").grpc);
+    let hello = PeerHello::decode(proven.hello).expect("a hello");
     proven.hello = hello.encode_to_vec().into();
     frame::write(&mut stream, HELLO, &proven)
         .await
