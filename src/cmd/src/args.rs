@@ -3,11 +3,12 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
 use placement_center::config::bump::BumpArguments;
 use placement_center::config::settings::keys::Kind;
-use placement_center::config::settings::{KEYS, Key, Layers, Settings};
+use placement_center::config::settings::{KEYS, Key, Layers, Settings, etcd};
 
 /// Run one member of a placement center.
 ///
@@ -51,7 +52,9 @@ pub fn parse(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Arguments, clap::Error> {
-    let matches = command().try_get_matches_from(arguments)?;
+    let matches = command()
+        .try_get_matches_from(arguments)
+        .map_err(explain_etcd_flag)?;
     let own = ServerFlags::from_arg_matches(&matches)?;
     Ok(Arguments {
         check_config: own.check_config,
@@ -66,6 +69,21 @@ pub fn parse(
                 .collect(),
         },
     })
+}
+
+/// Names the equivalent of a flag of etcd. The most similar name, which clap suggests, may mean something else.
+fn explain_etcd_flag(error: clap::Error) -> clap::Error {
+    let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let flag = flag.filter(|_| error.kind() == ErrorKind::UnknownArgument);
+    match flag.and_then(|flag| Some((etcd::equivalent(&flag)?, flag))) {
+        Some((instead, flag)) => clap::Error::raw(
+            ErrorKind::UnknownArgument,
+            format!(
+                "{flag} is a flag of etcd. The equivalent is {instead}.\n`--help` shows the flag for each key.\n"
+            ),
+        ),
+        None => error,
+    }
 }
 
 fn flag_value(matches: &ArgMatches, key: &'static Key) -> Option<(&'static Key, String)> {

@@ -43,6 +43,14 @@ pub enum Error {
         /// The parser's message.
         message: String,
     },
+    /// Settings of etcd.
+    #[error("{problem}. The equivalents are:{equivalents}")]
+    Etcd {
+        /// Where they were found.
+        problem: String,
+        /// A line for each.
+        equivalents: String,
+    },
     /// A key or variable that does not exist.
     #[error("unknown {what} {name}{} ({origin})", nearest_hint(nearest.as_deref()))]
     Unknown {

@@ -20,7 +20,8 @@ type Entry = (&'static Key, Raw, Origin);
 
 /// Reads all settings of a file.
 pub fn read(path: &Path) -> Result<Vec<Entry>, Error> {
-    parse(path, &read_text(path)?)
+    let text = read_text(path)?;
+    parse(path, &text).map_err(|error| super::etcd::explain_file(error, &text))
 }
 
 /// Reads all settings in the text of a file.

@@ -7,6 +7,7 @@
 pub(crate) mod encoding;
 mod environment;
 mod error;
+pub mod etcd;
 mod file;
 pub mod keys;
 mod logs;
@@ -99,6 +100,8 @@ pub struct Effective {
     pub origins: Vec<Origin>,
     /// Keys whose value was written with `https://`, which the stored `host:port` no longer shows.
     https_keys: BTreeSet<&'static str>,
+    /// A line for each `ETCD_*` variable that is set, with its equivalent.
+    etcd_variables: String,
 }
 
 impl Effective {
@@ -107,6 +110,7 @@ impl Effective {
             settings: Settings::default(),
             origins: vec![Origin::Default; KEYS.len()],
             https_keys: BTreeSet::new(),
+            etcd_variables: String::new(),
         }
     }
 
@@ -132,6 +136,7 @@ impl Effective {
         effective.settings.node.force_bump = layers.force_bump;
         effective.read_token_file()?;
         effective.derive();
+        effective.check_etcd_variables(layers)?;
         effective.check()?;
         Ok(effective)
     }
