@@ -7,7 +7,7 @@
 # Appender kinds: console, file, rolling_file. Triggers of a rolling_file: size, time, onstartup (as
 # log4rs has them) and size_or_time, which rolls at whichever comes first; its intervals are counted
 # in UTC and continue across restarts. Rolled files are renamed, not compressed: compressing would
-# block the logging thread.
+# hold up the lines that follow.
 
 appenders:
   # Warnings and errors, to the standard error output.

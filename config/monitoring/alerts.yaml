@@ -117,7 +117,9 @@ groups:
           description: "Connections are about to be refused. Raise LimitNOFILE, or find the client that opens so many."
 
       - alert: PlacementCertificateExpires
-        expr: placement_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        expr: >-
+          placement_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          or placement_tls_ca_expiry_timestamp_seconds - time() < 30 * 86400
         labels:
           severity: ticket
         annotations:

@@ -1,12 +1,13 @@
 //! Wall clocks jump by a day in both directions, on the leader and on the followers. There must be no election, leases
 //! keep their TTL, only a dead broker is fenced, and the history stays linearizable. Needs libfaketime.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use harness::fleet::Fleet;
 use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest};
+use serde_json::json;
 
 use super::helpers::DEADLINE;
 use super::record::{Clients, Mix};
@@ -99,5 +100,51 @@ fn is_set(cluster: &Cluster, id: u64, seconds: i64) -> bool {
         1 => age_ms >= day_ms,
         0 => (1..day_ms).contains(&age_ms),
         _ => age_ms == 0,
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_leader_whose_clock_is_ahead_keeps_deadlines() -> Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        with_clocks: true,
+        ..Plan::default()
+    })?;
+    let mut brokers = Fleet::new(cluster.urls());
+    brokers.start(1, 1).await?;
+    let leader = cluster.leader(DEADLINE)?;
+    let ahead = cluster.others(leader)[0];
+    let name = harness::fleet::cluster().context("a name")?;
+    let node = format!("/v1/clusters/{}:{}/nodes/1", name.kind, name.name);
+    // The end of a maintenance that starts now shows the cluster's time.
+    let time_ms = |cluster: &Cluster, id| {
+        let url = format!("{}{node}/maintenance", cluster.member(id)?.http_url());
+        wait::until("a maintenance", DEADLINE, || {
+            ureq::post(&url).send_json(json!({ "minutes": 30 })).ok()?;
+            cluster.get_json(id, &node).ok()?["maintenance_until_ms"].as_u64()
+        })
+    };
+    let start_ms = time_ms(&cluster, leader)?;
+    for (seconds, restarts) in [(8 * 3600, false), (365 * DAY, true)] {
+        cluster.member(ahead)?.clock().set(seconds)?;
+        if restarts {
+            for id in cluster.ids() {
+                cluster.respawn(id)?;
+            }
+        }
+        let transfer = format!("{}/v1/leader/transfer", cluster.member(ahead)?.http_url());
+        wait::until("the member to lead", DEADLINE, || {
+            ureq::post(&transfer)
+                .send_json(json!({ "to": ahead }))
+                .ok()?;
+            cluster.raft_status(ahead).ok()?.leads.then_some(())
+        })?;
+        let elapsed_ms = time_ms(&cluster, ahead)? - start_ms;
+        ensure!(elapsed_ms < 1_800_000, "{elapsed_ms} ms have passed");
+    }
+    wait::until("a warning about the clock", DEADLINE, || {
+        let logged = cluster.member(leader).ok()?.everything_logged();
+        logged
+            .contains(&format!("the clock of node {ahead} is"))
+            .then_some(())
     })
 }

@@ -142,3 +142,36 @@ async fn oversized_snapshot_leaves_old_state_intact() -> Result<()> {
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
+async fn probes_report_a_frozen_disk() -> Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        size: 1,
+        disks: BTreeMap::from([(1, DISK_BYTES)]),
+        config: "[limits]\nrequest_timeout_ms = 500".to_owned(),
+        ..Plan::default()
+    })?;
+    let url = cluster.member(1)?.http_url();
+    let config = ureq::Agent::config_builder().timeout_global(Some(DEADLINE));
+    let agent = config.http_status_as_error(false).build().new_agent();
+    let becomes = |path: &str, text: &str| {
+        wait::until(&format!("{path} to say {text}"), DEADLINE, || {
+            let mut response = agent.get(format!("{url}{path}")).call().ok()?;
+            response
+                .body_mut()
+                .read_to_string()
+                .ok()?
+                .contains(text)
+                .then_some(())
+        })
+    };
+    let mut kv = client::kv(&cluster.url(1)?).await?;
+    let frozen = cluster.disk(1)?.freeze()?;
+    ensure!(kv.put(client::put("key", "value")).await.is_err());
+    becomes("/readyz", "progress failed: writing the Raft log")?;
+    becomes("/livez", "not_stuck failed: writing the Raft log")?;
+    drop(frozen);
+    becomes("/livez?verbose", "livez check passed")?;
+    becomes("/readyz?verbose", "readyz check passed")
+}

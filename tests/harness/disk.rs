@@ -32,6 +32,16 @@ pub struct Disk {
     mounted: bool,
 }
 
+/// A frozen file system. Dropping it thaws it.
+#[derive(Debug)]
+pub struct Frozen(PathBuf);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let _ = run("fsfreeze", &["--unfreeze", &self.0.to_string_lossy()]);
+    }
+}
+
 impl Disk {
     /// Creates and mounts a file system inside the given directory.
     pub fn format(dir: &Path) -> Result<Self> {
@@ -100,6 +110,12 @@ impl Disk {
     pub fn cut_power(&self) -> Result<()> {
         let path = self.mount.display().to_string();
         run("python3", &["-c", SHUTDOWN, &path])
+    }
+
+    /// Blocks all writes until the returned guard is dropped.
+    pub fn freeze(&self) -> Result<Frozen> {
+        run("fsfreeze", &["--freeze", &self.mount.to_string_lossy()])?;
+        Ok(Frozen(self.mount.clone()))
     }
 
     /// Unmounts and mounts again, as after a reboot.

@@ -1,10 +1,12 @@
 //! Lifecycle of the server process: validate, bind, start logging, run the node until a signal or a failure, stop.
 
 mod memory;
+mod output;
 mod remedies;
 mod resource_limits;
 mod signals;
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::ffi::OsString;
 use std::future::Future;
 use std::io::{self, Write};
@@ -16,11 +18,13 @@ use anyhow::{Context, anyhow};
 use placement_center::config::Config;
 use placement_center::node::{Listeners, Node, NotReady, Readiness, preflight};
 use placement_center::tls::Renewal;
+use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::args;
+pub use memory::configure_allocator;
 use placement_center::config::settings::Effective;
 use placement_center::logging::{LogOptions, Logging};
 use signals::{Hangups, Signals};
@@ -86,7 +90,7 @@ fn check_config(effective: &Effective) -> u8 {
         Ok(warnings) => warnings,
         Err(error) => return fail(code::WRONG_CONFIGURATION, &error),
     };
-    print_stdout(&effective.to_toml());
+    output::write(io::stdout(), &effective.to_toml());
     for warning in effective.warnings().into_iter().chain(ports_in_use) {
         // Nothing can be done if stderr is closed.
         let _ = writeln!(io::stderr(), "placement-center: warning: {warning}");
@@ -105,20 +109,26 @@ fn serve(effective: &Effective) -> u8 {
         Ok(logging) => Arc::new(logging),
         Err(error) => return fail(code::WRONG_CONFIGURATION, &error.into()),
     };
-    log_panics();
+    log_panics(logging.reaches_console());
     log::info!(
         "placement-center {} starts with\n{}",
         crate::VERSION,
         effective.to_toml().trim_end()
     );
     log_settings_warnings(effective);
-    if let Some(sizes) = memory::apply_budget(&mut config, effective, memory::cgroup_limit()) {
+    let limit = memory::cgroup_limit();
+    if let Some(sizes) = memory::apply_budget(&mut config, effective, limit) {
         log::info!("{sizes}");
     }
+    let available = limit.into_iter().chain(memory::physical()).min();
+    log::info!(
+        "{}",
+        memory::size_client_memory(&mut config, effective, available)
+    );
     for lowered in resource_limits::lower(&mut config, resource_limits::raise_open_files()) {
         log::warn!("{lowered}");
     }
-    match run_supervised(config, listeners, Arc::clone(&logging)) {
+    let code = match run_supervised(config, listeners, Arc::clone(&logging)) {
         Ok(code) => code,
         Err(error) => {
             let code = match remedies::is_final(&error) {
@@ -127,13 +137,14 @@ fn serve(effective: &Effective) -> u8 {
             };
             let error = remedies::with_remedy(error);
             log::error!("{error:#}");
-            if logging.reaches_console() {
-                code
-            } else {
-                fail(code, &error)
+            if !logging.reaches_console() {
+                output::eprint(format!("placement-center: {error:#}\n"));
             }
+            code
         }
-    }
+    };
+    log::logger().flush();
+    code
 }
 
 /// Logs ignored settings and configuration warnings.
@@ -198,6 +209,7 @@ async fn supervise(
         ended = &mut node => return ended.map(|()| code::STOPPED),
         signal = signals.next() => signal,
     };
+    output::notify_systemd(&[NotifyState::Stopping]);
     log::info!("{first} received: stopping, a second signal stops at once");
     // Fails if the node has just stopped by itself; its result is read below.
     let _ = stop_tx.send(());
@@ -291,20 +303,34 @@ async fn announce(readiness: Readiness, serving: &str) {
             NotReady::NoRead(_) | NotReady::Read(_) => "a response from the leader",
         };
         log::info!("not ready: {:#}", anyhow!(error));
-        print_stdout(&format!("waiting for {waiting_for}\n"));
+        let status = format!("waiting for {waiting_for}");
+        output::notify_systemd(&[NotifyState::Status(&status)]);
+        output::print(status + "\n").await;
         interval = (interval * 2).min(REPORT_INTERVAL_MAX);
         report_at = Instant::now() + interval;
     }
     log::info!("{}", serving.trim_end());
-    print_stdout(serving);
+    output::notify_systemd(&[NotifyState::Ready, NotifyState::Status("serving")]);
+    output::print(serving.to_owned()).await;
 }
 
-/// Sends panics to the log as well as to stderr.
-fn log_panics() {
-    let print = std::panic::take_hook();
+/// Sends panics to the log as well as to stderr. The default hook would wait for stderr.
+fn log_panics(log_reaches_console: bool) {
     std::panic::set_hook(Box::new(move |panic| {
-        log::error!("{panic}");
-        print(panic);
+        let mut text = format!(
+            "thread {:?} {panic}",
+            thread::current().name().unwrap_or_default()
+        );
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            text = format!("{text}\n{backtrace}");
+        }
+        log::error!("{text}");
+        if !log_reaches_console {
+            output::eprint(text + "\n");
+        }
+        // The process may be about to abort.
+        log::logger().flush();
     }));
 }
 
@@ -312,14 +338,6 @@ fn fail(code: u8, error: &anyhow::Error) -> u8 {
     // If stderr is closed, only the exit code remains.
     let _ = writeln!(io::stderr(), "placement-center: {error:#}");
     code
-}
-
-fn print_stdout(text: &str) {
-    let mut stdout = io::stdout().lock();
-    // A closed pipe (`| head`) is no reason to fail.
-    let _ = stdout
-        .write_all(text.as_bytes())
-        .and_then(|()| stdout.flush());
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The only module of this crate that reads a clock. The core counts ticks, and the state machine sees the timestamp
 //! that the leader wrote into the log.
 
-use crate::log_time::{ClockReading, LogTime};
+use crate::log_time::{ClockReading, LogTime, Reference};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::{Interval, MissedTickBehavior};
@@ -53,8 +53,18 @@ impl LogClock {
     }
 
     /// See [`LogTime::follow`].
-    pub(crate) fn follow(&self, stamp_ms: u64, leads_in: Option<u64>) {
-        self.with(|time, now| time.follow(stamp_ms, leads_in, now));
+    pub(crate) fn follow(&self, stamp_ms: u64, leads: bool) {
+        self.with(|time, now| time.follow(stamp_ms, leads, now));
+    }
+
+    /// Replaces this machine's wall clock by one that reads `wall_ms` now, or that is not known yet.
+    pub(crate) fn set_reference(&self, wall_ms: Option<u64>) {
+        self.with(|time, now| {
+            time.reference = wall_ms.map_or(Reference::Awaited, |wall_ms| {
+                let wall = Duration::from_millis(wall_ms);
+                Reference::Reported(ClockReading { wall, ..now })
+            });
+        });
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut LogTime, ClockReading) -> T) -> T {

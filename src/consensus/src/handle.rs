@@ -6,6 +6,7 @@ use crate::config::Config;
 use crate::control::{CONTROLS_MAX, ChangeError, Control, TransferError};
 use crate::core::{MemberChange, Position};
 use crate::error::{ProposeError, ReadError};
+use crate::stalls::Stalls;
 use crate::status::{Counters, Status};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -100,6 +101,7 @@ pub(crate) struct Shared {
     pub(crate) stopping: AtomicBool,
     /// Source of entry timestamps. The driver keeps it in step with the log.
     pub(crate) log_clock: LogClock,
+    pub(crate) stalls: Stalls,
     /// The cluster's initial voters.
     pub(crate) founders: Vec<u64>,
     pending_count: AtomicUsize,
@@ -118,6 +120,7 @@ impl Shared {
             reads_locally: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             log_clock: LogClock::start(),
+            stalls: Stalls::start(),
             pending_count: AtomicUsize::new(0),
             pending_bytes: AtomicUsize::new(0),
             count_max: config.proposals_count_max,
@@ -327,6 +330,17 @@ impl<R: Send + 'static> Handle<R> {
     /// elsewhere, an estimate of it. Advances smoothly when the system clock is set.
     pub fn time_ms(&self) -> u64 {
         self.shared.log_clock.now_ms()
+    }
+
+    /// Makes log time follow the cluster's clock instead of this machine's, which may be wrong. `wall_ms` is the time
+    /// that a majority of the voters' wall clocks have reached now; `None` until that is known.
+    pub fn set_cluster_time(&self, wall_ms: Option<u64>) {
+        self.shared.log_clock.set_reference(wall_ms);
+    }
+
+    /// The part of this member that has had work for the longest time without finishing any, and that time.
+    pub fn longest_stall(&self) -> (&'static str, Duration) {
+        self.shared.stalls.longest()
     }
 
     /// This machine's wall clock, in ms since the Unix epoch. It may jump.

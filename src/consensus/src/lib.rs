@@ -78,6 +78,7 @@ mod config;
 mod control;
 mod error;
 mod machine;
+mod stalls;
 mod status;
 
 mod group;

@@ -1,13 +1,16 @@
 //! Log time: the clock that a leader stamps entries with. Deadlines in the replicated state are based on it, so it
-//! advances smoothly: a wall clock jump neither expires deadlines early nor freezes them. The caller supplies all clock
-//! readings.
+//! follows elapsed time: neither a jump of a wall clock nor a new leader whose clock is wrong expires them early or
+//! freezes them. The caller supplies all clock readings.
+//!
+//! Every member keeps its own estimate, so that it can continue as leader. Only a wall clock can tell how long the
+//! member was down, so the estimate jumps forward to the reference clock once after a start. Then it only slews.
 
 use std::time::Duration;
 
-/// Log time slews towards the wall clock by at most `1 / SLEW_DIVISOR` of the elapsed time.
+/// Log time slews towards the reference clock by at most `1 / SLEW_DIVISOR` of the elapsed time.
 const SLEW_DIVISOR: u32 = 10;
-/// If the wall clock is further ahead than this, assume that it was unset when the term began and jump to it.
-const UNSET_AFTER: Duration = Duration::from_secs(30 * 24 * 3600);
+/// A time before this, in 2020, comes from a clock that was never set.
+const UNSET_BEFORE: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
 
 /// A simultaneous reading of the wall clock and the monotonic clock.
 #[derive(Clone, Copy, Debug)]
@@ -18,48 +21,62 @@ pub(crate) struct ClockReading {
     pub(crate) steady: Duration,
 }
 
+/// The wall clock that log time follows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Reference {
+    /// This machine's.
+    #[default]
+    Own,
+    /// That of the cluster, which is not known yet.
+    Awaited,
+    /// That of the cluster, as last reported.
+    Reported(ClockReading),
+}
+
 /// A member's estimate of log time. Authoritative on the leader.
 #[derive(Debug, Default)]
 pub(crate) struct LogTime {
     time: Duration,
     /// Monotonic time at which `time` was last updated.
     at: Duration,
-    leads_in: Option<u64>,
+    leads: bool,
+    pub(crate) reference: Reference,
+    /// Whether the time since the last start has been added.
+    is_set: bool,
 }
 
 impl LogTime {
     /// Log time, in ms since the Unix epoch. Must be called regularly, because slewing is computed between calls.
     pub(crate) fn now_ms(&mut self, now: ClockReading) -> u64 {
-        let leads = self.leads_in.is_some();
         let elapsed = now.steady.saturating_sub(self.at);
-        let slew = elapsed / SLEW_DIVISOR;
-        let even = self.time.saturating_add(elapsed);
-        let fastest = even.saturating_add(slew);
-        self.time = match leads {
-            true if now.wall > fastest.saturating_add(UNSET_AFTER) => now.wall,
-            true => now.wall.clamp(even - slew, fastest),
-            false => now.wall.clamp(even - slew, even),
+        let (even, slew) = (self.time.saturating_add(elapsed), elapsed / SLEW_DIVISOR);
+        let reference = match self.reference {
+            // A follower's clock may yet be replaced by that of the cluster.
+            Reference::Own => (self.leads || self.is_set).then_some(now.wall),
+            // An empty log has no deadline to protect.
+            Reference::Awaited => (self.leads && even < UNSET_BEFORE).then_some(now.wall),
+            Reference::Reported(then) => Some(then.wall + now.steady.saturating_sub(then.steady)),
         };
+        self.time = match reference {
+            None => even,
+            Some(wall) if !self.is_set || even < UNSET_BEFORE => even.max(wall),
+            Some(wall) => wall.clamp(even - slew, even.saturating_add(slew)),
+        };
+        self.is_set |= reference.is_some();
         self.at += elapsed;
-        // A non-leader only sees the timestamps that reach it, so it never reports less than its wall clock.
-        let time = match leads {
+        // The last timestamp that a follower has seen may be old.
+        let time = match self.is_set || self.leads {
             true => self.time,
             false => self.time.max(now.wall),
         };
         u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Updates from the log's newest timestamp, and the term if this member is the leader. A new leader starts from the
-    /// later of that timestamp and its wall clock.
-    pub(crate) fn follow(&mut self, stamp_ms: u64, leads_in: Option<u64>, now: ClockReading) {
+    /// Updates from the log's newest timestamp, and from whether this member is the leader.
+    pub(crate) fn follow(&mut self, stamp_ms: u64, leads: bool, now: ClockReading) {
         self.now_ms(now);
-        let begins = leads_in.is_some() && leads_in != self.leads_in;
-        let least = match begins {
-            true => now.wall,
-            false => self.time,
-        };
-        self.time = least.max(Duration::from_millis(stamp_ms));
-        self.leads_in = leads_in;
+        self.time = self.time.max(Duration::from_millis(stamp_ms));
+        self.leads = leads;
     }
 }
 
@@ -79,6 +96,13 @@ mod tests {
         }
     }
 
+    fn following(reference: Reference) -> LogTime {
+        LogTime {
+            reference,
+            ..LogTime::default()
+        }
+    }
+
     /// Log time after polling once a second with a wall clock that is off by `off_ms`.
     fn after(time: &mut LogTime, seconds: std::ops::RangeInclusive<u64>, off_ms: i64) -> u64 {
         let read = |second: u64| {
@@ -94,7 +118,8 @@ mod tests {
     fn leader_slews_after_wall_clock_jump() {
         for off_ms in [DAY.cast_signed(), -DAY.cast_signed()] {
             let mut time = LogTime::default();
-            time.follow(0, Some(1), moment(START, 0));
+            time.follow(0, true, moment(START, 0));
+            time.now_ms(moment(START, 0));
             let elapsed = after(&mut time, 1..=3600, off_ms) - START;
             let hour = 3600 * SECOND;
             assert_eq!(elapsed.abs_diff(hour), hour / 10, "off by {off_ms}");
@@ -106,9 +131,9 @@ mod tests {
 
     #[test]
     fn time_advances_after_future_timestamp() {
-        for leads_in in [Some(2), None] {
-            let mut time = LogTime::default();
-            time.follow(START + DAY, leads_in, moment(START, 0));
+        for leads in [true, false] {
+            let mut time = following(Reference::Reported(moment(START, 0)));
+            time.follow(START + DAY, leads, moment(START, 0));
             assert_eq!(time.now_ms(moment(START, 0)), START + DAY);
             let elapsed = after(&mut time, 1..=100, 0) - START - DAY;
             assert_eq!(elapsed, 90 * SECOND);
@@ -116,21 +141,32 @@ mod tests {
     }
 
     #[test]
-    fn new_term_starts_at_wall_clock() {
-        let mut time = LogTime::default();
-        time.follow(START - DAY, None, moment(START, 0));
-        assert_eq!(time.now_ms(moment(START, 0)), START);
-        time.follow(START, Some(3), moment(START + DAY, 0));
-        assert_eq!(time.now_ms(moment(START + DAY, 0)), START + DAY);
-        // Only at the start of the term: a second jump is ignored.
-        time.follow(START, Some(3), moment(START + 2 * DAY, 0));
-        assert_eq!(time.now_ms(moment(START + 2 * DAY, 0)), START + DAY);
+    fn new_leader_with_a_wrong_clock_continues_in_elapsed_time() {
+        for off_ms in [DAY / 3, 365 * DAY].map(u64::cast_signed) {
+            let mut time = following(Reference::Reported(moment(START, 0)));
+            time.follow(START - DAY, false, moment(START, 0));
+            assert_eq!(after(&mut time, 1..=10, off_ms), START + 10 * SECOND);
+            time.follow(START, true, moment(START + DAY, 10 * SECOND));
+            assert_eq!(after(&mut time, 11..=100, off_ms), START + 100 * SECOND);
+        }
+    }
+
+    #[test]
+    fn downtime_is_added_once_the_clock_of_the_cluster_is_known() {
+        let mut time = following(Reference::Awaited);
+        time.follow(START - DAY, true, moment(START + DAY, 0));
+        assert_eq!(time.now_ms(moment(START + DAY, 0)), START - DAY);
+        time.reference = Reference::Reported(moment(START, 0));
+        assert_eq!(time.now_ms(moment(START + DAY, 0)), START);
+        time.reference = Reference::Reported(moment(START + DAY, 0));
+        assert_eq!(time.now_ms(moment(START + DAY, 0)), START);
     }
 
     #[test]
     fn first_clock_setting_is_adopted_immediately() {
         let mut time = LogTime::default();
-        time.follow(0, Some(1), moment(0, 0));
+        time.follow(0, true, moment(0, 0));
+        time.now_ms(moment(0, 0));
         assert_eq!(time.now_ms(moment(START, SECOND)), START);
     }
 }

@@ -17,6 +17,7 @@ mod lease;
 pub mod logging;
 pub mod maintenance;
 pub mod members;
+mod memory;
 mod metrics;
 pub mod monitoring;
 pub mod node;

@@ -4,6 +4,7 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
+    cmd::server::configure_allocator();
     let code = cmd::server::run(std::env::args_os(), std::env::vars_os());
     // Exit without running C++ exit handlers: RocksDB's destroy state that its threads still use after a second signal
     // abandoned the shutdown, which crashes. All output is already flushed.

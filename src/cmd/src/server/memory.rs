@@ -1,8 +1,10 @@
 //! Keeps the server's memory small: sizes caches and queues from `storage.memory_mib` or from the limit of the process's
-//! cgroup, and turns off huge pages.
+//! cgroup, turns off huge pages, and makes the allocator return memory promptly where that is short.
 
-use std::fs;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
 
 use placement_center::config::Config;
 use placement_center::config::settings::{Effective, Origin};
@@ -12,12 +14,57 @@ const MIB: usize = 1 << 20;
 /// Cgroup v1 reports "no limit" as a number near 2^63.
 const LIMIT_MAX: usize = usize::MAX / 4;
 
+/// Up to this limit, what the allocator keeps for reuse could get the process killed.
+const SMALL_LIMIT_MAX: usize = 1024 * MIB;
+/// By default mimalloc keeps freed memory for a second, and pages in threads that no longer allocate from them. After a
+/// burst of large responses, that was as much again as the memory in use.
+const FRUGAL_ALLOCATOR: [(&str, &str); 3] = [
+    ("MIMALLOC_PURGE_DELAY", "10"),
+    ("MIMALLOC_PAGE_FULL_RETAIN", "0"),
+    ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1"),
+];
+
+/// In a small cgroup, replaces this process by itself with [`FRUGAL_ALLOCATOR`], except for the variables that are
+/// set. mimalloc reads them before `main`, and has no safe API for its options. Call this before anything else.
+pub fn configure_allocator() {
+    let unset = FRUGAL_ALLOCATOR
+        .into_iter()
+        .filter(|(name, _)| env::var_os(name).is_none());
+    let is_small = cgroup_limit().is_some_and(|limit| limit <= SMALL_LIMIT_MAX);
+    let mut arguments = env::args_os();
+    if is_small
+        && unset.clone().next().is_some()
+        && let (Ok(program), Some(name)) = (env::current_exe(), arguments.next())
+    {
+        // Returns only if it fails, and the server then runs with the defaults.
+        let _ = Command::new(program)
+            .arg0(name)
+            .args(arguments)
+            .envs(unset)
+            .exec();
+    }
+}
+
 /// Turns off transparent huge pages for this process. The allocator touches its heaps sparsely, so they add about
 /// 45 MiB of resident memory, for no measurable saving of CPU time.
 pub fn disable_huge_pages() {
     // A sandbox may refuse the call, which costs only memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
+/// The memory of this machine.
+pub fn physical() -> Option<usize> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    let total = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    total
+        .trim()
+        .strip_suffix(" kB")?
+        .parse::<usize>()
+        .ok()?
+        .checked_mul(1024)
 }
 
 /// The memory limit of this process, if it has one.
@@ -30,14 +77,26 @@ pub fn cgroup_limit() -> Option<usize> {
 fn lowest_limit(root: &Path, memberships: &str) -> Option<usize> {
     let limit_in = |line: &str| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (mount, file) = match controllers {
-            "" => (root.to_owned(), "memory.max"),
-            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+        // Above `memory.high` the process is throttled. `memory.stat` has the limits of ancestors that are not visible.
+        let (mount, files) = match controllers {
+            "" => (root.to_owned(), ["memory.max", "memory.high"]),
+            _ if controllers.split(',').any(|name| name == "memory") => (
+                root.join(controllers),
+                ["memory.limit_in_bytes", "memory.stat"],
+            ),
             _ => return None,
         };
         let read = |group: &Path| {
-            let text = fs::read_to_string(mount.join(group).join(file)).ok()?;
-            text.trim().parse::<usize>().ok()
+            let limits = files.iter().filter_map(|file| {
+                let text = fs::read_to_string(mount.join(group).join(file)).ok()?;
+                let mut lines = text.lines();
+                lines.find_map(|line| {
+                    line.trim_start_matches("hierarchical_memory_limit ")
+                        .parse::<usize>()
+                        .ok()
+                })
+            });
+            limits.min()
         };
         let groups = Path::new(path.trim_start_matches('/')).ancestors();
         groups.filter_map(read).min()
@@ -46,16 +105,45 @@ fn lowest_limit(root: &Path, memberships: &str) -> Option<usize> {
     lowest.filter(|limit| *limit < LIMIT_MAX)
 }
 
-/// Sizes the keys that are not set. Returns a line for the log, or `None` if there is no budget.
+fn budget(config: &Config, limit: Option<usize>) -> Option<usize> {
+    match config.storage.memory_bytes {
+        0 => Some(limit? / 4 * 3),
+        configured => Some(configured),
+    }
+}
+
+/// Sizes the memory for clients and the largest range, unless they are set, from the `available` memory. Unlike the
+/// caches they are used only on demand, so they follow the machine too. Returns a line for the log.
+pub fn size_client_memory(
+    config: &mut Config,
+    effective: &Effective,
+    available: Option<usize>,
+) -> String {
+    let is_default = |key| *effective.origin(key) == Origin::Default;
+    let budget = budget(config, available).filter(|_| is_default("limits.client_memory_mib"));
+    let limits = &mut config.limits;
+    if let Some(budget) = budget {
+        let bytes = (budget / 3).max(limits.client_memory_bytes_min());
+        limits.client_memory_bytes = bytes.next_multiple_of(MIB);
+    }
+    if is_default("limits.range_bytes_max") {
+        // gRPC has four bytes for the length of a message.
+        limits.range_bytes_max = limits.range_bytes_fitting().min(u32::MAX as usize);
+    }
+    format!(
+        "memory for clients: {} MiB, and {} MiB for one range",
+        limits.client_memory_bytes / MIB,
+        limits.range_bytes_max.min(limits.range_bytes_fitting()) / MIB
+    )
+}
+
+/// Sizes the caches and queues that are not set. Returns a line for the log, or `None` if there is no budget.
 pub fn apply_budget(
     config: &mut Config,
     effective: &Effective,
     cgroup_limit: Option<usize>,
 ) -> Option<String> {
-    let budget = match config.storage.memory_bytes {
-        0 => cgroup_limit? / 4 * 3,
-        configured => configured,
-    };
+    let budget = budget(config, cgroup_limit)?;
     let share = |divisor: usize| (budget / divisor / MIB).max(1) * MIB;
     let queue = share(16).max(4 * config.limits.request_bytes_max);
     let size = |key: &str, field: &mut usize, bytes: usize| {
@@ -134,6 +222,11 @@ mod tests {
         for (file, text) in [
             ("slice/memory.max", "1000\n"),
             ("slice/unit/memory.max", "max\n"),
+            ("slice/throttled/memory.high", "500\n"),
+            (
+                "memory/child/memory.stat",
+                "rss 7\nhierarchical_memory_limit 3000\n",
+            ),
             ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
             ("memory/pod/memory.limit_in_bytes", "2000\n"),
         ] {
@@ -145,5 +238,28 @@ mod tests {
         assert_eq!(limit("0::/slice/unit\n"), Some(1000));
         assert_eq!(limit("5:cpu:/\n4:memory:/pod/hidden\n0::/\n"), Some(2000));
         assert_eq!(limit("4:memory:/\n0::/\n"), None);
+        assert_eq!(limit("0::/slice/throttled\n"), Some(500));
+        assert_eq!(limit("4:memory:/child\n"), Some(3000));
+    }
+
+    #[test]
+    fn client_memory_and_largest_range_follow_the_available_memory() {
+        let sizes = |flags: &[&str], mib: usize| {
+            let line = ["placement-center"].iter().chain(flags).map(Into::into);
+            let effective = Effective::load(&args::parse(line, []).unwrap().layers).unwrap();
+            let mut config = effective.settings.node.clone();
+            size_client_memory(&mut config, &effective, Some(mib * MIB));
+            assert_eq!(config.validate(), Ok(()));
+            [
+                config.limits.client_memory_bytes,
+                config.limits.range_bytes_max,
+            ]
+            .map(|it| it / MIB)
+        };
+        assert_eq!(sizes(&[], 64), [32, 10]);
+        assert_eq!(sizes(&[], 256), [64, 20]);
+        assert_eq!(sizes(&[], 16_384), [4096, 1280]);
+        assert_eq!(sizes(&[], 1 << 20), [262_144, 4095]);
+        assert_eq!(sizes(&["--limits-client-memory-mib=128"], 256), [128, 40]);
     }
 }

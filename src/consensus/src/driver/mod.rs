@@ -353,6 +353,7 @@ impl<R: Send + 'static> Driver<R> {
             return self.maintenance.halt(index);
         }
         self.core.tick();
+        self.publish_progress();
         self.snapshots.tick(&self.core);
         self.rejections.tick();
         self.readers.tick();

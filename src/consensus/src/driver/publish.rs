@@ -7,6 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl<R: Send + 'static> Driver<R> {
+    /// Publishes what the log writer and apply are working on. Installing a snapshot may take any time.
+    pub(super) fn publish_progress(&self) {
+        let is_installing = self.snapshots.is_installing();
+        let write = self.writes.front().copied().filter(|_| !is_installing);
+        let applied = self.core.applied_index();
+        let is_applying = applied < self.core.committed_index() && !is_installing;
+        let stalls = &self.shared.stalls;
+        stalls.tick(write, is_applying.then_some(applied));
+    }
+
     /// Publishes role, leader and indexes to the handles.
     pub(super) fn publish(&mut self) {
         let (role, leader) = (self.core.role(), self.core.leader());
@@ -21,9 +31,8 @@ impl<R: Send + 'static> Driver<R> {
             self.controls.leader_changed(leader, self.core.node_id());
         }
         (self.role, self.leader) = (role, leader);
-        let leads_in = (role == Role::Leader).then(|| self.core.term());
         let stamp_ms = self.core.time_ms();
-        self.shared.log_clock.follow(stamp_ms, leads_in);
+        self.shared.log_clock.follow(stamp_ms, role == Role::Leader);
         let local = self.core.reads_locally() && self.stopping.is_none();
         self.shared.reads_locally.store(local, Ordering::Release);
         let status = Status {

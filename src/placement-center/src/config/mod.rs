@@ -161,6 +161,8 @@ pub struct LimitsConfig {
     pub request_bytes_max: usize,
     /// Memory limit of one response to a range request or a read-only transaction.
     pub range_bytes_max: usize,
+    /// Memory for the requests, responses and watch buffers of all clients together.
+    pub client_memory_bytes: usize,
     /// Operations in one branch of a transaction, including nested transactions.
     pub txn_ops_max: usize,
     /// Concurrent leases.
@@ -273,6 +275,33 @@ impl Default for StorageConfig {
 }
 
 impl LimitsConfig {
+    /// The largest range that fits in the memory for clients. It is held twice, in the three quarters that large reads
+    /// may use, less the eighth that connections may keep of responses that are not read.
+    pub fn range_bytes_fitting(&self) -> usize {
+        self.client_memory_bytes / 16 * 5
+    }
+
+    /// The least memory for clients in which the largest value can be written and read.
+    pub fn client_memory_bytes_min(&self) -> usize {
+        (16 * self.request_bytes_max).max(32 * MIB)
+    }
+
+    /// The size of one stream's buffers and chunks, which is lower than `usual` where memory is short.
+    pub fn stream_bytes(&self, usual: usize) -> usize {
+        usual.min(self.client_memory_bytes / 1024)
+    }
+
+    /// The sizes of the watch buffers.
+    pub fn watch_tuning(&self) -> state::watch::Tuning {
+        let usual = state::watch::Tuning::default();
+        state::watch::Tuning {
+            recent_bytes_max: usual.recent_bytes_max.min(self.client_memory_bytes / 8),
+            outbox_bytes_max: self.stream_bytes(usual.outbox_bytes_max),
+            step_bytes_max: self.stream_bytes(usual.step_bytes_max),
+            ..usual
+        }
+    }
+
     /// The limits that the watch hub enforces.
     pub fn watches(&self) -> state::watch::Limits {
         state::watch::Limits {
@@ -289,6 +318,7 @@ impl Default for LimitsConfig {
         LimitsConfig {
             request_bytes_max: 3 * MIB / 2,
             range_bytes_max: 256 * MIB,
+            client_memory_bytes: 1024 * MIB,
             txn_ops_max: 128,
             leases_max: 1_000_000,
             proposals_count_max: 8192,

@@ -356,6 +356,16 @@ impl Config {
                 ),
             ));
         }
+        if limits.client_memory_bytes < limits.client_memory_bytes_min() {
+            return Err(invalid(
+                "limits.client_memory_mib",
+                (limits.client_memory_bytes >> 20).to_string(),
+                format!(
+                    "it must be at least {}, or the largest value could not be written and read",
+                    limits.client_memory_bytes_min().div_ceil(1 << 20)
+                ),
+            ));
+        }
         if self.raft.peer_queue_bytes < limits.request_bytes_max {
             return Err(invalid(
                 "raft.peer_queue_bytes",

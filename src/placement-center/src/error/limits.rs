@@ -1,6 +1,6 @@
 //! Error mapping for exceeded quotas and size limits.
 
-use super::{ErrorInfo, row};
+use super::{ErrorInfo, Outcome, row};
 use http::StatusCode;
 use tonic::Code;
 
@@ -37,9 +37,32 @@ pub(super) fn too_large() -> ErrorInfo {
 pub(super) fn too_long() -> ErrorInfo {
     row(
         Code::ResourceExhausted,
-        "the response is too large: read the range in parts, with a limit or as a stream",
+        "the response is too large: read the range in parts, with a limit or as a stream, or raise \
+         limits.range_bytes_max and limits.client_memory_mib",
         StatusCode::PAYLOAD_TOO_LARGE,
         "answer_too_long",
-        "read the range in parts, or raise limits.range_bytes_max",
+        "read the range in parts, or raise limits.range_bytes_max and limits.client_memory_mib",
     )
+}
+
+pub(super) fn no_memory() -> ErrorInfo {
+    row(
+        Code::ResourceExhausted,
+        "too many requests: limits.client_memory_mib is used up",
+        StatusCode::TOO_MANY_REQUESTS,
+        "overloaded",
+        "retry later, read large ranges in parts, or give the member more memory",
+    )
+}
+
+/// The request may have been a write whose response was not read.
+pub(super) fn slow_client() -> ErrorInfo {
+    row(
+        Code::DeadlineExceeded,
+        "the client reads too slowly, and limits.client_memory_mib is used up",
+        StatusCode::GATEWAY_TIMEOUT,
+        "timed_out",
+        "read responses without pausing, or give the member more memory",
+    )
+    .with_outcome(Outcome::Unknown)
 }

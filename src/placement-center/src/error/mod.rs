@@ -85,6 +85,10 @@ pub enum ServiceError {
     TooLarge,
     /// The response exceeds the limit.
     TooLong,
+    /// The memory for clients stayed used up until the deadline.
+    NoMemory,
+    /// The memory for clients is used up, and this client was too slow to read its response.
+    SlowClient,
     /// The client requires a leader, and this member has none.
     NoLeader,
     /// This member did not reach the client's minimum revision in time.
@@ -185,6 +189,8 @@ impl ServiceError {
             ServiceError::TooManyLeases => limits::too_many_leases(),
             ServiceError::TooLarge => limits::too_large(),
             ServiceError::TooLong => limits::too_long(),
+            ServiceError::NoMemory => limits::no_memory(),
+            ServiceError::SlowClient => limits::slow_client(),
             ServiceError::NoLeader => {
                 unavailable("no leader", "no_leader", NotApplied).with_hint(HINT_RETRY)
             }

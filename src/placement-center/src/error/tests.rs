@@ -48,7 +48,9 @@ fn table() -> Vec<Expected> {
         (ServiceError::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
         (ServiceError::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
         (ServiceError::TooManyLeases, ResourceExhausted, "etcdserver: too many leases", 429, "too_many_leases", NotApplied, None),
-        (ServiceError::TooLong, ResourceExhausted, "etcdserver: the response is too large: read the range in parts, with a limit or as a stream", 413, "answer_too_long", NotApplied, None),
+        (ServiceError::TooLong, ResourceExhausted, "etcdserver: the response is too large: read the range in parts, with a limit or as a stream, or raise limits.range_bytes_max and limits.client_memory_mib", 413, "answer_too_long", NotApplied, None),
+        (ServiceError::NoMemory, ResourceExhausted, "etcdserver: too many requests: limits.client_memory_mib is used up", 429, "overloaded", NotApplied, None),
+        (ServiceError::SlowClient, DeadlineExceeded, "etcdserver: the client reads too slowly, and limits.client_memory_mib is used up", 504, "timed_out", Outcome::Unknown, None),
         (ServiceError::TooLarge, InvalidArgument, "etcdserver: request is too large", 413, "request_too_large", NotApplied, None),
         (ServiceError::NoLeader, Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
         (ServiceError::Behind { leader: None }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, None),
@@ -140,6 +142,8 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::TooManyLeases => "too many leases",
         ServiceError::TooLarge => "too large",
         ServiceError::TooLong => "too long",
+        ServiceError::NoMemory => "no memory",
+        ServiceError::SlowClient => "slow client",
         ServiceError::NoLeader => "no leader",
         ServiceError::Behind { .. } => "behind",
         ServiceError::Auth(refusal) => {
@@ -186,7 +190,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 74;
+const KINDS: usize = 76;
 
 #[test]
 fn every_error_matches_the_table() {

@@ -23,6 +23,10 @@ const STEPS: u32 = 10;
 /// Timeout after which a compaction is proposed again.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The shares of the quota at which uncompacted history is logged.
+const GROWTH_WARNING_PERCENTS: [u64; 5] = [10, 25, 50, 75, 90];
+const GROWTH_REMEDY: &str = "storage.auto_compaction_period_ms = 3600000 keeps an hour of it";
+
 /// The retention settings. A revision is retained if either setting retains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Retention {
@@ -98,7 +102,8 @@ pub(crate) async fn compact(
         period: config.auto_compaction_period,
     };
     if retention.is_unlimited() {
-        stop.cancelled().await;
+        let warning = warn_of_growth(config.quota_bytes, &published);
+        stop.run_until_cancelled(warning).await;
         return Ok(());
     }
     let interval = match retention.period.is_zero() {
@@ -125,6 +130,28 @@ pub(crate) async fn compact(
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
                 () = compact_at(revision, &handle, &published) => {}
+            }
+        }
+    }
+}
+
+/// Without auto-compaction, warns at each of [`GROWTH_WARNING_PERCENTS`] that no client has compacted since the last.
+async fn warn_of_growth(quota_bytes: u64, published: &KvReader) {
+    log::info!(
+        "auto-compaction is off, so history grows until a client compacts it; {GROWTH_REMEDY}"
+    );
+    let (mut passed, mut compacted) = (0, -1);
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let percent = published.logical_bytes() / (quota_bytes / 100).max(1);
+        let reached = GROWTH_WARNING_PERCENTS.partition_point(|level| *level <= percent);
+        if reached > std::mem::replace(&mut passed, reached) {
+            let before = std::mem::replace(&mut compacted, published.compacted_revision());
+            if before == compacted {
+                log::warn!(
+                    "the store uses {percent} % of storage.quota_mib, at which writes stop, and its history is not \
+                     being compacted; {GROWTH_REMEDY}"
+                );
             }
         }
     }

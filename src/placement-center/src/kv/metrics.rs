@@ -30,6 +30,10 @@ pub fn store(page: &mut Page, published: &KvReader, quota_bytes: u64, disk_bytes
     let name = "etcd_debugging_mvcc_compact_revision";
     let help = "Revision up to which history is compacted.";
     page.gauge(name, help, published.compacted_revision().max(0));
+    let help = "Puts applied by this member, including those in transactions.";
+    for name in ["etcd_mvcc_put_total", "etcd_debugging_mvcc_put_total"] {
+        page.counter(name, help, count(&published.puts));
+    }
     let name = "placement_auto_compactions_total";
     let help = "Automatic compactions; counted on the leader.";
     page.counter(name, help, count(&published.auto_compactions));

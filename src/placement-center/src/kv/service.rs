@@ -4,8 +4,10 @@
 use crate::error::ServiceError;
 use crate::lease::service::LeaseService;
 use crate::members::service::MembersService;
+use crate::memory::Charge;
 use crate::raft::Deadline;
 use crate::raft::Raft;
+use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -61,11 +63,9 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<DeleteRangeResponse, ServiceError> {
         kv::check_delete_range(&request)?;
-        match self
-            .raft
-            .write(machine::encode_delete_range(request), deadline)
-            .await?
-        {
+        let returns_range = delete_returns_range(&request);
+        let command = machine::encode_delete_range(request);
+        match self.write(command, returns_range, deadline).await? {
             Reply::DeleteRange(reply) => Ok(reply?),
             _ => Err(ServiceError::unexpected_reply()),
         }
@@ -91,17 +91,14 @@ impl KvService {
             self.raft.published.kv.skipped().mark_reads(&mut request);
             let claim = self.raft.claim(AccessRequest::Txn(&request));
             let is_long = may_be_long_txn(&request);
-            let bytes_max = self.raft.limits.range_bytes_max;
             let reader = Arc::clone(&self.raft.published.kv);
-            let read = move |view: &View| reader.txn_read(view, &request, bytes_max);
-            return self.raft.read(claim, is_long, deadline, read).await;
+            let read = move |view: &View, bytes_max| reader.txn_read(view, &request, bytes_max);
+            return self.raft.read_range(claim, is_long, deadline, read).await;
         }
         self.raft.published.kv.skipped().mark_reads(&mut request);
-        match self
-            .raft
-            .write(machine::encode_txn(request), deadline)
-            .await?
-        {
+        let returns_range = txn_returns_range(&request);
+        let command = machine::encode_txn(request);
+        match self.write(command, returns_range, deadline).await? {
             Reply::Txn(reply) => Ok(reply?),
             _ => Err(ServiceError::unexpected_reply()),
         }
@@ -155,11 +152,44 @@ impl KvService {
             .raft
             .claim(AccessRequest::Range(&request.key, &request.range_end));
         let is_long = may_be_long(&request);
-        let bytes_max = self.raft.limits.range_bytes_max;
         let reader = Arc::clone(&self.raft.published.kv);
-        let read = move |view: &View| reader.range(view, &request, bytes_max);
-        self.raft.read(claim, is_long, deadline, read).await
+        let read = move |view: &View, bytes_max| reader.range(view, &request, bytes_max);
+        self.raft.read_range(claim, is_long, deadline, read).await
     }
+
+    /// Proposes a write. Apply builds its response and cannot wait, so the memory for a range is reserved first.
+    async fn write(
+        &self,
+        command: Bytes,
+        returns_range: bool,
+        deadline: Deadline,
+    ) -> Result<Reply, ServiceError> {
+        let mut reservation = None;
+        if returns_range {
+            let bytes = kv::WRITE_RESPONSE_BYTES_MAX;
+            reservation = self.raft.reserve_response(bytes, deadline).await?;
+        }
+        let reply = self.raft.write(command, deadline).await?;
+        reservation.into_iter().for_each(Charge::keep_until_encoded);
+        Ok(reply)
+    }
+}
+
+fn delete_returns_range(request: &DeleteRangeRequest) -> bool {
+    request.prev_kv && !request.range_end.is_empty()
+}
+
+/// Whether an operation may return more than one key.
+fn txn_returns_range(request: &TxnRequest) -> bool {
+    let mut operations = request.success.iter().chain(&request.failure);
+    operations.any(|operation| match &operation.request {
+        Some(Request::RequestRange(range)) => {
+            !range.range_end.is_empty() && !range.count_only && range.limit != 1
+        }
+        Some(Request::RequestDeleteRange(delete)) => delete_returns_range(delete),
+        Some(Request::RequestTxn(nested)) => txn_returns_range(nested),
+        Some(Request::RequestPut(_)) | None => false,
+    })
 }
 
 /// Whether the request may scan more than a few keys.
@@ -194,7 +224,6 @@ fn may_be_long_txn(request: &TxnRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
 
     fn range(limit: i64) -> RangeRequest {
         RangeRequest {

@@ -185,7 +185,7 @@ impl LeaseService {
         let keys = if with_keys {
             let claim = self.raft.claim(AccessRequest::LeaseKeys(id));
             let reading = move |view: &View| Ok(lease::keys(view, id)?);
-            self.raft.read(claim, true, deadline, reading).await?
+            self.raft.read(claim, deadline, reading).await?
         } else {
             Vec::new()
         };
@@ -196,9 +196,13 @@ impl LeaseService {
         }))
     }
 
-    /// The locally known lease ids, ordered by their locally known expiry.
+    /// The locally known lease ids, ordered by expiry on the leader and by id elsewhere.
     pub(crate) fn lease_ids(&self) -> Vec<i64> {
-        let mut ends = self.leases.published().deadlines().ends();
+        let mut ends = self
+            .leases
+            .published()
+            .deadlines()
+            .ends(self.leases.now_ms());
         ends.sort_unstable();
         ends.into_iter().map(|(_, id)| id).collect()
     }
@@ -232,7 +236,7 @@ impl LeaseService {
             Ok(ids)
         };
         let claim = self.raft.claim(AccessRequest::AnyUser);
-        self.raft.read(claim, true, deadline, filter).await
+        self.raft.read(claim, deadline, filter).await
     }
 
     /// Gets the state of leases from the leader, renewing them if `renew`, and retries across leader changes. The

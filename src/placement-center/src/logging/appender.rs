@@ -14,12 +14,15 @@ use log4rs::append::rolling_file::policy::compound::{
 };
 use log4rs::append::{Append, AppenderConfig};
 use log4rs::config::{Deserialize as Build, Deserializers};
+use log4rs::encode::pattern::PatternEncoder;
 use log4rs::encode::{Encode, EncoderConfig};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::audit::LogFile;
 use super::pattern::{self, CheckedPattern};
+use super::reopen::{Reopening, SharedPolicy};
 use super::trigger::SizeOrTimeDeserializer;
 use crate::config::settings::{check_writable, spelling};
 
@@ -129,7 +132,8 @@ struct PlainFile(Files);
 struct PlainFileConfig {
     path: String,
     append: Option<bool>,
-    encoder: Option<EncoderConfig>,
+    #[serde(rename = "encoder")]
+    _encoder: IgnoredAny,
 }
 
 impl Build for PlainFile {
@@ -139,22 +143,18 @@ impl Build for PlainFile {
     fn deserialize(
         &self,
         config: PlainFileConfig,
-        deserializers: &Deserializers,
+        _: &Deserializers,
     ) -> anyhow::Result<Box<dyn Append>> {
         let path = self.0.resolve(&config.path)?;
-        let encoder = encoder(config.encoder, deserializers)?;
         if self.0.mode == Mode::Check {
             self.0.check(&path)?;
             return Ok(Box::new(NullAppender));
         }
-        let builder = FileAppender::builder()
-            .append(config.append.unwrap_or(true))
-            .encoder(encoder);
-        Ok(Box::new(
-            builder
-                .build(&path)
-                .with_context(|| format!("cannot open {path}"))?,
-        ))
+        let open = |path: &str, append| {
+            let builder = FileAppender::builder().append(append).encoder(verbatim());
+            Ok(Box::new(builder.build(path)?) as Box<dyn Append>)
+        };
+        Reopening::open(path, config.append.unwrap_or(true), Box::new(open))
     }
 }
 
@@ -165,7 +165,8 @@ struct RollingFile(Files);
 struct RollingFileConfig {
     path: String,
     append: Option<bool>,
-    encoder: Option<EncoderConfig>,
+    #[serde(rename = "encoder")]
+    _encoder: IgnoredAny,
     policy: Map<String, Value>,
 }
 
@@ -209,7 +210,6 @@ impl Build for RollingFile {
         deserializers: &Deserializers,
     ) -> anyhow::Result<Box<dyn Append>> {
         let path = self.0.resolve(&config.path)?;
-        let encoder = encoder(config.encoder, deserializers)?;
         let policy = self
             .policy(config.policy, deserializers)
             .context("policy")?;
@@ -217,18 +217,24 @@ impl Build for RollingFile {
             self.0.check(&path)?;
             return Ok(Box::new(NullAppender));
         }
-        let builder = RollingFileAppender::builder()
-            .append(config.append.unwrap_or(true))
-            .encoder(encoder);
-        Ok(Box::new(
-            builder
-                .build(&path, policy)
-                .with_context(|| format!("cannot open {path}"))?,
-        ))
+        let policy = SharedPolicy(policy.into());
+        let open = move |path: &str, append| {
+            let builder = RollingFileAppender::builder()
+                .append(append)
+                .encoder(verbatim());
+            Ok(Box::new(builder.build(path, Box::new(policy.clone()))?) as Box<dyn Append>)
+        };
+        Reopening::open(path, config.append.unwrap_or(true), Box::new(open))
     }
 }
 
-fn encoder(
+/// The encoder of a destination, whose messages are complete lines.
+fn verbatim() -> Box<dyn Encode> {
+    Box::new(PatternEncoder::new("{m}"))
+}
+
+/// The encoder that an appender configures.
+pub fn encoder(
     config: Option<EncoderConfig>,
     deserializers: &Deserializers,
 ) -> anyhow::Result<Box<dyn Encode>> {

@@ -1,19 +1,21 @@
 //! Strict parsing of log4rs.yaml: an unknown field or an invalid component is an error, where log4rs would ignore it.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
+use anyhow::Context;
 use log::LevelFilter;
 use log4rs::append::AppenderConfig;
+use log4rs::config::Deserializers;
 use log4rs::config::runtime::ConfigErrors;
-use log4rs::config::{Appender, Deserializers};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error as _};
+use serde_json::{Map, Value, json};
 
 use super::appender::{self, Mode};
 use super::audit::LogFile;
-use super::shared::SharedAppender;
+use super::shared::{Format, SharedAppender};
 use super::{BUILT_IN, Error, LogOptions};
 use crate::config::settings::encoding;
 
@@ -183,12 +185,28 @@ fn build(
     entry: &AppenderConfig,
     deserializers: &Deserializers,
 ) -> anyhow::Result<SharedAppender> {
-    let mut builder = Appender::builder();
-    for filter in &entry.filters {
-        builder = builder.filter(deserializers.deserialize(&filter.kind, filter.config.clone())?);
-    }
-    let append = deserializers.deserialize(&entry.kind, entry.config.clone())?;
-    Ok(SharedAppender::new(builder.build(name, append)))
+    let filters = entry.filters.iter();
+    let filters =
+        filters.map(|filter| deserializers.deserialize(&filter.kind, filter.config.clone()));
+    let mut config: Map<String, Value> = entry.config.clone().deserialize_into()?;
+    // The destination gets lines that are already encoded.
+    let encoder = config.insert("encoder".to_owned(), json!({ "pattern": "{m}" }));
+    let encoder = encoder
+        .map(serde_json::from_value)
+        .transpose()
+        .context("encoder")?;
+    let is_terminal = match config.get("target").and_then(Value::as_str) {
+        Some("stderr") => io::stderr().is_terminal(),
+        _ => io::stdout().is_terminal(),
+    };
+    let format = Format {
+        filters: filters.collect::<Result<_, _>>()?,
+        encoder: appender::encoder(encoder.flatten(), deserializers)?,
+        has_colors: entry.kind == "console" && is_terminal,
+    };
+    let destination =
+        deserializers.deserialize(&entry.kind, serde_json::from_value(config.into())?)?;
+    Ok(SharedAppender::start(name, format, destination)?)
 }
 
 /// Fuzz entry point for the logging configuration.

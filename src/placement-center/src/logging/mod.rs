@@ -1,13 +1,14 @@
 //! Logging: loads log4rs.yaml with the configured directory and level, and changes the level at runtime.
 //!
-//! Adds three things to log4rs: a trigger on size or time ([`trigger`]), validation without side effects
-//! ([`appender`]), and appenders that survive a level change ([`shared`]).
+//! Adds to log4rs: a trigger on size or time ([`trigger`]), validation without side effects ([`appender`]), files that
+//! follow their path ([`reopen`]), and appenders that never block and survive a level change ([`shared`]).
 
 mod appender;
 mod audit;
 mod document;
 mod error;
 mod pattern;
+mod reopen;
 mod shared;
 mod trigger;
 
@@ -19,6 +20,7 @@ use crate::audit::AuditLog;
 use crate::monitoring::log_level::LogLevel;
 use log::LevelFilter;
 use log4rs::Handle;
+use log4rs::append::Append;
 use log4rs::config::{Config, Logger, Root};
 
 use crate::config::settings::{Effective, Origin};
@@ -131,6 +133,13 @@ impl AuditLog for Logging {
     fn newest(&self, count: usize) -> Result<Vec<String>, String> {
         let file = self.audit.as_ref();
         let file = file.ok_or("the audit log is not written to a file; see log.log_config")?;
+        let names = &self.document.loggers[AUDIT].appenders;
+        let is_audit =
+            |appender: &&SharedAppender| names.iter().any(|name| name == appender.lines_lost().0);
+        self.appenders
+            .iter()
+            .filter(is_audit)
+            .for_each(Append::flush);
         let read = file.newest(count);
         read.map_err(|error| format!("the audit log cannot be read: {error}"))
     }
@@ -149,6 +158,13 @@ impl LogLevel for Logging {
         self.handle.set_config(config);
         *current = level;
         Ok(())
+    }
+
+    fn lines_lost(&self) -> Vec<(&str, u64)> {
+        self.appenders
+            .iter()
+            .map(SharedAppender::lines_lost)
+            .collect()
     }
 }
 

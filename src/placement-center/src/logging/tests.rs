@@ -74,6 +74,7 @@ fn emit(logger: &log4rs::Logger, target: &str, level: Severity, message: &str) {
             .args(format_args!("{message}"))
             .build(),
     );
+    Log::flush(logger);
 }
 
 #[test]
@@ -367,7 +368,7 @@ fn write_errors_are_counted_and_ignored() {
     for _ in 0..5 {
         emit(&logger, "x", Severity::Info, "into the void");
     }
-    let lost = logging.appenders[0].lines_lost();
+    let lost = logging.appenders[0].lines_lost().1;
     assert_eq!(lost, 5);
 }
 
@@ -380,4 +381,35 @@ fn console_appender_is_detected() {
             .1
             .reaches_console()
     );
+}
+
+#[test]
+fn a_file_that_was_renamed_or_deleted_is_opened_again() {
+    let fixture = fixture(None);
+    let (logger, _logging) = fixture.open();
+    let path = |name| fixture.options.path.join(name);
+    emit(&logger, "audit", Severity::Info, "first");
+    fs::rename(path("audit.log"), path("audit.log.1")).unwrap();
+    fs::write(path("audit.log"), "").unwrap();
+    emit(&logger, "audit", Severity::Info, "after logrotate");
+    assert!(fixture.text("audit.log").ends_with("after logrotate\n"));
+    assert!(fixture.text("audit.log.1").ends_with("first\n"));
+    fs::remove_dir_all(&fixture.options.path).unwrap();
+    emit(&logger, "audit", Severity::Info, "after rm");
+    assert!(fixture.text("audit.log").ends_with("after rm\n"));
+}
+
+#[test]
+fn lost_lines_are_marked_once_the_file_can_be_written_again() {
+    let fixture = fixture(None);
+    let (logger, logging) = fixture.open();
+    let file = fixture.options.path.join("audit.log");
+    fs::remove_file(&file).unwrap();
+    fs::create_dir(&file).unwrap();
+    emit(&logger, "audit", Severity::Info, "lost");
+    emit(&logger, "audit", Severity::Info, "lost");
+    assert!(logging.lines_lost().contains(&("audit", 2)));
+    fs::remove_dir(&file).unwrap();
+    emit(&logger, "audit", Severity::Info, "kept");
+    assert!(fixture.text("audit.log").contains("2 lines were lost"));
 }

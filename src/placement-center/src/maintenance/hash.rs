@@ -36,7 +36,7 @@ impl MaintenanceService {
         let should_continue = move || !abandoned.is_cancelled() && !abort.is_cancelled();
         let hashing = move |view: &View| kv::history_hash(view, request.revision, should_continue);
         let claim = self.raft.claim(AccessRequest::AllData);
-        let Some(hash) = self.raft.read(claim, true, deadline, hashing).await? else {
+        let Some(hash) = self.raft.read(claim, deadline, hashing).await? else {
             return Err(ServiceError::Stopping(Outcome::NotApplied));
         };
         Ok(HashKvResponse {

@@ -4,6 +4,7 @@
 use super::MaintenanceService;
 use super::backup::file::{self, Header};
 use crate::error::{Outcome, ServiceError};
+use crate::raft::Caller;
 use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use consensus::ProposeError;
@@ -45,12 +46,13 @@ struct BackupSender {
 }
 
 /// Takes a snapshot that includes every acknowledged write. Without a leader that cannot be established, and the backup
-/// holds this member's local state.
+/// holds this member's local state, unless the client `requires_leader`.
 pub(super) async fn open(
     service: Arc<MaintenanceService>,
     call: Call,
+    requires_leader: bool,
 ) -> Result<Response<BackupStream>, Status> {
-    let frozen = match take_snapshot(&service, &call).await {
+    let frozen = match take_snapshot(&service, &call, requires_leader).await {
         Ok(frozen) => frozen,
         Err(failure) => return call.finish_etcd(Err(failure)),
     };
@@ -78,11 +80,20 @@ pub(super) async fn open(
 async fn take_snapshot(
     service: &MaintenanceService,
     call: &Call,
+    requires_leader: bool,
 ) -> Result<(Snapshot, OwnedSemaphorePermit), ServiceError> {
     let permit = Arc::clone(&service.backups).try_acquire_owned();
     let permit = permit.map_err(|_| ServiceError::Propose(ProposeError::Overloaded))?;
     if service.raft.handle.status().leader.is_some() {
         service.raft.read_barrier(call.deadline()).await?;
+    } else if requires_leader {
+        return Err(ServiceError::NoLeader);
+    } else {
+        log::warn!(
+            "sending a backup to {} without a leader: it lacks what the cluster has committed after revision {}",
+            Caller::described(),
+            service.raft.published.kv.revision()
+        );
     }
     let snapshot = service.raft.state.snapshot();
     Ok((snapshot.map_err(state::kv::ReadFailure::from)?, permit))

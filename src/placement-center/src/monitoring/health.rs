@@ -1,20 +1,23 @@
 //! `/health`, `/livez` and `/readyz`, in etcd's formats.
 //!
-//! Live means that this member can read its own state. Ready also requires a linearizable read, a vote and no
-//! corruption.
+//! Live means that this member can read its own state and is not stuck. Ready means that it would help to keep the
+//! quorum: it also needs a linearizable read, a vote, links to the other voters and no corruption.
 
 use super::Shared;
+use crate::members::MemberView;
 use crate::server::http::decode::lenient_values;
 use crate::server::http::error::ApiError;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
+use futures::future::{join_all, try_join_all};
 use http::{StatusCode, Uri, header};
 use protocol::etcdserverpb::RangeRequest;
 use serde::Serialize;
 use state::kv::{self, ReadFailure};
 use std::fmt::Write;
+use std::time::Duration;
 use utoipa::ToSchema;
 
 const SERIALIZABLE: Parameter = Parameter::new(
@@ -32,7 +35,7 @@ const EXCLUDE: Parameter =
     Parameter::new("exclude", Values::Text, "Comma-separated checks to skip.");
 const CHECK_LIVE: Parameter = Parameter::new(
     "check",
-    Values::Word(&["serializable_read"]),
+    Values::Word(&["serializable_read", "not_stuck"]),
     "The name of a check.",
 );
 const CHECK_READY: Parameter = Parameter::new(
@@ -42,6 +45,8 @@ const CHECK_READY: Parameter = Parameter::new(
         "serializable_read",
         "linearizable_read",
         "non_learner",
+        "progress",
+        "peer_links",
     ]),
     "The name of a check.",
 );
@@ -72,7 +77,7 @@ pub(crate) fn routes() -> Api<Shared> {
             livez,
             checks(
                 "get_liveness",
-                "Reports whether this member can read its own state. If not, restart it.",
+                "Reports whether this member can read its own state and is not stuck. If not, restart it.",
             ),
         )
         .get(
@@ -117,14 +122,25 @@ enum Check {
     LinearizableRead,
     /// This member is a voter.
     NonLearner,
+    /// The Raft task, the log and apply have made progress within the request timeout.
+    Progress,
+    /// The same within [`STUCK_TIMEOUTS`] of them.
+    NotStuck,
+    /// This member could form a quorum without the leader, unless too few others are up.
+    PeerLinks,
 }
 
-const LIVE: &[Check] = &[Check::SerializableRead];
+/// A restart costs more than a wait, so a member counts as stuck only after this many request timeouts.
+const STUCK_TIMEOUTS: u32 = 6;
+
+const LIVE: &[Check] = &[Check::SerializableRead, Check::NotStuck];
 const READY: &[Check] = &[
     Check::DataCorruption,
     Check::SerializableRead,
     Check::LinearizableRead,
     Check::NonLearner,
+    Check::Progress,
+    Check::PeerLinks,
 ];
 
 impl Check {
@@ -134,6 +150,9 @@ impl Check {
             Check::SerializableRead => "serializable_read",
             Check::LinearizableRead => "linearizable_read",
             Check::NonLearner => "non_learner",
+            Check::Progress => "progress",
+            Check::NotStuck => "not_stuck",
+            Check::PeerLinks => "peer_links",
         }
     }
 
@@ -142,6 +161,9 @@ impl Check {
             Check::DataCorruption => shared.raft.corruption().map_or(Ok(()), Err),
             Check::SerializableRead => local_read(shared).await,
             Check::LinearizableRead => linearizable_read(shared).await,
+            Check::Progress => progress(shared, shared.limits.timeout),
+            Check::NotStuck => progress(shared, STUCK_TIMEOUTS * shared.limits.timeout),
+            Check::PeerLinks => peer_links(shared).await,
             Check::NonLearner => {
                 let status = shared.raft.handle.status();
                 let voter = status.voters.contains(&status.node_id);
@@ -152,6 +174,47 @@ impl Check {
                 }
             }
         }
+    }
+}
+
+fn progress(shared: &Shared, stall_max: Duration) -> Result<(), String> {
+    // The Raft task is seen once per heartbeat.
+    let stall_max = stall_max + shared.service.config.raft.heartbeat;
+    match shared.raft.handle.longest_stall() {
+        (what, time) if time > stall_max => Err(format!(
+            "{what} has made no progress for {} s",
+            time.as_secs()
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// A voter that is down is not this member's fault, so only those count that the leader is connected to.
+async fn peer_links(shared: &Shared) -> Result<(), String> {
+    let (status, admin) = (shared.raft.handle.status(), &shared.service.admin);
+    let is_linked = |id: &u64| *id == status.node_id || admin.negotiated(*id).is_some();
+    let followers = status.voters.iter().copied();
+    let followers = followers.filter(|id| Some(*id) != status.leader);
+    let (linked, mut missing): (Vec<u64>, Vec<u64>) = followers.partition(is_linked);
+    let quorum = status.voters.len() / 2 + 1;
+    let is_follower = status.leader.is_some_and(|id| id != status.node_id);
+    if !is_follower || linked.len() >= quorum || missing.is_empty() {
+        return Ok(());
+    }
+    // A leader that does not respond fails the linearizable read.
+    let Ok(view) = admin.members().await else {
+        return Ok(());
+    };
+    let is_up = |member: &MemberView| {
+        let contact_ms = member.progress.as_ref().and_then(|it| it.last_contact_ms);
+        let election = shared.service.config.raft.election;
+        member.unreachable.is_none()
+            && contact_ms.is_some_and(|ms| Duration::from_millis(ms) < election)
+    };
+    missing.retain(|id| view.members.iter().any(|it| it.id == *id && is_up(it)) && !is_linked(id));
+    match linked.len() + missing.len() >= quorum && !missing.is_empty() {
+        true => Err(format!("no connection to nodes {missing:?}, which are up")),
+        false => Ok(()),
     }
 }
 
@@ -203,18 +266,17 @@ async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
     if !excludes("NOSPACE") && shared.raft.is_out_of_space() {
         return "ALARM NOSPACE".to_owned();
     }
-    if let Err(reason) = local_read(shared).await {
-        return format!("RANGE ERROR:{reason}");
-    }
-    if serializable {
-        return String::new();
-    }
-    if shared.raft.handle.status().leader.is_none() {
+    if !serializable && shared.raft.handle.status().leader.is_none() {
         return "RAFT NO LEADER".to_owned();
     }
-    linearizable_read(shared)
-        .await
-        .map_or_else(|reason| format!("RANGE ERROR:{reason}"), |()| String::new())
+    let checks = [
+        Check::SerializableRead,
+        Check::Progress,
+        Check::LinearizableRead,
+    ];
+    let checks = &checks[..checks.len() - usize::from(serializable)];
+    let results = try_join_all(checks.iter().map(|check| check.run(shared))).await;
+    results.map_or_else(|reason| format!("RANGE ERROR:{reason}"), |_| String::new())
 }
 
 async fn livez(State(shared): State<Shared>, uri: Uri) -> Response {
@@ -241,11 +303,18 @@ async fn run_checks(shared: &Shared, route: &str, checks: &[Check], uri: &Uri) -
     let mut verbose = lenient_values(uri, "verbose").next().is_some();
     let mut text = String::new();
     let mut status = StatusCode::OK;
-    for check in checks {
+    // Together, so that the response takes one timeout at most.
+    let results = checks
+        .iter()
+        .map(async |check| match excluded.contains(&check.name()) {
+            true => Ok(()),
+            false => check.run(shared).await,
+        });
+    for (check, result) in checks.iter().zip(join_all(results).await) {
         let name = check.name();
         let line = if excluded.contains(&name) {
             writeln!(text, "[+]{name} excluded: ok")
-        } else if let Err(reason) = check.run(shared).await {
+        } else if let Err(reason) = result {
             status = StatusCode::SERVICE_UNAVAILABLE;
             verbose = true;
             writeln!(text, "[-]{name} failed: {reason}")

@@ -24,6 +24,10 @@ pub trait LogLevel: AuditLog {
     fn level(&self) -> LevelFilter;
     /// Changes the level of this process until it restarts. An error is a message for the operator.
     fn set_level(&self, level: LevelFilter) -> Result<(), String>;
+    /// Each appender's name, and the lines that it could not write.
+    fn lines_lost(&self) -> Vec<(&str, u64)> {
+        Vec::new()
+    }
 }
 
 /// The routes.

@@ -21,6 +21,7 @@ pub(crate) struct Monitoring {
     pub(crate) admin: Arc<dyn Admin>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) brokers: Arc<Brokers>,
+    pub(crate) watches: state::watch::Hub,
     pub(crate) log_level: Arc<dyn LogLevel>,
     pub(crate) tls: Tls,
     pub(crate) started: Instant,

@@ -163,6 +163,8 @@ struct Store {
     logical_bytes: u64,
     quota_bytes: u64,
     over_quota: bool,
+    /// Whether this member compacts history when it leads.
+    auto_compaction: bool,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -227,6 +229,8 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
             logical_bytes,
             quota_bytes,
             over_quota: logical_bytes > quota_bytes,
+            auto_compaction: config.storage.auto_compaction_revisions > 0
+                || !config.storage.auto_compaction_period.is_zero(),
         },
         disk_bytes,
         addresses: Addresses {

@@ -63,10 +63,10 @@ pub(super) async fn open(
     }
     let group_config = group_config(config, &origin)?;
     let runtime = tokio::runtime::Handle::current();
-    let placement = config.placement.clone();
+    let (placement, watches) = (config.placement.clone(), config.limits.watch_tuning());
     let opened = blocking(group_config, move |config| {
         let _entered = runtime.enter();
-        start_group(config, &placement, directory, stores)
+        start_group(config, &placement, &watches, directory, stores)
     })
     .await?;
     Ok((origin, opened))
@@ -107,14 +107,19 @@ fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
 fn start_group(
     config: consensus::Config,
     placement: &PlacementConfig,
+    watches: &state::watch::Tuning,
     directory: DataDir,
     stores: Stores,
 ) -> Result<Opened, StartError> {
     let (state, log) = (stores.state.clone(), stores.log.clone());
-    let (machine, published) = Machine::open(&state).map_err(StartError::Machine)?;
+    let (machine, published) = Machine::open_tuned(&state, watches).map_err(StartError::Machine)?;
     let (links, wire) = wire();
     let election = config.election;
     let (handle, group) = Group::start(config, directory, stores, machine, links)?;
+    if handle.status().voters != [handle.status().node_id] {
+        // The probes of the other members report it.
+        handle.set_cluster_time(None);
+    }
     let vital = handle.with_priority(Priority::Vital);
     let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
     let brokers = Brokers::new(vital, Arc::clone(&published.placement), placement);

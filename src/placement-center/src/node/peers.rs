@@ -5,7 +5,7 @@ use super::error::NotAMember;
 use crate::lease::controller::Leases;
 use crate::members::Cluster;
 use crate::placement::controller::Brokers;
-use crate::raft::peers::{ADMINISTRATION, BROKERS, COMMAND, LEASES, Requester};
+use crate::raft::peers::{ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester};
 use bytes::Bytes;
 use consensus::{Handle, Status};
 use replica::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host};
@@ -81,6 +81,10 @@ impl Host for NodeHost {
             Some(&BROKERS) => {
                 let brokers = Arc::clone(&self.brokers);
                 Box::pin(async move { brokers.handle_forwarded(body).await })
+            }
+            Some(&CLOCK) => {
+                let wall_ms = self.handle.wall_ms().to_be_bytes();
+                Box::pin(std::future::ready(Bytes::copy_from_slice(&wall_ms)))
             }
             // A kind from a newer version, which treats an empty response as unsupported.
             _ => Box::pin(std::future::ready(Bytes::new())),

@@ -5,6 +5,7 @@ use crate::monitoring::{self, Monitoring};
 use crate::server::http::{self, Bounds, Http};
 use crate::tls::ClientAcceptor;
 use std::convert::Infallible;
+use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +35,7 @@ pub(super) fn serve(
         ClientAcceptor::default(),
         router,
         bounds,
+        Arc::clone(&shared.raft.memory),
         stop.clone(),
     );
     tasks.spawn("metrics listener", async move {

@@ -6,8 +6,8 @@ use super::controllers::spawn_controllers;
 use super::error::StartError;
 use super::listeners::into_tokio;
 use super::open::{Opened, blocking, open};
+use super::peer_probes::probe_peers;
 use super::peers::{NodeHost, follow_members, watch_transport};
-use super::round_trips::measure_round_trips;
 use super::services::{Parts, Services};
 use super::tasks::Tasks;
 use super::{Listeners, Node, probes};
@@ -20,6 +20,7 @@ use crate::kv::http::no_key;
 use crate::maintenance::monitor::Monitor;
 use crate::members::Cluster;
 use crate::members::promotion::promote;
+use crate::memory::{Budget, evict_slow_clients};
 use crate::monitoring::log_level::LogLevel;
 use crate::monitoring::{self, DISK_READS_MAX, Monitoring};
 use crate::raft::peers::Requester;
@@ -143,8 +144,8 @@ fn serve(
     tasks.spawn("members", following);
     let watching = watch_transport(requester.clone(), stop.clone());
     tasks.spawn("peer connections", watching);
-    let probing = measure_round_trips(Arc::clone(&services.frontend), stop.clone());
-    tasks.spawn("round trips", probing);
+    let probing = probe_peers(Arc::clone(&services.frontend), stop.clone());
+    tasks.spawn("peer probes", probing);
     let listener = (config.advertise.peer.is_none()).then_some(sockets.addresses.peer);
     let announcing = announce(raft, record, listener, stop.clone());
     tasks.spawn("announcement", announcing);
@@ -191,6 +192,7 @@ fn listen(
         admin: Arc::clone(&services.members.admin),
         leases: Arc::clone(&services.lease.leases),
         brokers: Arc::clone(&services.placement.brokers),
+        watches: services.watch.watches.clone(),
         log_level: sockets.log_level,
         tls: sockets.tls.clone(),
         started: tokio::time::Instant::now(),
@@ -213,6 +215,9 @@ fn listen(
         http::router(frontend, limits, api, missing_key),
     );
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
+    let memory = Arc::clone(&frontend.raft.memory);
+    let evicting = evict_slow_clients(Arc::clone(&memory), stop.clone());
+    tasks.spawn("slow clients", evicting);
     let stopping = stop.clone().cancelled_owned();
     let acceptor = tls.grpc_acceptor();
     let serving = crate::server::grpc::serve(
@@ -225,7 +230,14 @@ fn listen(
     );
     tasks.spawn("gRPC", serving);
     let acceptor = tls.http_acceptor();
-    let serving = http::serve(sockets.http, acceptor, pages, sockets.bounds, stop.clone());
+    let serving = http::serve(
+        sockets.http,
+        acceptor,
+        pages,
+        sockets.bounds,
+        memory,
+        stop.clone(),
+    );
     tasks.spawn("HTTP", async move {
         serving.await;
         Ok::<(), Infallible>(())
@@ -249,6 +261,7 @@ fn raft(
         quota_bytes: config.storage.quota_bytes,
         leader_wait: LEADER_WAIT_ELECTIONS * config.raft.election,
         long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
+        memory: Budget::new(config.limits.client_memory_bytes),
         draining: CancellationToken::new(),
         abort: abort.clone(),
     }
@@ -277,7 +290,7 @@ fn start_watches(
         published: Arc::clone(&opened.published.kv),
         recent: Arc::clone(&opened.published.recent),
         limits: config.limits.watches(),
-        tuning: watch::Tuning::default(),
+        tuning: config.limits.watch_tuning(),
     });
     tasks.spawn("watches", runner.run(stop.clone()));
     let leader_wait = LEADER_WAIT_ELECTIONS * config.raft.election;

@@ -18,7 +18,8 @@ use std::sync::Arc;
 use storage::View;
 
 /// The permissions that a read needs, and its caller. Built before the read and checked against the read's view.
-pub(crate) struct Claim(Option<Box<Claimed>>);
+#[derive(Clone)]
+pub(crate) struct Claim(Option<Arc<Claimed>>);
 
 struct Claimed {
     caller: Option<Arc<Caller>>,
@@ -41,7 +42,7 @@ impl Raft {
             needs: Vec::new(),
         };
         needs(operation, &mut claimed.needs);
-        Claim(Some(Box::new(claimed)))
+        Claim(Some(Arc::new(claimed)))
     }
 
     /// Authorizes a read of `view`, against users and roles that are at least as new as the view.

@@ -16,6 +16,7 @@ pub(crate) use read::{LONG_READS_MAX, not_applied};
 pub(crate) use write::{PendingWrite, permitted};
 
 use crate::config::LimitsConfig;
+use crate::memory::Budget;
 use peers::Requester;
 use protocol::etcdserverpb::ResponseHeader;
 use state::machine::{Reply, StateReaders};
@@ -69,6 +70,8 @@ pub(crate) struct Raft {
     pub(crate) leader_wait: Duration,
     /// Has [`LONG_READS_MAX`] permits.
     pub(crate) long_reads: Arc<Semaphore>,
+    /// The memory that clients may cause.
+    pub(crate) memory: Arc<Budget>,
     /// Cancelled when the listener stops, to end open streams.
     pub(crate) draining: CancellationToken,
     /// Cancelled late in shutdown, to abort the requests still in flight.

@@ -12,6 +12,7 @@ pub(crate) const COMMAND: u8 = 1;
 pub(crate) const ADMINISTRATION: u8 = 2;
 pub(crate) const LEASES: u8 = 3;
 pub(crate) const BROKERS: u8 = 4;
+pub(crate) const CLOCK: u8 = 5;
 
 /// The pending reply to a forwarded request.
 pub type Forwarded = oneshot::Receiver<Result<Bytes, RequestError>>;

@@ -3,31 +3,65 @@
 use super::access::Claim;
 use super::{Deadline, Interrupted, Raft};
 use crate::error::{Outcome, ServiceError};
+use crate::memory::{Account, Charge, RANGE_COPIES};
 use state::kv;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use storage::View;
 
 /// Maximum concurrent long reads. Each occupies a blocking thread and a core; more would only slow down each other and
 /// the apply thread. Further reads queue.
 pub(crate) const LONG_READS_MAX: usize = 8;
+/// By how much the reservation grows each time that a range turns out to be larger.
+const RESERVATION_GROWTH: usize = 4;
 
 impl Raft {
-    /// Returns once a local read sees everything acknowledged before the call.
+    /// Returns once a local read sees everything acknowledged before the call, and there is memory for its response.
     ///
     /// # Errors
     /// There is no leader, or the barrier does not complete in time.
     pub async fn read_barrier(&self, deadline: Deadline) -> Result<(), ServiceError> {
-        match deadline
-            .within(&self.abort, self.handle.read_barrier())
-            .await
-        {
-            Ok(passed) => Ok(passed?),
-            Err(interrupted) => Err(not_applied(interrupted)),
-        }
+        let passed = deadline.within(&self.abort, self.handle.read_barrier());
+        passed.await.map_err(not_applied)??;
+        self.wait_for_memory(deadline).await
     }
 
-    /// Authorizes `claim` and runs `read` on a view of the state; on a blocking thread if `is_long`.
-    pub(crate) async fn read<T, F>(
+    /// Waits until the current request may produce a response.
+    pub(crate) async fn wait_for_memory(&self, deadline: Deadline) -> Result<(), ServiceError> {
+        if self.memory.used() >= self.memory.limit()
+            && let Some(account) = Account::current()
+        {
+            let room = Box::pin(deadline.within(&self.abort, account.room()));
+            room.await.map_err(|it| self.no_memory(it))?;
+        }
+        Ok(())
+    }
+
+    /// Reserves the memory for a response of `bytes`. The member's own tasks need none.
+    pub(crate) async fn reserve_response(
+        &self,
+        bytes: usize,
+        deadline: Deadline,
+    ) -> Result<Option<Charge>, ServiceError> {
+        let Some(account) = Account::current() else {
+            return Ok(None);
+        };
+        let reserved =
+            Box::pin(deadline.within(&self.abort, account.reserve(RANGE_COPIES * bytes)));
+        reserved.await.map(Some).map_err(|it| self.no_memory(it))
+    }
+
+    fn no_memory(&self, interrupted: Interrupted) -> ServiceError {
+        if interrupted == Interrupted::Stopping {
+            return not_applied(interrupted);
+        }
+        self.memory.refusals.fetch_add(1, Relaxed);
+        ServiceError::NoMemory
+    }
+
+    /// Like [`Raft::read`], for a response of unknown size. `read` is given a limit, and is repeated with more memory
+    /// reserved while it fails with [`kv::ReadFailure::TooLong`].
+    pub(crate) async fn read_range<T, F>(
         self: &Arc<Self>,
         claim: Claim,
         is_long: bool,
@@ -36,31 +70,79 @@ impl Raft {
     ) -> Result<T, ServiceError>
     where
         T: Send + 'static,
+        F: Fn(&View, usize) -> Result<T, kv::ReadFailure> + Send + Sync + 'static,
+    {
+        let limits = &self.limits;
+        let bytes_max = limits.range_bytes_max.min(limits.range_bytes_fitting());
+        let mut bytes = self.memory.unreserved_bytes_max().min(bytes_max);
+        if !is_long {
+            self.wait_for_memory(deadline).await?;
+            match self.read_now(&claim, |view| read(view, bytes)) {
+                Err(ServiceError::TooLong) if bytes < bytes_max => {}
+                result => return result,
+            }
+        }
+        let (read, mut must_reserve) = (Arc::new(read), !is_long);
+        loop {
+            let mut reservation = None;
+            if std::mem::replace(&mut must_reserve, true) {
+                bytes = (RESERVATION_GROWTH * bytes).min(bytes_max);
+                reservation = self.reserve_response(bytes, deadline).await?;
+            }
+            let read = Arc::clone(&read);
+            // The read runs to completion even if its client is gone, so it keeps the reservation.
+            let attempt = move |view: &View| Ok((read(view, bytes)?, reservation));
+            match Box::pin(self.read(claim.clone(), deadline, attempt)).await {
+                Err(ServiceError::TooLong) if bytes < bytes_max => {}
+                Err(failure) => return Err(failure),
+                Ok((response, reservation)) => {
+                    reservation.into_iter().for_each(Charge::keep_until_encoded);
+                    return Ok(response);
+                }
+            }
+        }
+    }
+
+    /// Authorizes `claim` and runs `read` on a view of the state, on a blocking thread.
+    pub(crate) async fn read<T, F>(
+        self: &Arc<Self>,
+        claim: Claim,
+        deadline: Deadline,
+        read: F,
+    ) -> Result<T, ServiceError>
+    where
+        T: Send + 'static,
         F: FnOnce(&View) -> Result<T, kv::ReadFailure> + Send + 'static,
     {
-        if !is_long {
-            let view = self.state.view();
-            self.authorize_read(&claim, &view)?;
-            return Ok(read(&view)?);
-        }
-        let permit = deadline.within(&self.abort, Arc::clone(&self.long_reads).acquire_owned());
-        let permit = permit
-            .await
-            .map_err(not_applied)?
-            .map_err(|error| ServiceError::internal(error))?;
+        let account = Account::current();
+        let _reading = account.as_ref().map(Account::reading);
+        let permit = loop {
+            self.wait_for_memory(deadline).await?;
+            let permit = deadline.within(&self.abort, Arc::clone(&self.long_reads).acquire_owned());
+            let permit = permit.await.map_err(not_applied)?;
+            // The reads ahead of this one may have used the memory up. It then waits without the permit.
+            if account.as_deref().is_none_or(Account::has_room) {
+                break permit.map_err(|error| ServiceError::internal(error))?;
+            }
+        };
         let context = Arc::clone(self);
-        let reading = tokio::task::spawn_blocking(move || {
-            // The read runs to completion even if its client is gone, so it keeps the permit.
-            let _permit = permit;
-            let view = context.state.view();
-            context.authorize_read(&claim, &view)?;
-            Ok::<T, ServiceError>(read(&view)?)
-        });
+        // The permit stays with the result, which is not charged before it is encoded.
+        let reading = tokio::task::spawn_blocking(move || (context.read_now(&claim, read), permit));
         let result = deadline
             .within(&self.abort, reading)
             .await
             .map_err(not_applied)?;
-        result.map_err(|error| ServiceError::internal(error))?
+        result.map_err(|error| ServiceError::internal(error))?.0
+    }
+
+    fn read_now<T>(
+        &self,
+        claim: &Claim,
+        read: impl FnOnce(&View) -> Result<T, kv::ReadFailure>,
+    ) -> Result<T, ServiceError> {
+        let view = self.state.view();
+        self.authorize_read(claim, &view)?;
+        Ok(read(&view)?)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::config::{Config, LimitsConfig, PlacementConfig};
 use crate::lease::controller::Leases;
 use crate::lease::controller::{run_lease_expiry, write_checkpoints};
 use crate::members::Cluster;
+use crate::memory::{Budget, evict_slow_clients};
 use crate::node::services::{Parts, Services};
 use crate::placement::controller::Brokers;
 use crate::placement::controller::{run_controller, run_load_balancer};
@@ -53,6 +54,11 @@ use tonic::{Code, Status};
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A timeout that no test outlasts. Code that waited for it would fail the test, however fast the machine is.
 pub(crate) const NEVER: Duration = Duration::from_secs(3600);
+const OPEN: OpenOptions = OpenOptions {
+    state_families: machine::FAMILIES,
+    block_cache_bytes: 8 << 20,
+    write_buffer_bytes: 8 << 20,
+};
 
 pub(crate) const CLUSTER_ID: u64 = 0xc1;
 pub(crate) const NODE_ID: u64 = 7;
@@ -117,12 +123,7 @@ impl Fixture {
 
     pub(crate) async fn start_with(options: Options) -> Fixture {
         let directory = TempDir::new().unwrap();
-        let open = OpenOptions {
-            state_families: machine::FAMILIES,
-            block_cache_bytes: 8 << 20,
-            write_buffer_bytes: 8 << 20,
-        };
-        let (data_dir, stores) = DataDir::open(directory.path(), &open).unwrap();
+        let (data_dir, stores) = DataDir::open(directory.path(), &OPEN).unwrap();
         let state = stores.state.clone();
         let (machine, published) = Machine::open(&state).unwrap();
         let config = group_config(&options.limits);
@@ -152,14 +153,17 @@ impl Fixture {
             published: Arc::clone(&published.kv),
             recent: Arc::clone(&published.recent),
             limits: options.limits.watches(),
-            tuning: watch::Tuning::default(),
+            tuning: options.limits.watch_tuning(),
         });
         let hub_stop = stop.clone();
         let vital = handle.with_priority(Priority::Vital);
         let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
         let leases = Arc::new(leases);
-        let brokers = Brokers::new(vital, Arc::clone(&published.placement), &options.placement);
-        let brokers = Arc::new(brokers);
+        let placement = Arc::clone(&published.placement);
+        let brokers = Arc::new(Brokers::new(vital, placement, &options.placement));
+        let memory = Budget::new(options.limits.client_memory_bytes);
+        let evicting = evict_slow_clients(Arc::clone(&memory), stop.clone());
+        server.spawn(async move { evicting.await.unwrap() });
         let raft = Arc::new(Raft {
             handle,
             state,
@@ -178,6 +182,7 @@ impl Fixture {
             quota_bytes: options.quota_bytes,
             leader_wait: TEST_TIMEOUT,
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
+            memory: Arc::clone(&memory),
             draining: CancellationToken::new(),
             abort: CancellationToken::new(),
         });

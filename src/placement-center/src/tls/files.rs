@@ -68,7 +68,7 @@ pub(super) struct Material {
     pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
     /// Verifies client certificates against the CAs and revocation lists.
     pub(super) verifier: ClientVerifier,
-    /// The validity periods of the certificate and the revocation lists.
+    /// The validity periods of all certificates and of the revocation lists.
     pub(super) validity: Validity,
 }
 
@@ -92,7 +92,8 @@ impl Material {
         })?;
         let own = X509Certificate::from_der(&chain[0]);
         let (_, own) = own.map_err(|error| Error::content(&cert_path, error))?;
-        let validity = validity::of(&own);
+        let mut validity = validity::of(&own);
+        validity.add_issuers(&chain[1..]);
         let identity = network::tls::identity(chain.clone(), key).map_err(|error| {
             let reason = format!("the key cannot be used with the certificate: {error}");
             Error::content(&path(&files.key), reason)
@@ -116,6 +117,7 @@ impl Material {
             material.verifier = Some(Arc::new(
                 verifier.map_err(|error| Error::content(ca, error))?,
             ));
+            material.validity.add_issuers(&authorities);
             material.authorities = authorities;
         }
         Ok(material)

@@ -48,7 +48,7 @@ impl<T> Reloadable<T> {
     }
 
     pub(super) fn validity(&self) -> Validity {
-        self.current.read().1
+        self.current.read().1.clone()
     }
 
     /// Reloads the files; `None` if they are unchanged. Blocks briefly on the disk.
@@ -81,7 +81,7 @@ type Built<T> = ((Arc<T>, Validity), ClientVerifier);
 
 fn build<T>(files: &TlsFiles, contents: &Contents, make: Builder<T>) -> Result<Built<T>, Error> {
     let material = Material::parse(files, contents)?;
-    let (validity, verifier) = (material.validity, material.verifier.clone());
+    let (validity, verifier) = (material.validity.clone(), material.verifier.clone());
     Ok(((Arc::new(make(files, material)?), validity), verifier))
 }
 

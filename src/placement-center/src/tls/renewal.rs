@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 /// Reload interval.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Seconds after which a warning that still holds is repeated.
-const REPEAT_SECONDS: i64 = 24 * 60 * 60;
+const REPEAT_SECONDS: u64 = 24 * 60 * 60;
 const HOUR_SECONDS: i64 = 60 * 60;
 
 /// Triggers an immediate reload; cheap to clone.
@@ -84,35 +84,44 @@ impl Tls {
     }
 }
 
-/// The last warning state logged for each certificate, and when.
+/// The last warning logged for each certificate and revocation list, and when.
 #[derive(Debug, Default)]
-struct ExpiryWarnings(BTreeMap<&'static str, (Expiry, bool, i64)>);
+struct ExpiryWarnings(BTreeMap<String, (Expiry, i64)>);
 
 impl ExpiryWarnings {
-    fn warn_if_due(&mut self, ports: &'static str, validity: &Validity, now: i64) {
-        let (age, stale) = (validity.age(now), validity.has_stale_lists(now));
-        let is_known = self.0.get(ports).is_some_and(|(logged, lists, at)| {
-            (*logged, *lists) == (age, stale) && now - at < REPEAT_SECONDS
-        });
-        if is_known {
-            return;
+    fn warn_if_due(&mut self, ports: &str, own: &Validity, now: i64) {
+        self.0
+            .retain(|_, (_, at)| now.abs_diff(*at) < REPEAT_SECONDS);
+        self.warn(format!("{ports} certificate"), own, own.age(now), now);
+        for (subject, issuer) in &own.issuers {
+            let what = format!("{ports} CA certificate {subject:?}");
+            self.warn(what, issuer, own.age_of_issuer(issuer, now), now);
         }
-        self.0.insert(ports, (age, stale, now));
+        if own.has_stale_lists(now) && self.is_new(ports.to_owned(), Expiry::Expired, now) {
+            log::warn!(target: LOG_TARGET, "{ports} certificates: a revocation list is past its next update; replace its file");
+        }
+    }
+
+    fn is_new(&mut self, what: String, age: Expiry, now: i64) -> bool {
+        let is_new = self.0.get(&what).is_none_or(|(logged, _)| *logged != age);
+        if is_new {
+            self.0.insert(what, (age, now));
+        }
+        is_new
+    }
+
+    fn warn(&mut self, what: String, validity: &Validity, age: Expiry, now: i64) {
         let hours = (validity.until - now) / HOUR_SECONDS;
         match age {
+            _ if !self.is_new(what.clone(), age, now) => {}
             Expiry::Valid => {}
             Expiry::NotYetValid => {
-                log::warn!(target: LOG_TARGET, "{ports} certificate: not valid yet; check the clock");
+                log::warn!(target: LOG_TARGET, "{what}: not valid yet; check the clock");
             }
             Expiry::ExpiresSoon => {
-                log::warn!(target: LOG_TARGET, "{ports} certificate: expires in {hours} hours; replace its file");
+                log::warn!(target: LOG_TARGET, "{what}: expires in {hours} hours; replace its file");
             }
-            Expiry::Expired => {
-                log::error!(target: LOG_TARGET, "{ports} certificate: expired; replace its file");
-            }
-        }
-        if stale {
-            log::warn!(target: LOG_TARGET, "{ports} certificates: a revocation list is past its next update; replace its file");
+            Expiry::Expired => log::error!(target: LOG_TARGET, "{what}: expired; replace its file"),
         }
     }
 }

@@ -1,14 +1,19 @@
 //! Certificate validity periods and expiry warnings.
 
-use rustls::pki_types::UnixTime;
-use x509_parser::prelude::X509Certificate;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use std::collections::BTreeMap;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Warn in the last tenth of a certificate's lifetime. Automated renewal happens after two thirds, and this still
 /// leaves time for a manual one.
 const LAST_SHARE: i64 = 10;
 
+/// Also warn this long before a CA or intermediate certificate expires ahead of the member's own: replacing it means
+/// reissuing every certificate.
+const ISSUER_WARNING_SECONDS: i64 = 30 * 24 * 3600;
+
 /// A validity period, in Unix seconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validity {
     /// The certificate's `notBefore`.
     pub from: i64,
@@ -16,6 +21,8 @@ pub struct Validity {
     pub until: i64,
     /// The earliest `nextUpdate` of the revocation lists. Overdue lists are still used.
     pub lists_until: Option<i64>,
+    /// The other certificates in use, by subject: those of the chain and of the CA file.
+    pub issuers: BTreeMap<String, Validity>,
 }
 
 /// A certificate's position in its validity period.
@@ -37,10 +44,38 @@ pub(super) fn of(certificate: &X509Certificate<'_>) -> Validity {
         from: validity.not_before.timestamp(),
         until: validity.not_after.timestamp(),
         lists_until: None,
+        issuers: BTreeMap::new(),
     }
 }
 
 impl Validity {
+    /// Adds certificates to [`Validity::issuers`]. Of a CA that was renewed under its name, the later one counts.
+    pub(super) fn add_issuers(&mut self, certificates: &[CertificateDer<'_>]) {
+        let parsed = certificates
+            .iter()
+            .filter_map(|der| X509Certificate::from_der(der).ok());
+        for (_, certificate) in parsed {
+            let validity = of(&certificate);
+            let subject = certificate.subject().to_string();
+            if self
+                .issuers
+                .get(&subject)
+                .is_none_or(|known| known.until < validity.until)
+            {
+                self.issuers.insert(subject, validity);
+            }
+        }
+    }
+
+    /// Like [`Validity::age`], for one of the issuers.
+    pub(super) fn age_of_issuer(&self, issuer: &Validity, now: i64) -> Expiry {
+        let ends_first = issuer.until < self.until && issuer.until - now < ISSUER_WARNING_SECONDS;
+        match issuer.age(now) {
+            Expiry::Valid if ends_first => Expiry::ExpiresSoon,
+            age => age,
+        }
+    }
+
     pub(super) fn age(&self, now: i64) -> Expiry {
         let life = self.until.saturating_sub(self.from);
         if now > self.until {
@@ -75,6 +110,7 @@ mod tests {
             from: 1000,
             until: 2000,
             lists_until: Some(1500),
+            issuers: BTreeMap::new(),
         };
         let ages = [999, 1000, 1900, 1901, 2000, 2001].map(|now| validity.age(now));
         let expected = [

@@ -5,6 +5,7 @@ use crate::error::{Outcome, ServiceError};
 use crate::kv::http::PREFIX;
 use crate::kv::http::json::KeyValue;
 use crate::kv::native::{item, prefix_range};
+use crate::memory::{Account, Charge};
 use crate::raft::Caller;
 use crate::server::http::Http;
 use crate::server::http::decode::Query;
@@ -42,6 +43,9 @@ const RESUME: Parameter = Parameter::new(
 );
 const QUERY: &[Parameter] = &[KEY, PREFIX, FROM];
 
+/// An event has its key and value as text and in base64.
+const JSON_EXPANSION: usize = 3;
+
 /// The state of the handlers.
 type Shared = Http<WatchService>;
 
@@ -66,10 +70,8 @@ async fn watch(
     let service = Arc::clone(&shared.service);
     service.raft.authorize(AccessRequest::Watch(&keys))?;
     refuse_compacted(&shared, key, start).await?;
-    let watch = service
-        .watches
-        .watch(Spec::new(keys.clone(), start))
-        .await?;
+    let watches = Account::watches(&service.watches);
+    let watch = watches.watch(Spec::new(keys.clone(), start)).await?;
     // With an id, so that a client that reconnects before the first change misses none.
     let seen = if start == 0 {
         watch.revision()
@@ -85,7 +87,11 @@ async fn watch(
         keys,
         watch,
     };
-    let changes = stream::unfold(Some(watcher), next_events).flat_map(stream::iter);
+    let changes = stream::unfold(Some(watcher), next_events).flat_map(|(events, charge)| {
+        stream::iter(events).inspect(move |_| {
+            let _until_all_are_taken = &charge;
+        })
+    });
     Ok(event_stream(stream::iter([created]).chain(changes).map(Ok)))
 }
 
@@ -158,14 +164,21 @@ impl Watcher {
 }
 
 /// The events of the next batch, or the error that ends the stream.
-async fn next_events(watcher: Option<Watcher>) -> Option<(Vec<Event>, Option<Watcher>)> {
+async fn next_events(
+    watcher: Option<Watcher>,
+) -> Option<((Vec<Event>, Option<Charge>), Option<Watcher>)> {
     let mut watcher = watcher?;
     Some(match watcher.next_batch().await {
-        Ok(batch) => (events(&batch), Some(watcher)),
+        Ok(batch) => {
+            let bytes = batch.events().map(|change| change.encoded(false).len());
+            let bytes = JSON_EXPANSION * bytes.sum::<usize>();
+            let charge = Account::current().map(|account| account.hold(bytes));
+            ((events(&batch), charge), Some(watcher))
+        }
         Err(error) => {
             let (code, message, hint) = (error.code(), error.message(), error.hint());
             let data = json!({ "event": "error", "code": code, "message": message, "hint": hint });
-            (vec![event(None, &data)], None)
+            ((vec![event(None, &data)], None), None)
         }
     })
 }

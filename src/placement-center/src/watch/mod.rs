@@ -2,6 +2,7 @@
 
 pub mod grpc;
 pub(crate) mod http;
+pub(crate) mod metrics;
 
 /// Opens watches.
 pub(crate) struct WatchService {

@@ -96,7 +96,7 @@ impl Running {
         let (leases, now) = (self.leases(), self.lease_ms(env));
         let mut deadlines = leases.deadlines();
         deadlines.promote(self.core.term(), now, SLACK_MS);
-        for (_, lease) in deadlines.ends() {
+        for (_, lease) in deadlines.ends(0) {
             if let Some(TimeToLive::Live { remaining_ms, .. }) = deadlines.time_to_live(lease, now)
             {
                 let target = (self.core.node_id(), lease);

@@ -50,6 +50,7 @@ pub use reader::KvReader;
 pub use rejection::Rejection;
 pub use replay::{Interest, ReplayRequest, Replayed, replay};
 pub use replicated::ReplicatedRows;
+pub use response_limit::BYTES_MAX as WRITE_RESPONSE_BYTES_MAX;
 pub use skipped::{REVISION_MAX, Skipped};
 pub use store::Store;
 

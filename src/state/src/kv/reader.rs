@@ -26,6 +26,8 @@ pub struct KvReader {
     swept: watch::Sender<i64>,
     skipped: watch::Sender<Skipped>,
     resident: ArcSwap<Resident>,
+    /// Puts that this member has applied since its start.
+    pub puts: AtomicU64,
     /// Auto-compactions initiated by this member.
     pub auto_compactions: AtomicU64,
     /// Auto-compactions that failed.
@@ -43,6 +45,7 @@ impl KvReader {
             swept: watch::Sender::new(meta.swept),
             skipped: watch::Sender::default(),
             resident: ArcSwap::new(Arc::clone(resident)),
+            puts: AtomicU64::new(0),
             auto_compactions: AtomicU64::new(0),
             auto_compaction_failures: AtomicU64::new(0),
         };

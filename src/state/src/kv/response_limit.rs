@@ -17,7 +17,7 @@ use storage::Read;
 
 /// Maximum in-memory size of a write's response. Part of the log's semantics, because all members must reject the same
 /// writes: changing it requires a new command version. A response of this size fits in one peer frame.
-pub(super) const BYTES_MAX: usize = 8 << 20;
+pub const BYTES_MAX: usize = 8 << 20;
 /// This many single keys always fit, because no value is larger than a request. Saves ordinary transactions a second
 /// read.
 const SINGLE_KEYS_MAX: usize = 4;

@@ -31,6 +31,8 @@ pub struct Store {
     pub(super) cache: LatestVersionCache,
     pub(super) resident: Arc<Resident>,
     pub(super) scratch: Scratch,
+    /// Puts applied since the last publication.
+    pub(super) puts: u64,
 }
 
 /// A response, or the reason the request was rejected without effect.
@@ -57,6 +59,7 @@ impl Store {
             cache: LatestVersionCache::default(),
             resident: Arc::new(Resident::new(meta.revision, turnover::BYTES_MAX)),
             scratch: Scratch::default(),
+            puts: 0,
         };
         if store.counts.total() != Some(store.meta.keys) {
             return Err(Corruption {
@@ -74,7 +77,11 @@ impl Store {
     }
 
     /// Publishes the committed state to readers.
-    pub fn publish(&self, published: &KvReader) {
+    pub fn publish(&mut self, published: &KvReader) {
+        let puts = std::mem::take(&mut self.puts);
+        published
+            .puts
+            .fetch_add(puts, std::sync::atomic::Ordering::Relaxed);
         published.publish(&self.meta, &self.skipped, &self.resident);
     }
 

@@ -119,6 +119,7 @@ impl<'w, 'b> Writer<'w, 'b> {
                 .filter(|_| request.ignore_value)
                 .map_or(&request.value, |old| old.value),
         };
+        self.store.puts += 1;
         self.attach(&request.key, old.map_or(0, |old| old.lease), record.lease)?;
         let replaced = match (previous, old) {
             (Some(found), Some(old)) => Some(self.retire(&request.key, found, &old)),

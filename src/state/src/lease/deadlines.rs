@@ -141,10 +141,20 @@ impl Deadlines {
         self.leases.is_empty()
     }
 
-    /// `(deadline, id)` of each lease, as known to this member. Unsorted, so that the caller can sort outside the lock.
-    pub fn ends(&self) -> Vec<(u64, i64)> {
-        let ends = self.leases.iter();
-        ends.map(|(id, tracked)| (tracked.deadline, *id)).collect()
+    /// Each lease's id, after a key that orders it: on the leader its deadline and the index of its grant, elsewhere
+    /// nothing. Unsorted, so that the caller can sort outside the lock.
+    pub fn ends(&self, now: u64) -> Vec<(Option<(u64, u64)>, i64)> {
+        let end = |tracked: &TrackedLease| {
+            let deadline = match tracked.deadline {
+                NEVER => now + ttl_ms(&tracked.info),
+                deadline => deadline,
+            };
+            self.term.map(|_| (deadline, tracked.info.granted))
+        };
+        self.leases
+            .iter()
+            .map(|(id, tracked)| (end(tracked), *id))
+            .collect()
     }
 
     /// Leases with an id of at least `from`, ordered by id.

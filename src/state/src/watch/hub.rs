@@ -3,7 +3,7 @@
 use super::core::{Limits, ListRequest, StreamId, WatcherList};
 use super::dispatcher::Dispatcher;
 use super::metrics::WatchMetrics;
-use super::outbox::{End, Notice, Outbox};
+use super::outbox::{End, Meter, Notice, Outbox};
 use super::recent::RevisionBuffer;
 use super::run::Runner;
 use super::signals::Signals;
@@ -40,6 +40,7 @@ pub struct Parts {
 #[derive(Clone, Debug)]
 pub struct Hub {
     shared: Arc<Shared>,
+    meter: Option<Arc<dyn Meter>>,
 }
 
 #[derive(Debug)]
@@ -100,8 +101,16 @@ impl Hub {
             last_stream: AtomicU64::new(0),
         };
         let dispatcher = Dispatcher::new(parts, signals, metrics);
-        let shared = Arc::new(shared);
-        (Hub { shared }, dispatcher, commands_rx)
+        let (shared, meter) = (Arc::new(shared), None);
+        (Hub { shared, meter }, dispatcher, commands_rx)
+    }
+
+    /// The same hub, whose new streams charge their queued events to `meter`.
+    pub fn metered(&self, meter: Arc<dyn Meter>) -> Hub {
+        Hub {
+            shared: Arc::clone(&self.shared),
+            meter: Some(meter),
+        }
     }
 
     /// Metrics of all watches.
@@ -114,7 +123,8 @@ impl Hub {
         let stream = StreamId(self.shared.last_stream.fetch_add(1, Relaxed) + 1);
         let shared = &self.shared;
         let (metrics, signals) = (Arc::clone(&shared.metrics), Arc::clone(&shared.signals));
-        let outbox = Arc::new(Outbox::new(stream, &shared.tuning, metrics, signals));
+        let outbox = Outbox::new(stream, &shared.tuning, metrics, signals, self.meter.clone());
+        let outbox = Arc::new(outbox);
         let opening = Command::Open {
             stream,
             outbox: Arc::clone(&outbox),

@@ -135,6 +135,18 @@ impl Batch {
     }
 }
 
+/// A memory budget that the outboxes of many streams share.
+pub trait Meter: std::fmt::Debug + Send + Sync {
+    /// Whether more events may be queued.
+    fn has_room(&self) -> bool;
+    /// Ready once [`Meter::has_room`].
+    fn poll_room(&self, task: &mut Context<'_>) -> Poll<()>;
+    /// Charges `bytes`, unless there is no room for them.
+    fn try_charge(&self, bytes: usize) -> bool;
+    /// Returns bytes that were charged.
+    fn release(&self, bytes: usize);
+}
+
 /// The outbox of one stream.
 #[derive(Debug)]
 pub(super) struct Outbox {
@@ -143,6 +155,7 @@ pub(super) struct Outbox {
     bytes_max: usize,
     metrics: Arc<WatchMetrics>,
     signals: Arc<Signals>,
+    meter: Option<Arc<dyn Meter>>,
     inner: Mutex<Inner>,
 }
 
@@ -160,6 +173,16 @@ struct Inner {
     is_abandoned: bool,
 }
 
+impl Inner {
+    fn overflow(&mut self) {
+        self.is_overfull = true;
+        // A stream that waits on an empty outbox must wait for the meter instead.
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}
+
 /// The outbox has no room for the batch.
 #[derive(Debug)]
 pub(super) struct Full;
@@ -170,6 +193,7 @@ impl Outbox {
         tuning: &Tuning,
         metrics: Arc<WatchMetrics>,
         signals: Arc<Signals>,
+        meter: Option<Arc<dyn Meter>>,
     ) -> Outbox {
         Outbox {
             stream,
@@ -177,14 +201,19 @@ impl Outbox {
             bytes_max: tuning.outbox_bytes_max,
             metrics,
             signals,
+            meter,
             inner: Mutex::default(),
         }
     }
 
-    /// Queues a batch. If there is no room, the hub is signalled once there is. An empty outbox accepts any batch.
+    /// Queues a batch. If there is no room, the hub is signalled once there is. An empty outbox accepts a batch of any
+    /// size while its meter has room.
     pub(super) fn push(&self, batch: Batch) -> Result<(), Full> {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
+        if inner.is_abandoned || inner.end.is_some() {
+            return Ok(());
+        }
         let shared = match inner.notices.back_mut() {
             Some(Notice::Events(last)) if last.revisions.is_same(&batch.revisions) => {
                 Some(&mut last.bytes)
@@ -196,8 +225,11 @@ impl Outbox {
             .bytes
             .saturating_sub(shared.as_deref().copied().unwrap_or(0));
         let is_too_much = more > 0 && inner.bytes.saturating_add(more) > self.bytes_max;
-        if inner.batches > 0 && (inner.batches >= self.batches_max || is_too_much) {
-            inner.is_overfull = true;
+        let is_refused = |meter: &Arc<dyn Meter>| more > 0 && !meter.try_charge(more);
+        if (inner.batches > 0 && (inner.batches >= self.batches_max || is_too_much))
+            || self.meter.as_ref().is_some_and(is_refused)
+        {
+            inner.overflow();
             return Err(Full);
         }
         if let Some(shared) = shared {
@@ -229,8 +261,12 @@ impl Outbox {
     /// Whether a typical batch would fit. If not, the hub is signalled once there is room.
     pub(super) fn has_room(&self) -> bool {
         let mut inner = self.inner.lock();
-        let is_full = inner.batches >= self.batches_max || inner.bytes >= self.bytes_max;
-        inner.is_overfull |= is_full;
+        let is_full = inner.batches >= self.batches_max
+            || inner.bytes >= self.bytes_max
+            || self.meter.as_ref().is_some_and(|meter| !meter.has_room());
+        if is_full {
+            inner.overflow();
+        }
         !is_full
     }
 
@@ -273,6 +309,11 @@ impl Outbox {
             if let Some(end) = inner.end {
                 return Poll::Ready(Err(end));
             }
+            let mut has_room = |meter: &Arc<dyn Meter>| meter.poll_room(task).is_ready();
+            if inner.is_overfull && self.meter.as_ref().is_none_or(&mut has_room) {
+                inner.is_overfull = false;
+                self.signals.signal_room(self.stream);
+            }
             let is_known = |known: &Waker| known.will_wake(task.waker());
             if !inner.waker.as_ref().is_some_and(is_known) {
                 inner.waker = Some(task.waker().clone());
@@ -283,6 +324,7 @@ impl Outbox {
         if let Notice::Events(batch) = &notice {
             inner.batches -= 1;
             inner.bytes -= batch.bytes;
+            self.release(batch.bytes);
             if inner.is_overfull
                 && inner.batches <= self.batches_max / 2
                 && inner.bytes <= self.bytes_max / 2
@@ -306,7 +348,14 @@ impl Outbox {
     fn clear(&self, inner: &mut Inner) {
         decrement(&self.metrics.pending, inner.notices.len() as u64);
         inner.notices.clear();
+        self.release(inner.bytes);
         (inner.batches, inner.bytes) = (0, 0);
+    }
+
+    fn release(&self, bytes: usize) {
+        if let Some(meter) = &self.meter {
+            meter.release(bytes);
+        }
     }
 
     /// Adds delivered events to the metrics.

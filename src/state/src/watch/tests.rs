@@ -46,7 +46,13 @@ fn open(dispatcher: &mut Dispatcher, stream: u64, outbox_batches_max: usize) {
         outbox_batches_max,
         ..Tuning::default()
     };
-    let outbox = Arc::new(Outbox::new(stream, &tuning, Arc::default(), Arc::default()));
+    let outbox = Arc::new(Outbox::new(
+        stream,
+        &tuning,
+        Arc::default(),
+        Arc::default(),
+        None,
+    ));
     let opening = Command::Open {
         stream,
         outbox,
@@ -89,7 +95,7 @@ fn parked_watchers_do_not_starve_catch_up() {
 #[test]
 fn shared_revisions_are_charged_once() {
     let tuning = Tuning::default();
-    let outbox = Outbox::new(StreamId(1), &tuning, Arc::default(), Arc::default());
+    let outbox = Outbox::new(StreamId(1), &tuning, Arc::default(), Arc::default(), None);
     let batch = |revisions: &Revisions| Batch {
         watch_id: 1,
         revision: 1,

@@ -143,11 +143,7 @@ impl Election for Grpc<ConcurrencyService> {
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Observed>, Status> {
         let (call, request) = Call::etcd(&self.frontend, Rpc::Observe, request)?;
-        Ok(Response::new(observe::open(
-            Arc::clone(&self.service),
-            call,
-            request.name,
-        )))
+        Ok(observe::open(Arc::clone(&self.service), call, request.name))
     }
 
     async fn resign(

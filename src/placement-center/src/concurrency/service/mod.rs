@@ -16,6 +16,7 @@ pub(super) use error::QueueError;
 use crate::error::{Outcome, ServiceError};
 use crate::kv::service::KvService;
 use crate::lease::service::LeaseService;
+use crate::memory::Account;
 use crate::raft::Deadline;
 use crate::raft::Raft;
 use bytes::Bytes;
@@ -244,7 +245,8 @@ impl ConcurrencyService {
             no_put: true,
             ..Spec::new(Keys::One(key), revision + 1)
         };
-        self.watches.watch(spec).await.map_err(watch_failure)
+        let watches = Account::watches(&self.watches);
+        watches.watch(spec).await.map_err(watch_failure)
     }
 
     /// Renews a lease for as long as this is polled.

@@ -1,6 +1,10 @@
 //! Warnings about settings that are valid but probably mistaken.
 
 use super::{Effective, spelling};
+use std::time::Duration;
+
+/// A shorter period is probably a number of hours or seconds.
+const COMPACTION_PERIOD_USUAL_MIN: Duration = Duration::from_secs(10);
 
 impl Effective {
     /// One message for each such setting. The log, `--check-config` and `doctor` show them.
@@ -33,6 +37,19 @@ impl Effective {
                     path.display()
                 ));
             }
+        }
+        let period = node.storage.auto_compaction_period;
+        if !period.is_zero() && period < COMPACTION_PERIOD_USUAL_MIN {
+            warnings.push(format!(
+                "storage.auto_compaction_period_ms keeps only {period:?} of history, too little to resume a watch: \
+                 the unit is milliseconds, and etcd's retention of 1 is 3600000"
+            ));
+        }
+        if !self.etcd_variables.is_empty() {
+            let variables = &self.etcd_variables;
+            warnings.push(format!(
+                "etcd's variables are ignored. The equivalents are:{variables}"
+            ));
         }
         warnings
     }

@@ -4,15 +4,16 @@
 
 use crate::error::ServiceError;
 use crate::kv::service::KvService;
+use crate::memory::Account;
 use crate::raft::Deadline;
 use crate::server::grpc::call::Call;
+use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::{BufMut, Bytes, BytesMut};
-use futures::stream::{self, Stream};
+use futures::stream;
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader};
 use state::auth::AccessRequest;
 use state::kv::{self, PageRequest};
-use std::pin::Pin;
 use std::sync::Arc;
 use storage::View;
 use tonic::{Code, Response, Status};
@@ -24,7 +25,7 @@ const CHUNK_KEYS_MAX: usize = 1000;
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
 /// The response stream of `RangeStream`.
-pub type ChunkStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
+pub type ChunkStream = Streamed<RangeStreamResponse>;
 
 /// The state of a stream between chunks.
 struct Cursor {
@@ -34,16 +35,17 @@ struct Cursor {
     /// What remains of the client's limit; `None` if it set none.
     keys_left: Option<usize>,
     header: ResponseHeader,
+    /// Keys sent so far.
     count: i64,
 }
 
-/// Checks the request, chooses its revision and counts its keys; the stream reads the rest chunk by chunk.
+/// Checks the request and chooses its revision; the stream reads the keys chunk by chunk.
 pub(super) async fn open(
     service: Arc<KvService>,
     mut call: Call,
     request: RangeRequest,
 ) -> Result<Response<ChunkStream>, Status> {
-    let first = match count(&service, &request, call.deadline()).await {
+    let first = match begin(&service, &request, call.deadline()).await {
         Ok(counted) => counted,
         Err(failure) => return call.finish_etcd(Err(failure)),
     };
@@ -53,13 +55,14 @@ pub(super) async fn open(
     if request.count_only {
         call.end(Code::Ok);
         let only = chunk(Vec::new(), Some((header, false, first.count)));
-        return Ok(Response::new(Box::pin(stream::iter([Ok(only)]))));
+        return Ok(streamed(stream::iter([Ok(only)])));
     }
     let revision = if request.revision > 0 {
         request.revision
     } else {
         header.revision
     };
+    let bytes_max = service.raft.limits.stream_bytes(CHUNK_BYTES_MAX);
     let cursor = Cursor {
         service,
         call,
@@ -68,20 +71,20 @@ pub(super) async fn open(
             range_end: request.range_end,
             revision,
             keys_max: CHUNK_KEYS_MAX,
-            bytes_max: CHUNK_BYTES_MAX,
+            bytes_max,
             keys_only: request.keys_only,
         },
         keys_left: usize::try_from(request.limit)
             .ok()
             .filter(|limit| *limit > 0),
         header,
-        count: first.count,
+        count: 0,
     };
-    Ok(Response::new(Box::pin(stream::unfold(Some(cursor), next))))
+    Ok(streamed(Box::pin(stream::unfold(Some(cursor), next))))
 }
 
-/// Validates the request and counts its keys, which also checks that the revision is readable.
-async fn count(
+/// Validates the request and checks that its revision is readable. Counts the keys only if that is all it asks for.
+async fn begin(
     service: &Arc<KvService>,
     request: &RangeRequest,
     deadline: Deadline,
@@ -100,11 +103,16 @@ async fn count(
             "a range stream supports only key order and no revision filters",
         ));
     }
-    let counting = RangeRequest {
+    let mut counting = RangeRequest {
         count_only: true,
         limit: 0,
         ..request.clone()
     };
+    if !request.count_only {
+        let range = AccessRequest::Range(&request.key, &request.range_end);
+        service.raft.authorize(range)?;
+        counting.range_end.clear();
+    }
     service.range(counting, deadline).await
 }
 
@@ -142,14 +150,28 @@ impl Cursor {
             .claim(AccessRequest::Range(&page.key, &page.range_end));
         let reader = Arc::clone(&service.raft.published.kv);
         let reading = move |view: &View| reader.page(view, &page);
-        let page = service.raft.read(claim, true, deadline, reading).await?;
+        let page = service.raft.read(claim, deadline, reading).await?;
         if let Some(left) = &mut self.keys_left {
             *left -= page.kvs.len().min(*left);
         }
         let limit_reached = self.keys_left == Some(0);
-        if let Some(last) = page.kvs.last().filter(|_| page.more && !limit_reached) {
+        self.count += page.kvs.len() as i64;
+        if let Some(last) = page.kvs.last().filter(|_| page.more) {
             self.page.key = successor(&last.key);
-            return Ok((chunk(page.kvs, None), false));
+            if !limit_reached {
+                return Ok((chunk(page.kvs, None), false));
+            }
+            let rest = RangeRequest {
+                key: self.page.key.clone(),
+                range_end: self.page.range_end.clone(),
+                revision: self.page.revision,
+                count_only: true,
+                serializable: true,
+                ..RangeRequest::default()
+            };
+            // The chunk is held meanwhile.
+            let _charge = Account::current().map(|account| account.hold(CHUNK_BYTES_MAX));
+            self.count += service.range(rest, deadline).await?.count;
         }
         Ok((
             chunk(page.kvs, Some((self.header, page.more, self.count))),

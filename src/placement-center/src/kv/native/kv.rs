@@ -9,13 +9,15 @@ use crate::raft::Deadline;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
+use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::Bytes;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 use protocol::placement::internal::v1::Fence;
 use protocol::placement::v1::kv_service_server::KvService as Service;
 use protocol::placement::v1::{
     DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
-    ListPrefixRequest, ListPrefixResponse, PipelineRequest, SetRequest, SetResponse,
+    ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
+    SetResponse,
 };
 use state::auth::AccessRequest;
 use state::machine::Reply;
@@ -30,7 +32,11 @@ impl KvService {
         request: ListPrefixRequest,
         deadline: Deadline,
     ) -> Result<ListPrefixResponse, ServiceError> {
-        let (page, serializable) = translate::list_page(request)?;
+        let (mut page, serializable) = translate::list_page(request)?;
+        // A page is read without a reservation, and is several times larger as JSON.
+        page.bytes_max = page
+            .bytes_max
+            .min(self.raft.memory.unreserved_bytes_max() / 4);
         if !serializable {
             self.raft.read_barrier(deadline).await?;
         }
@@ -39,7 +45,7 @@ impl KvService {
             .claim(AccessRequest::Range(&page.key, &page.range_end));
         let reader = Arc::clone(&self.raft.published.kv);
         let reading = move |view: &View| reader.page(view, &page);
-        let page = self.raft.read(claim, true, deadline, reading).await?;
+        let page = self.raft.read(claim, deadline, reading).await?;
         Ok(ListPrefixResponse {
             // Later pages are pinned to this, so report the revision read and not the latest.
             revision: page.read_at,
@@ -121,7 +127,7 @@ fn fenced(command: Bytes, fence: Option<Fence>) -> Bytes {
 
 #[tonic::async_trait]
 impl Service for Grpc<KvService> {
-    type PipelineStream = Pipeline;
+    type PipelineStream = Streamed<PipelineResponse>;
 
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
         let fence = fence::fence(request.metadata().as_ref());
@@ -181,9 +187,9 @@ impl Service for Grpc<KvService> {
     async fn pipeline(
         &self,
         request: Request<Streaming<PipelineRequest>>,
-    ) -> Result<Response<Pipeline>, Status> {
+    ) -> Result<Response<Self::PipelineStream>, Status> {
         let (call, requests) = Call::native(&self.frontend, Rpc::Pipeline, request)?;
-        Ok(Response::new(Pipeline::new(
+        Ok(streamed(Pipeline::new(
             Arc::clone(&self.raft),
             call,
             requests,

@@ -47,7 +47,7 @@ impl Leases {
         &self.published
     }
 
-    fn now_ms(&self) -> u64 {
+    pub(super) fn now_ms(&self) -> u64 {
         millis(self.started.elapsed())
     }
 

@@ -163,6 +163,7 @@ impl Server {
             ClientAcceptor::default(),
             router,
             Bounds::with_connections(16),
+            Arc::clone(&node.raft.memory),
             CancellationToken::new(),
         ));
         Server {

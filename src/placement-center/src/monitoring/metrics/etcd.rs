@@ -4,9 +4,10 @@
 use super::grpc::latency;
 use crate::metrics::count;
 use crate::metrics::text::{Kind, Page};
+use crate::raft::peers::Requester;
 use crate::server::etcd::ETCD_API_VERSION;
 use crate::server::grpc::metrics::Metrics;
-use replica::peer::{LinkState, LinkStatus};
+use replica::peer::{LinkState, LinkStatus, Traffic};
 
 /// Writes them for the member `node_id`.
 pub fn etcd(page: &mut Page, node_id: u64, metrics: &Metrics, links: &[LinkStatus]) {
@@ -47,4 +48,28 @@ pub fn etcd(page: &mut Page, node_id: u64, metrics: &Metrics, links: &[LinkStatu
             page.histogram(name, &[("To", &id(link))], &latency(&probes));
         }
     }
+}
+
+/// Writes the bytes exchanged with each member.
+pub fn peer_traffic(page: &mut Page, peers: &Requester, links: &[LinkStatus]) {
+    let mut write = |name, help, label, bytes: fn(&Traffic) -> u64| {
+        page.family(Kind::Counter, name, help);
+        for (transport, link) in links.iter().filter_map(|it| Some((peers.transport()?, it))) {
+            let id = format!("{:x}", link.node_id);
+            page.sample(
+                name,
+                &[(label, &id)],
+                bytes(&transport.traffic(link.node_id)),
+            );
+        }
+    };
+    let name = "etcd_network_peer_sent_bytes_total";
+    write(name, "Payload bytes sent to a member.", "To", Traffic::sent);
+    let name = "etcd_network_peer_received_bytes_total";
+    write(
+        name,
+        "Payload bytes received from a member.",
+        "From",
+        Traffic::received,
+    );
 }

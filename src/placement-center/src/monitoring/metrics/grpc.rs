@@ -3,7 +3,7 @@
 use crate::metrics::count;
 use crate::metrics::text::{Kind, Observed, Page};
 use crate::server::grpc::metrics::{LATENCY_BOUNDS_MICROS, Metrics, RpcMetrics};
-use crate::server::grpc::rpc::Rpc;
+use crate::server::grpc::rpc::{self, Rpc};
 use tonic::Code;
 
 const MICROS_PER_SECOND: f64 = 1e6;
@@ -29,6 +29,17 @@ const CODES: &[(Code, &str)] = &[
     (Code::Unauthenticated, "Unauthenticated"),
 ];
 
+/// The codes that etcd's dashboard and alerts count as failures.
+const FAILURES: [Code; 7] = [
+    Code::Unknown,
+    Code::FailedPrecondition,
+    Code::ResourceExhausted,
+    Code::Internal,
+    Code::Unavailable,
+    Code::DataLoss,
+    Code::DeadlineExceeded,
+];
+
 /// Writes the per-RPC counters and latencies.
 pub fn rpcs(page: &mut Page, metrics: &Metrics) {
     let labels = Rpc::ALL.map(|rpc| (rpc, rpc.service(), rpc.method(), rpc.type_label()));
@@ -37,8 +48,9 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
     for (rpc, service, method, kind) in &labels {
         for (code, code_name) in CODES {
             let count = metrics.rpc(*rpc).handled(*code);
-            // OK is always present, so that a rate can be computed from the first scrape.
-            if count > 0 || *code == Code::Ok {
+            // A series must exist before its first increase, or a rate misses that. All of them would be too many.
+            let is_in_use = *rpc == Rpc::Range || metrics.rpc(*rpc).started() > 0;
+            if count > 0 || *code == Code::Ok || (is_in_use && FAILURES.contains(code)) {
                 let labels = [
                     ("grpc_code", *code_name),
                     ("grpc_method", method),
@@ -66,6 +78,11 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
         if rpc_metrics.started() == 0 {
             continue;
         }
+        // etcd's alert for slow requests selects the unary ones, and a wait for a lock is not slowness.
+        let kind = match rpc.kind() {
+            rpc::Kind::Waiting => "waiting",
+            _ => kind,
+        };
         let labels = [
             ("grpc_method", *method),
             ("grpc_service", service),

@@ -12,13 +12,15 @@ use crate::lease::metrics::leases;
 use crate::members::metrics::snapshots::snapshots;
 use crate::members::metrics::{links, members, peers};
 use crate::members::progress;
+use crate::memory::Budget;
+use crate::metrics::count;
 use crate::metrics::text::{CONTENT_TYPE, Kind, Page};
 use crate::placement::metrics::brokers;
 use crate::registry::metrics::registry;
 use crate::server::http::reference::{Api, about};
 use axum::extract::State;
 use axum::response::IntoResponse;
-use etcd::etcd;
+use etcd::{etcd, peer_traffic};
 use group::{group, syncs};
 use grpc::{grpc_listener, rpcs};
 use http::header;
@@ -58,6 +60,9 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
         &parts.frontend.metrics,
         &connections,
     );
+    peer_traffic(&mut page, &shared.raft.peers, &connections);
+    crate::watch::metrics::watches(&mut page, parts.watches.metrics());
+    client_memory(&mut page, &shared.raft.memory);
     snapshots(
         &mut page,
         &status,
@@ -83,6 +88,20 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], page.finish())
 }
 
+fn client_memory(page: &mut Page, budget: &Budget) {
+    let name = "placement_client_memory_bytes";
+    let help = "Memory held for the requests, responses and watch buffers of clients.";
+    page.gauge(name, help, budget.used());
+    let name = "placement_client_memory_limit_bytes";
+    page.gauge(name, "The budget for that memory.", budget.limit());
+    let name = "placement_client_memory_refusals_total";
+    let help = "Requests refused because the budget was used up.";
+    page.counter(name, help, count(&budget.refusals));
+    let name = "placement_client_memory_evictions_total";
+    let help = "Requests and streams of slow clients that were ended to free their memory.";
+    page.counter(name, help, count(&budget.evictions));
+}
+
 fn requests(page: &mut Page, shared: &Shared) {
     let counters = &shared.limits.counters;
     let name = "placement_http_requests_total";
@@ -98,6 +117,12 @@ fn requests(page: &mut Page, shared: &Shared) {
     let name = "placement_http_panics_total";
     let help = "HTTP handlers that panicked.";
     page.counter(name, help, counters.panics());
+    let name = "placement_log_lines_lost_total";
+    let help = "Log lines that could not be written, by appender.";
+    page.family(Kind::Counter, name, help);
+    for (appender, lost) in shared.service.log_level.lines_lost() {
+        page.sample(name, &[("appender", appender)], lost);
+    }
     let name = "placement_build_info";
     let help = "Always 1; the label holds the version.";
     page.family(Kind::Gauge, name, help);

@@ -33,6 +33,18 @@ pub fn tls(page: &mut Page, tls: &Tls) {
     for (ports, validity) in tls.validities() {
         page.sample(name, &[("ports", ports)], validity.until);
     }
+    let name = "placement_tls_ca_expiry_timestamp_seconds";
+    let help = "Expiry time of each CA and intermediate certificate, by the ports that use it.";
+    page.family(Kind::Gauge, name, help);
+    for (ports, validity) in tls.validities() {
+        for (subject, issuer) in &validity.issuers {
+            page.sample(
+                name,
+                &[("ports", ports), ("subject", subject)],
+                issuer.until,
+            );
+        }
+    }
     let name = "placement_tls_revocation_list_update_timestamp_seconds";
     let help = "Earliest next-update time of the revocation lists, by the ports that use them.";
     page.family(Kind::Gauge, name, help);

@@ -45,13 +45,13 @@ async fn healthy_member_passes_all_probes() {
     }
     assert_eq!(
         node.get("/livez?verbose").await.text(),
-        "[+]serializable_read ok\nlivez check passed\n"
+        "[+]serializable_read ok\n[+]not_stuck ok\nlivez check passed\n"
     );
     let excluded = node
         .get("/readyz?verbose&exclude=linearizable_read")
         .await
         .text();
-    let expected = "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read excluded: ok\n[+]non_learner ok\nreadyz check passed\n";
+    let expected = "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read excluded: ok\n[+]non_learner ok\n[+]progress ok\n[+]peer_links ok\nreadyz check passed\n";
     assert_eq!(excluded, expected);
     let unknown = node.get("/readyz/nothing").await;
     assert_eq!(

@@ -9,9 +9,9 @@ use super::service::{audit, heartbeats, names};
 use crate::auth::presented::presented_user;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
-use crate::server::grpc::feed::Feed;
 use crate::server::grpc::native::native_service;
 use crate::server::grpc::rpc::Rpc;
+use crate::server::grpc::streaming::Streamed;
 use protocol::Encoded;
 use protocol::placement::v1::placement_service_server::PlacementService as Service;
 use protocol::placement::v1::*;
@@ -22,7 +22,7 @@ use watch::WatchOptions;
 native_service! {
     impl Service for Grpc<PlacementService> {
         type HeartbeatStream = Heartbeats;
-        type WatchClusterStream = Feed<Encoded>;
+        type WatchClusterStream = Streamed<Encoded>;
 
         async fn heartbeat(
             &self,
@@ -36,7 +36,7 @@ native_service! {
         async fn watch_cluster(
             &self,
             request: Request<WatchClusterRequest>,
-        ) -> Result<Response<Feed<Encoded>>, Status> {
+        ) -> Result<Response<Streamed<Encoded>>, Status> {
             let (call, request) = Call::native(&self.frontend, Rpc::WatchCluster, request)?;
             let service = Arc::clone(&self.service);
             let found = service.cluster(request.cluster, call.deadline()).await;
@@ -49,7 +49,7 @@ native_service! {
                         after: request.after_revision,
                         only: names::any_node(request.only_node),
                     };
-                    Ok(Response::new(watch::watch(service, call, options)))
+                    Ok(watch::watch(service, call, options))
                 }
                 Err(failure) => call.finish_native(Err(failure)),
             }

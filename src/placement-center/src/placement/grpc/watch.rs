@@ -9,7 +9,8 @@ mod response;
 use crate::placement::service::PlacementService;
 use crate::placement::service::translate;
 use crate::server::grpc::call::Call;
-use crate::server::grpc::feed::{Feed, Source, feed};
+use crate::server::grpc::feed::{Source, feed};
+use crate::server::grpc::streaming::Streamed;
 use protocol::Encoded;
 use protocol::placement::v1::change::Change;
 use response::ResponseBuilder;
@@ -78,7 +79,7 @@ pub(super) fn watch(
     service: Arc<PlacementService>,
     call: Call,
     options: WatchOptions,
-) -> Feed<Encoded> {
+) -> tonic::Response<Streamed<Encoded>> {
     let revisions = service.placement().subscribe();
     let mut watcher = Watcher {
         service: Arc::clone(&service),

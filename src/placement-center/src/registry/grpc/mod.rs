@@ -10,9 +10,9 @@ use crate::audit::Line;
 use crate::raft::Deadline;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
-use crate::server::grpc::feed::Feed;
 use crate::server::grpc::native::native_service;
 use crate::server::grpc::rpc::Rpc;
+use crate::server::grpc::streaming::Streamed;
 use protocol::placement::v1::coordination_service_server::CoordinationService as Service;
 use protocol::placement::v1::*;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 
 native_service! {
     impl Service for Grpc<RegistryService> {
-        type WatchRegistryStream = Feed<WatchRegistryResponse>;
+        type WatchRegistryStream = Streamed<WatchRegistryResponse>;
 
         async fn acquire(
             &self,
@@ -46,7 +46,7 @@ native_service! {
         async fn watch_registry(
             &self,
             request: Request<WatchRegistryRequest>,
-        ) -> Result<Response<Feed<WatchRegistryResponse>>, Status> {
+        ) -> Result<Response<Streamed<WatchRegistryResponse>>, Status> {
             let (call, request) = Call::native(&self.frontend, Rpc::WatchRegistry, request)?;
             let service = Arc::clone(&self.service);
             let ready = async {
@@ -62,8 +62,7 @@ native_service! {
             match ready.await {
                 Ok((cluster, filter)) => {
                     let after = request.after_revision;
-                    let watching = watch::watch(Arc::clone(&service), call, cluster, filter, after);
-                    Ok(Response::new(watching))
+                    Ok(watch::watch(Arc::clone(&service), call, cluster, filter, after))
                 }
                 Err(failure) => call.finish_native(Err(failure)),
             }

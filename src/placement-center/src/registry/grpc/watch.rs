@@ -7,7 +7,8 @@ use crate::registry::service::RegistryService;
 use crate::registry::service::filter::Filter;
 use crate::registry::service::translate;
 use crate::server::grpc::call::Call;
-use crate::server::grpc::feed::{Feed, Source, feed};
+use crate::server::grpc::feed::{Source, feed};
+use crate::server::grpc::streaming::Streamed;
 use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::entity::ClusterId;
 use state::registry::{Follower, Part, Payload};
@@ -34,7 +35,7 @@ pub(super) fn watch(
     cluster: ClusterId,
     filter: Filter,
     after: u64,
-) -> Feed<WatchRegistryResponse> {
+) -> tonic::Response<Streamed<WatchRegistryResponse>> {
     let watcher = Watcher {
         revisions: service.coordination().subscribe(),
         service: Arc::clone(&service),

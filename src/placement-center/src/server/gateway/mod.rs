@@ -24,7 +24,6 @@ use super::grpc::LOG_TARGET;
 use super::grpc::dispatch::Dispatch;
 use crate::raft::Deadline;
 use axum::Router;
-use body::{BodyBudget, BufferedBody};
 use bytes::{Bytes, BytesMut};
 use error::{ErrorResponse, json_response};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -61,14 +60,12 @@ pub enum GatewayError {
 pub(super) struct Gateway {
     frontend: Arc<Frontend>,
     routes: Arc<Routes>,
-    budget: BodyBudget,
     pages: Router,
 }
 
 impl Gateway {
     pub(super) fn new(frontend: Arc<Frontend>, pages: Router) -> Result<Gateway, GatewayError> {
         Ok(Gateway {
-            budget: BodyBudget::new(&frontend.raft.limits),
             frontend,
             routes: Arc::new(Routes::new()?),
             pages,
@@ -136,10 +133,9 @@ impl Gateway {
         }
         let headers = headers::metadata(&head.headers);
         let deadline = Deadline::of_headers(&headers, self.frontend.raft.limits.request_timeout);
-        let buffered = self
-            .budget
-            .take(body, deadline, &self.frontend.raft.abort)
-            .await?;
+        // The largest message in base64, plus room for field names and whitespace.
+        let bytes_max = 2 * self.frontend.raft.limits.message_bytes_max();
+        let buffered = body::read(body, bytes_max, deadline, &self.frontend.raft.abort).await?;
         let mut call = Request::new(encode_request(buffered, &route.messages).await?);
         *call.uri_mut() = route.rpc.clone().into();
         *call.method_mut() = Method::POST;
@@ -170,20 +166,17 @@ fn is_page(path: &str) -> bool {
 }
 
 /// Converts a JSON body into a gRPC request body.
-async fn encode_request(
-    buffered: BufferedBody,
-    messages: &Messages,
-) -> Result<Body, ErrorResponse> {
+async fn encode_request(buffered: Bytes, messages: &Messages) -> Result<Body, ErrorResponse> {
     let (input, is_client_streaming) = (messages.input.clone(), messages.is_client_streaming);
-    let length = buffered.bytes.len();
+    let length = buffered.len();
     let encode = move || {
         let mut framed = BytesMut::new();
         if is_client_streaming {
-            for message in message::read_all(&buffered.bytes, &input) {
+            for message in message::read_all(&buffered, &input) {
                 frame(&message?, &mut framed);
             }
         } else {
-            frame(&message::read_one(&buffered.bytes, &input)?, &mut framed);
+            frame(&message::read_one(&buffered, &input)?, &mut framed);
         }
         Ok(framed.freeze())
     };

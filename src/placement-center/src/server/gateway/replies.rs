@@ -1,5 +1,6 @@
 //! gRPC framing for the gateway's in-process calls.
 
+use crate::memory::Account;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, Response};
 use http_body_util::BodyExt;
@@ -57,7 +58,12 @@ impl Replies {
             match self.body.frame().await {
                 Some(Ok(frame)) => match frame.into_data() {
                     // Services send whole messages, so large ones need no copy.
-                    Ok(data) if self.received.is_empty() => self.received = data,
+                    Ok(data) if self.received.is_empty() => {
+                        self.received = match Account::current() {
+                            Some(account) => account.hold(data.len()).attach(data),
+                            None => data,
+                        };
+                    }
                     Ok(data) => self.received = [&self.received[..], &data[..]].concat().into(),
                     Err(frame) => {
                         if let Ok(trailers) = frame.into_trailers() {

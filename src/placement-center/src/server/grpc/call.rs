@@ -3,6 +3,7 @@
 use super::rpc::Rpc;
 use crate::error::ServiceError;
 use crate::error::{LEADER_ADDRESS_METADATA, LEADER_METADATA};
+use crate::memory::Account;
 use crate::raft::Deadline;
 use crate::server::Frontend;
 use http::HeaderName;
@@ -68,6 +69,11 @@ impl Call {
     /// Authorizes the caller again: it was admitted when the headers arrived, possibly long before the message.
     fn begin<T>(frontend: &Arc<Frontend>, rpc: Rpc, request: &Request<T>) -> Result<Call, Status> {
         frontend.metrics.rpc(rpc).begin();
+        if rpc.keeps_alive()
+            && let Some(account) = Account::current()
+        {
+            account.exempt();
+        }
         let deadline =
             Deadline::of_request(request.metadata(), frontend.raft.limits.request_timeout);
         let call = Call {

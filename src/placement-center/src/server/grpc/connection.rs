@@ -44,8 +44,10 @@ const HEADERS_MAX: usize = 64;
 pub(super) const WRITE_TIME: Duration = Duration::from_secs(30);
 
 /// Flow-control window per stream: half the maximum message size, so that a 1.5 MiB message needs only one round of
-/// window updates.
-const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
+/// window updates. It is buffered before the request is charged to the memory budget.
+const STREAM_WINDOW_BYTES: usize = 1024 * 1024;
+/// The window that a client may use before it has seen the server's settings.
+const STREAM_WINDOW_BYTES_MIN: usize = 64 * 1024;
 /// Flow-control window per connection. h2 also derives from it how many small unread DATA frames it tolerates (one per
 /// 512 bytes) before it closes the connection. A stream window full of lease renewals must fit.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
@@ -75,6 +77,8 @@ const LINGER_BYTES: usize = 16 * 1024;
 
 /// Builds a server for both HTTP versions on one port; the preface identifies HTTP/2.
 pub(super) fn builder(frontend: &Frontend, requests: &RequestExecutor) -> Builder<RequestExecutor> {
+    let limits = &frontend.raft.limits;
+    let stream_bytes = |usual| limits.stream_bytes(usual).max(STREAM_WINDOW_BYTES_MIN);
     let mut builder = Builder::new(requests.clone());
     builder
         .http1()
@@ -87,12 +91,12 @@ pub(super) fn builder(frontend: &Frontend, requests: &RequestExecutor) -> Builde
         .timer(TokioTimer::new())
         // gRPC clients do not need it, and it would be encoded again for every response.
         .auto_date_header(false)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_stream_window_size(stream_bytes(STREAM_WINDOW_BYTES) as u32)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(streams::stream_limit(&frontend.raft.limits))
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(HEADERS_BYTES_MAX)
-        .max_send_buf_size(SEND_BUFFER_BYTES_MAX)
+        .max_send_buf_size(stream_bytes(SEND_BUFFER_BYTES_MAX))
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
         .max_local_error_reset_streams(ERROR_RESETS_MAX)
         .keep_alive_interval(frontend.raft.limits.keepalive)

@@ -11,8 +11,10 @@ use super::health::HealthService;
 use super::metrics::Metrics;
 use super::rpc::Rpc;
 use super::rpc::{self, Kind};
+use super::streaming;
 use super::unary::has_fast_path;
 use crate::error::ServiceError;
+use crate::memory::{Account, Delivery, RequestBody, Responding, ResponseBody};
 use crate::raft::Client;
 use crate::raft::Deadline;
 use crate::raft::Raft;
@@ -126,7 +128,7 @@ impl Dispatch {
             .prepare();
         let gateway = Gateway::new(Arc::clone(&frontend), pages).map_err(ServicesError::Gateway)?;
         Ok(Dispatch {
-            streams: Arc::new(Streams::new(&frontend.raft.limits)),
+            streams: Arc::new(Streams::new(&frontend.raft.limits, &frontend.raft.memory)),
             frontend,
             services: Arc::new(services),
             gateway,
@@ -188,11 +190,8 @@ impl Dispatch {
 
     /// Waits for a free slot on the connection, then handles the gRPC request.
     async fn queued(self, request: Request<Body>) -> Response<Body> {
-        let (started, uri) = (Instant::now(), request.uri().clone());
-        match self.streams.slots.wait(request).await {
-            Ok((_slot, request)) => self.grpc(request).await,
-            Err(failure) => reject(&self.frontend, uri.path(), started, failure),
-        }
+        let (_slot, request) = self.streams.slots.wait(request).await;
+        self.grpc(request).await
     }
 
     /// Handles a non-gRPC request. The services catch their own panics; this catches those of the gateway.
@@ -224,37 +223,49 @@ fn reflection<'a>() -> tonic_reflection::server::Builder<'a> {
 }
 
 impl hyper::service::Service<Request<Incoming>> for Dispatch {
-    type Response = Response<Body>;
+    type Response = Response<ResponseBody>;
     type Error = Infallible;
     type Future = ResponseFuture;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         self.streams.mark_used();
-        let request = request.map(Body::new);
-        let (handler, slot) = if !is_grpc(&request) {
+        let account = Account::open(&self.streams.memory);
+        let kind = is_grpc(&request).then(|| rpc::kind(request.uri().path()));
+        let request = request.map(|body| match kind {
+            // Its messages are not held until the response begins.
+            Some(Kind::BidiStream) => Body::new(body),
+            _ => Body::new(RequestBody::new(body, &account)),
+        });
+        let (handler, slot) = if kind.is_none() {
             (in_own_task(self.plain(request)), None)
-        } else if !Slots::are_needed_by(request.uri().path()) {
+        } else if !kind.is_some_and(Slots::are_needed_by) {
             (self.grpc(request), None)
         } else if let Some(slot) = self.streams.slots.try_take() {
             (self.grpc(request), Some(slot))
         } else {
             (in_own_task(Box::pin(self.clone().queued(request))), None)
         };
+        let delivery = match kind {
+            None => Delivery::Http,
+            Some(Kind::ServerStream | Kind::BidiStream) => Delivery::GrpcStream,
+            Some(Kind::Unary | Kind::Query | Kind::Waiting) => Delivery::GrpcUnary,
+        };
+        let handler = Responding::new(handler, account, delivery);
         ResponseFuture { handler, slot }
     }
 }
 
 /// A request until the head of its response is ready.
 pub(crate) struct ResponseFuture {
-    handler: BoxedResponse,
+    handler: Responding<BoxedResponse>,
     slot: Option<Slot>,
 }
 
 impl Future for ResponseFuture {
-    type Output = Result<Response<Body>, Infallible>;
+    type Output = Result<Response<ResponseBody>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
-        let mut response = ready!(self.handler.as_mut().poll(task));
+        let mut response = ready!(Pin::new(&mut self.handler).poll(task));
         drop(self.slot.take());
         status_text::unescape(response.headers_mut());
         Poll::Ready(Ok(response))
@@ -362,6 +373,7 @@ where
     match catch_panic(metrics, handler).await {
         Some(Ok(mut response)) => {
             translate_size_error(response.headers_mut());
+            streaming::complete(&mut response);
             response
         }
         Some(Err(never)) => match never {},

@@ -2,19 +2,16 @@
 //! when this member loses its leader.
 
 use super::call::Call;
+use super::streaming::{Streamed, streamed};
 use crate::error::{Outcome, ServiceError};
 use crate::raft::Raft;
-use futures::{Stream, stream};
-use std::pin::Pin;
+use futures::stream;
 use std::sync::Arc;
-use tonic::{Code, Status};
-
-/// A response stream.
-pub(crate) type Feed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+use tonic::{Code, Response, Status};
 
 /// Produces the messages of a stream.
 pub(crate) trait Source: Send + 'static {
-    type Message: Send + 'static;
+    type Message: prost::Message + 'static;
 
     /// Waits for the next message; `None` on shutdown. Called only when the client can receive it.
     fn message(&mut self) -> impl Future<Output = Option<Self::Message>> + Send;
@@ -33,14 +30,14 @@ impl<T> Drop for Watch<T> {
     }
 }
 
-/// Builds the response stream for `source`.
-pub(crate) fn feed<T: Source>(call: Call, source: T) -> Feed<T::Message> {
+/// Builds the response that streams `source`.
+pub(crate) fn feed<T: Source>(call: Call, source: T) -> Response<Streamed<T::Message>> {
     let watch = Watch {
         raft: Arc::clone(&call.frontend().raft),
         call,
         source,
     };
-    Box::pin(stream::unfold(Some(watch), next))
+    streamed(Box::pin(stream::unfold(Some(watch), next)))
 }
 
 async fn next<T: Source>(

@@ -8,6 +8,7 @@ mod health;
 pub mod metrics;
 pub(crate) mod native;
 pub(crate) mod rpc;
+pub(crate) mod streaming;
 pub(crate) mod unary;
 
 use super::Frontend;
@@ -16,7 +17,7 @@ use crate::raft::Deadline;
 use crate::raft::Raft;
 use crate::tls::{AcceptedClient, ClientAcceptor, Refused};
 use axum::Router;
-use connection::{Ended, RequestExecutor, WRITE_TIME};
+use connection::{Ended, RequestExecutor, Streams, WRITE_TIME};
 use dispatch::GrpcServices;
 use dispatch::{Dispatch, ServicesError};
 use replica::guests::ConnectionLimiter;
@@ -178,7 +179,9 @@ impl Connections {
         };
         frontend.metrics.connections_accepted.fetch_add(1, Relaxed);
         frontend.metrics.connections.fetch_add(1, Relaxed);
-        let (executor, inline) = RequestExecutor::new(self.requests.clone(), &frontend.raft.limits);
+        frontend.raft.memory.limit_send_buffer(&stream);
+        let streams = Streams::new(&frontend.raft.limits, &frontend.raft.memory);
+        let (executor, inline) = RequestExecutor::new(self.requests.clone(), streams);
         let builder = connection::builder(&frontend, &executor);
         let (acceptor, dispatch) = (self.acceptor.clone(), self.dispatch.clone());
         self.running.spawn(async move {
@@ -200,7 +203,9 @@ impl Connections {
                     };
                     let dispatch = dispatch.for_client(client, executor.streams());
                     let streams = executor.streams();
+                    let evicted = streams.memory.evicted.clone();
                     tokio::select! {
+                        () = evicted.cancelled() => Ended::Closed,
                         ended = connection::serve(socket, builder, streams, inline, dispatch, frontend) => ended,
                         () = standing.revoked() => {
                             log::info!(target: LOG_TARGET, "disconnected {address}: its certificate was revoked");

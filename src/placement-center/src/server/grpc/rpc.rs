@@ -203,6 +203,11 @@ impl Rpc {
         TABLE[self as usize].3
     }
 
+    /// Whether a broker or a lease would expire while the RPC waits for memory.
+    pub(crate) fn keeps_alive(self) -> bool {
+        self == Rpc::LeaseKeepAlive || TABLE[self as usize].2 == Rule::Broker
+    }
+
     /// The value of the metric label `grpc_type`.
     pub(crate) fn type_label(self) -> &'static str {
         match self.kind() {
@@ -211,6 +216,11 @@ impl Rpc {
             Kind::BidiStream => "bidi_stream",
         }
     }
+}
+
+/// The kind of the RPC at `path`. The standard services, which are not listed, mostly stream.
+pub(super) fn kind(path: &str) -> Kind {
+    Rpc::from_path(path).map_or(Kind::BidiStream, Rpc::kind)
 }
 
 /// The access rule of the RPC at `path`.

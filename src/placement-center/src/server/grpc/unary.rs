@@ -3,7 +3,8 @@
 //! by frame to the general path.
 
 use super::connection::own_task;
-use bytes::{Buf, BufMut, Bytes};
+use super::streaming::{self, PREFIX_BYTES};
+use bytes::{Buf, Bytes};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame};
@@ -21,8 +22,6 @@ use tower::Service;
 
 /// Larger messages take the general path, which enforces the size limit.
 const FAST_BYTES_MAX: usize = 64 * 1024;
-/// The prefix of each message: one byte for the compression flag and four for the length.
-const PREFIX_BYTES: usize = 5;
 const PUT_PATH: &str = "/etcdserverpb.KV/Put";
 const RANGE_PATH: &str = "/etcdserverpb.KV/Range";
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -141,17 +140,10 @@ fn is_end(received: &Received) -> bool {
 
 fn encode<M: Message>(response: tonic::Response<M>) -> Response<Body> {
     let (metadata, message, extensions) = response.into_parts();
-    let length = message.encoded_len();
-    // A range response is unbounded, but the prefix has only four bytes for the length.
-    let Ok(prefix) = u32::try_from(length) else {
-        let text = format!("a response of {length} bytes is too large for gRPC: request less");
-        return Status::resource_exhausted(text).into_http();
-    };
-    // `Vec` is faster than `BytesMut` for the many single-byte writes of the encoder.
-    let mut out = Vec::with_capacity(PREFIX_BYTES + length);
-    out.put_u8(0);
-    out.put_u32(prefix);
-    message.encode_raw(&mut out);
+    let mut out = Vec::new();
+    if let Err(status) = streaming::encode(&message, &mut out) {
+        return status.into_http();
+    }
     let mut response = Response::new(Body::new(UnaryBody {
         message: Some(out.into()),
         is_over: false,

@@ -3,7 +3,7 @@
 
 use super::error::ApiError;
 use crate::error::ServiceError;
-use crate::raft::Client;
+use crate::raft::{Client, Deadline, Raft};
 use crate::server::Frontend;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
@@ -91,7 +91,7 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/access", Public, Root),
 ];
 
-/// Prefixes of the routes that a corrupt member rejects.
+/// Prefixes of the routes that a corrupt member rejects, and whose reads wait for memory.
 const DATA_ROUTES: [&str; 4] = ["/v1/kv", "/v1/watch", "/v1/leases", "/v1/clusters"];
 
 /// The header by which browser scripts conventionally identify their requests.
@@ -124,13 +124,12 @@ pub(super) async fn admit(
     let extensions = request.extensions();
     let route = extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let rule = rule(request.method(), route);
-    if let Err(failure) = frontend.raft.check_integrity()
-        && route.is_some_and(|route| DATA_ROUTES.iter().any(|data| route.starts_with(data)))
-    {
-        return ApiError::from(failure).into_response();
-    }
+    let is_data = route.is_some_and(|route| DATA_ROUTES.iter().any(|data| route.starts_with(data)));
     let client = extensions.get::<Client>().cloned().unwrap_or_default();
     let reads = [Method::GET, Method::HEAD].contains(request.method());
+    if is_data && let Err(failure) = admit_data(&frontend.raft, reads).await {
+        return ApiError::from(failure).into_response();
+    }
     let what = (!reads).then(|| format!("{} {}", request.method(), request.uri().path()));
     let is_script = request.headers().contains_key(SCRIPT_HEADER);
     let admitted =
@@ -144,6 +143,15 @@ pub(super) async fn admit(
         }
         Err(failure) => rejection(failure, is_script),
     }
+}
+
+async fn admit_data(raft: &Raft, reads: bool) -> Result<(), ServiceError> {
+    raft.check_integrity()?;
+    if reads {
+        let deadline = Deadline::after(raft.limits.request_timeout);
+        raft.wait_for_memory(deadline).await?;
+    }
+    Ok(())
 }
 
 /// Builds the rejection, with a `WWW-Authenticate` challenge. A script with its own login form gets `Bearer`, because

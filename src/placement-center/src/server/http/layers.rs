@@ -5,6 +5,7 @@ use super::error::ApiError;
 use super::timeout_extension::TimeoutExtension;
 use crate::error::OUTCOME_METADATA;
 use crate::error::Outcome;
+use crate::memory::RequestBody;
 use crate::raft::Raft;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
@@ -170,10 +171,13 @@ pub async fn read_body(body: Body, limits: &Limits) -> Result<Bytes, ApiError> {
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
             Err(ApiError::body_too_large(limits.body_bytes_max))
         }
-        Ok(Err(error)) => Err(ApiError::bad_request(
-            format!("the request body is incomplete: {error}"),
-            "send as many bytes as content-length says",
-        )),
+        Ok(Err(error)) => Err(match RequestBody::refusal(&*error) {
+            Some(refusal) => refusal.into(),
+            None => ApiError::bad_request(
+                "the request body is incomplete",
+                "send as many bytes as content-length says",
+            ),
+        }),
         Err(_) => Err(ApiError::new(
             StatusCode::REQUEST_TIMEOUT,
             "request_timeout",

@@ -6,10 +6,12 @@
 
 use super::error::ApiError;
 use super::write_deadline::WriteDeadline;
+use crate::memory::{Account, Budget, Connection, Delivery, RequestBody, Responding};
 use crate::raft::Client;
 use crate::tls::{AcceptedClient, ClientAcceptor};
 use axum::Router;
 use axum::response::IntoResponse;
+use futures::FutureExt;
 use http_body_util::BodyExt;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -19,6 +21,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use replica::guests::{ConnectionLimiter, ConnectionPermit, Full};
 use replica::{accept_failed, prepare};
+use std::convert::Infallible;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,6 +30,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
 
 /// Longest request head, which also bounds a percent-encoded key in the path.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
@@ -77,11 +81,12 @@ impl Bounds {
 /// # Panics
 /// Propagates a panic of a connection task. Handlers catch their own, so such a panic is a bug here and must stop the
 /// server.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
     acceptor: ClientAcceptor,
     router: Router,
     bounds: Bounds,
+    memory: Arc<Budget>,
     shutdown: CancellationToken,
 ) {
     let limiter =
@@ -100,9 +105,11 @@ pub async fn serve(
         match accepted {
             Ok((stream, address)) => match limiter.enter(address.ip()) {
                 Ok(slot) => {
+                    memory.limit_send_buffer(&stream);
                     let serving = Serving {
                         router: router.clone(),
                         bounds,
+                        memory: Connection::new(&memory),
                         shutdown: shutdown.clone(),
                     };
                     connections.spawn(connection(stream, address, slot, acceptor.clone(), serving));
@@ -128,10 +135,11 @@ fn propagate_panic(finished: Result<(), tokio::task::JoinError>) {
     }
 }
 
-/// State shared by all connections.
+/// What a connection is served with.
 struct Serving {
     router: Router,
     bounds: Bounds,
+    memory: Arc<Connection>,
     shutdown: CancellationToken,
 }
 
@@ -172,6 +180,7 @@ async fn connection(
     let Serving {
         router,
         bounds,
+        memory,
         shutdown,
     } = serving;
     let client = Client {
@@ -181,11 +190,14 @@ async fn connection(
     let used = Arc::new(AtomicBool::new(false));
     let router = TowerToHyperService::new(router);
     let service = {
-        let used = Arc::clone(&used);
+        let (used, memory) = (Arc::clone(&used), Arc::clone(&memory));
         hyper::service::service_fn(move |mut request: Request<Incoming>| {
             used.store(true, Ordering::Relaxed);
             request.extensions_mut().insert(client.clone());
-            router.call(request)
+            let account = Account::open(&memory);
+            let handler = router.call(request.map(|body| RequestBody::new(body, &account)));
+            let handler = handler.map(|Ok(response)| response.map(Body::new));
+            Responding::new(Box::pin(handler), account, Delivery::Http).map(Ok::<_, Infallible>)
         })
     };
     let serving = builder(&bounds).serve_connection(
@@ -196,6 +208,7 @@ async fn connection(
     let ended = tokio::select! {
         ended = serving.as_mut() => Some(ended),
         () = standing.revoked() => return log::info!("disconnected {address}: its certificate was revoked"),
+        () = memory.evicted.cancelled() => return,
         () = shutdown.cancelled() => None,
     };
     let ended = match ended {

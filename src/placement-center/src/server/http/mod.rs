@@ -21,7 +21,8 @@ mod write_deadline;
 
 pub use error::ApiError;
 pub use layers::{Limits, panic_text};
-pub use listener::{Bounds, serve};
+pub use listener::Bounds;
+pub(crate) use listener::serve;
 pub(crate) use shared::Http;
 pub(crate) use write_deadline::WriteDeadline;
 

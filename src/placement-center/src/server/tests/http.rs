@@ -114,6 +114,7 @@ async fn start_behind(
         acceptor,
         guarded(routes, limits.clone()),
         bounds,
+        crate::memory::Budget::new(usize::MAX),
         stop.clone(),
     ));
     Server {

@@ -9,9 +9,11 @@ pub(crate) mod unauthenticated;
 
 use super::WatchService;
 use crate::error::{Outcome, ServiceError};
+use crate::memory::Account;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
+use crate::server::grpc::streaming::{Streamed, streamed};
 use futures::Stream;
 use guard::Guard;
 use protocol::WatchResponse;
@@ -35,16 +37,16 @@ const RESPONSES_PER_POLL: usize = 64;
 
 #[tonic::async_trait]
 impl Watch for Grpc<WatchService> {
-    type WatchStream = WatchStream;
+    type WatchStream = Streamed<WatchResponse>;
 
     async fn watch(
         &self,
         request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<WatchStream>, Status> {
+    ) -> Result<Response<Self::WatchStream>, Status> {
         let needs_leader = Call::requires_leader(&request);
         let (call, requests) = Call::etcd(&self.frontend, Rpc::Watch, request)?;
-        let subscription = self.service.watches.open(needs_leader);
-        Ok(Response::new(WatchStream {
+        let subscription = Account::watches(&self.service.watches).open(needs_leader);
+        Ok(streamed(WatchStream {
             draining: Box::pin(self.raft.draining.clone().cancelled_owned()),
             responses: Responses::new(Arc::clone(&self.raft)),
             guard: Guard::new(Arc::clone(&self.raft)),
@@ -58,7 +60,7 @@ impl Watch for Grpc<WatchService> {
 }
 
 /// One client's watch stream.
-pub struct WatchStream {
+struct WatchStream {
     call: Call,
     /// `None` once the client has closed its side; its watchers continue.
     requests: Option<Streaming<WatchRequest>>,

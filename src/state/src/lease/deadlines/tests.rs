@@ -156,7 +156,7 @@ fn follower_tracks_no_deadlines() {
     assert_eq!(deadlines.time_to_live(1, 0), None);
     assert_eq!(expired(&mut deadlines, 100 * SECOND), NONE);
     deadlines.update(2, Some(&info(10, 0)));
-    assert_eq!(deadlines.ends().len(), 2, "it still lists the leases");
+    assert_eq!(deadlines.ends(0).len(), 2, "it still lists the leases");
 }
 
 #[test]

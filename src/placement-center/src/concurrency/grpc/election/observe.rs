@@ -6,10 +6,12 @@ use super::oldest;
 use crate::concurrency::service::ConcurrencyService;
 use crate::concurrency::service::{prefix_range, watch_failure};
 use crate::error::{Outcome, ServiceError};
+use crate::memory::Account;
 use crate::raft::Deadline;
 use crate::server::grpc::call::Call;
+use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::Bytes;
-use futures::stream::{self, Stream};
+use futures::stream;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::mvccpb::KeyValue;
 use protocol::v3electionpb::LeaderResponse;
@@ -17,12 +19,11 @@ use state::auth::AccessRequest;
 use state::kv::Rejection;
 use state::watch::{Keys, Spec, Watch, WatchError};
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::sync::Arc;
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
 /// The response stream of `Observe`.
-pub type Observed = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
+pub type Observed = Streamed<LeaderResponse>;
 
 /// What the stream is waiting for.
 enum ObserveState {
@@ -45,7 +46,11 @@ struct Observer {
 
 /// Opens the stream, starting with the current leader, if any. It ends on shutdown or when this member loses its Raft
 /// leader.
-pub(super) fn open(service: Arc<ConcurrencyService>, call: Call, name: Bytes) -> Observed {
+pub(super) fn open(
+    service: Arc<ConcurrencyService>,
+    call: Call,
+    name: Bytes,
+) -> Response<Observed> {
     let observer = Observer {
         service,
         call,
@@ -53,7 +58,7 @@ pub(super) fn open(service: Arc<ConcurrencyService>, call: Call, name: Bytes) ->
         state: ObserveState::Lookup { at: 0 },
         pending: VecDeque::new(),
     };
-    Box::pin(stream::unfold(Some(observer), next))
+    streamed(Box::pin(stream::unfold(Some(observer), next)))
 }
 
 async fn next(
@@ -162,8 +167,7 @@ impl Observer {
     }
 
     async fn watch(&self, spec: Spec) -> Result<Watch, ServiceError> {
-        self.service
-            .watches
+        Account::watches(&self.service.watches)
             .watch(spec)
             .await
             .map_err(watch_failure)

@@ -179,6 +179,8 @@ pub const KEYS: &[Key] = keys! {
     "limits.request_bytes_max" => number!(node.limits.request_bytes_max: usize, 1024..=REQUEST_BYTES_LIMIT as u64),
     /// Maximum size of one range response; read larger ranges in pages.
     "limits.range_bytes_max" => number!(node.limits.range_bytes_max: usize, 2_097_152..=4_294_967_295),
+    /// MiB for the requests, responses and watch buffers of all clients together; follows the memory unless it is set.
+    "limits.client_memory_mib" => mib!(node.limits.client_memory_bytes, 32..=16_777_216),
     /// Maximum operations in one branch of a transaction, including nested transactions.
     "limits.txn_ops_max" => number!(node.limits.txn_ops_max: usize, 1..=1_000_000),
     /// Maximum number of live leases; each takes about 300 bytes of memory.

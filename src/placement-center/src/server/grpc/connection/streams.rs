@@ -3,6 +3,7 @@
 use super::inline::{Inline, Request};
 use super::{PENDING_RESETS_MAX, Slots};
 use crate::config::LimitsConfig;
+use crate::memory::{Budget, Connection};
 use futures::FutureExt;
 use hyper::rt::Executor;
 use std::sync::Arc;
@@ -26,15 +27,17 @@ pub(crate) struct Streams {
     was_used: AtomicBool,
     open_max: usize,
     pub(crate) slots: Slots,
+    pub(crate) memory: Arc<Connection>,
 }
 
 impl Streams {
-    pub(crate) fn new(limits: &LimitsConfig) -> Streams {
+    pub(crate) fn new(limits: &LimitsConfig, memory: &Arc<Budget>) -> Streams {
         Streams {
             open: AtomicUsize::new(0),
             was_used: AtomicBool::new(false),
             open_max: stream_limit(limits) as usize + 2 * PENDING_RESETS_MAX,
             slots: Slots::new(limits.concurrent_streams_max),
+            memory: Connection::new(memory),
         }
     }
 
@@ -65,12 +68,12 @@ pub(crate) struct RequestExecutor {
 
 impl RequestExecutor {
     /// Creates an executor that spawns on `tracker`, and the set of requests that the connection's task must poll.
-    pub(crate) fn new(tracker: TaskTracker, limits: &LimitsConfig) -> (RequestExecutor, Inline) {
+    pub(crate) fn new(tracker: TaskTracker, streams: Streams) -> (RequestExecutor, Inline) {
         let (inline, arrived_tx) = Inline::new(tracker.clone());
         let executor = RequestExecutor {
             tracker,
             arrived_tx,
-            streams: Arc::new(Streams::new(limits)),
+            streams: Arc::new(streams),
         };
         (executor, inline)
     }
@@ -115,7 +118,8 @@ mod tests {
             watchers_max: 1,
             ..LimitsConfig::default()
         };
-        let (executor, inline) = RequestExecutor::new(TaskTracker::new(), &limits);
+        let (executor, inline) =
+            RequestExecutor::new(TaskTracker::new(), Streams::new(&limits, &Budget::new(0)));
         for _ in 0..=2 + 2 * PENDING_RESETS_MAX {
             assert!(!executor.streams.is_flooded());
             executor.execute(std::future::pending());

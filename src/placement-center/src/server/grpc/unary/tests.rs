@@ -3,6 +3,7 @@
 use super::*;
 use crate::server::grpc::Grpc;
 use crate::testing::Fixture;
+use bytes::BufMut;
 use http::HeaderMap;
 use http_body_util::StreamBody;
 use protocol::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
