@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use std::cell::Cell;
 use std::fmt;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
@@ -64,6 +65,7 @@ pub(crate) struct Account {
     is_exempt: AtomicBool,
     /// The number of [`Reading`] guards.
     reads: AtomicUsize,
+    has_waited: AtomicBool,
     is_listed: AtomicBool,
     pub(super) is_evicted: AtomicBool,
     /// Set while the rest of the request body is awaited.
@@ -81,6 +83,7 @@ impl Account {
             transferred: AtomicUsize::new(0),
             is_exempt: AtomicBool::new(false),
             reads: AtomicUsize::new(0),
+            has_waited: AtomicBool::new(false),
             is_listed: AtomicBool::new(false),
             is_evicted: AtomicBool::new(false),
             upload: Mutex::new(None),
@@ -169,7 +172,18 @@ impl Account {
 
     /// Waits until the budget has room for `bytes`, and charges them. Cancel-safe.
     pub(crate) async fn reserve(self: &Arc<Self>, bytes: usize) -> Charge {
-        self.budget().reserve(bytes, || self.hold(bytes)).await
+        let mut reserving = pin!(self.budget().reserve(bytes, || self.hold(bytes)));
+        poll_fn(|task| self.note_wait(reserving.as_mut().poll(task))).await
+    }
+
+    /// Whether the request has ever had to wait for the budget.
+    pub(crate) fn has_waited(&self) -> bool {
+        self.has_waited.load(Relaxed)
+    }
+
+    fn note_wait<T>(&self, polled: Poll<T>) -> Poll<T> {
+        self.has_waited.fetch_or(polled.is_pending(), Relaxed);
+        polled
     }
 
     /// Waits until the request may produce a response. Cancel-safe.
@@ -208,7 +222,7 @@ impl Account {
         if polled.is_pending() {
             self.list();
         }
-        polled
+        self.note_wait(polled)
     }
 }
 

@@ -116,10 +116,15 @@ impl Raft {
     {
         let account = Account::current();
         let _reading = account.as_ref().map(Account::reading);
+        // What is left of the deadline after a wait for memory may be too little for the read.
+        let interrupted = |interrupted| match &account {
+            Some(account) if account.has_waited() => self.no_memory(interrupted),
+            _ => not_applied(interrupted),
+        };
         let permit = loop {
             self.wait_for_memory(deadline).await?;
             let permit = deadline.within(&self.abort, Arc::clone(&self.long_reads).acquire_owned());
-            let permit = permit.await.map_err(not_applied)?;
+            let permit = permit.await.map_err(interrupted)?;
             // The reads ahead of this one may have used the memory up. It then waits without the permit.
             if account.as_deref().is_none_or(Account::has_room) {
                 break permit.map_err(|error| ServiceError::internal(error))?;
@@ -131,7 +136,7 @@ impl Raft {
         let result = deadline
             .within(&self.abort, reading)
             .await
-            .map_err(not_applied)?;
+            .map_err(interrupted)?;
         result.map_err(|error| ServiceError::internal(error))?.0
     }
 
