@@ -5,8 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
-use harness::{Cluster, binary, ports};
-use serde_json::Value;
+use harness::{Cluster, binary, client, cluster, ports};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{await_start, eventually, installed, kill_leader, output};
@@ -161,4 +161,37 @@ async fn kube_apiserver_keeps_storage_features_across_failover() -> Result<()> {
         .find(|line| line.contains("is not supported by"));
     ensure!(disabled.is_none(), "{disabled:?}");
     Ok(())
+}
+
+/// The cache is filled with a page of 10,000 objects, for which there is no flag.
+#[tokio::test]
+#[ignore = "needs kube-apiserver: make compat-test"]
+async fn kube_apiserver_caches_hundreds_of_megabytes_of_secrets() -> Result<()> {
+    let cluster = Cluster::start(cluster::Plan {
+        size: 1,
+        ..cluster::Plan::default()
+    })?;
+    let mut kv = client::kv(&cluster.url(1)?).await?;
+    let data = "AAAA".repeat(25_000);
+    for number in 0..2800 {
+        let secret = json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": { "namespace": "default", "name": format!("s{number}") },
+            "data": { "value": data },
+        });
+        let key = format!("/registry/secrets/default/s{number}");
+        kv.put(client::put(key, secret.to_string())).await?;
+    }
+    let mut api = ApiServer::start(&cluster)?;
+    await_start(&mut api.process, "Serving securely").await?;
+    eventually(async || {
+        let is_filled = api.get("/metrics")?.lines().any(|line| {
+            line.starts_with("apiserver_watch_cache_initializations_total")
+                && line.contains("\"secrets\"")
+        });
+        ensure!(is_filled, "the cache of secrets is not filled");
+        Ok(())
+    })
+    .await
 }
