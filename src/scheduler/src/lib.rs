@@ -7,6 +7,7 @@
 #[cfg(test)]
 extern crate self as scheduler;
 
+pub mod controller;
 pub mod entity;
 pub mod invariants;
 pub mod load;

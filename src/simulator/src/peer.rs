@@ -231,7 +231,7 @@ impl Peer {
                     self.broadcast = id;
                 }
             }
-            (Request::Write(Change::Placement(command)), Reply::Placed(placed)) => {
+            (Request::Write(Change::Placement(command)), Reply::PlacementReply(placed)) => {
                 match (command, &placed.reply) {
                     (
                         scheduler::Command::RegisterNode(registration),

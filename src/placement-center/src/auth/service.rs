@@ -10,7 +10,7 @@ use crate::raft::Raft;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, UserRecord};
 use state::auth::{Author, NAME_BYTES_MAX, Rejection, State, Token};
-use state::machine::{self, Reply};
+use state::machine;
 use std::sync::Arc;
 
 /// Placeholder log index of a login that is not applied locally yet; newer than any real one.
@@ -176,14 +176,9 @@ impl AuthService {
     }
 
     async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
-        match self
-            .raft
-            .write(machine::encode_auth(change), deadline)
-            .await?
-        {
-            Reply::Auth(Ok(())) => Ok(()),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self.raft
+            .propose(machine::encode_auth(change), deadline)
+            .await
     }
 }
 

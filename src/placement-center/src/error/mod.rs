@@ -73,6 +73,13 @@ pub enum ServiceError {
     NotFound(String),
     /// A field has an invalid value.
     Invalid(&'static str),
+    /// The request does not say enough to be carried out.
+    Unclear {
+        /// What is open.
+        message: String,
+        /// How to settle it.
+        hint: String,
+    },
     /// An unsupported action or combination of options.
     Unsupported(&'static str),
     /// The request grows a store that is over its quota.
@@ -156,12 +163,6 @@ impl ServiceError {
         ServiceError::Internal(cause)
     }
 
-    /// The reply belongs to another kind of request. It is not logged, because it may contain user data.
-    #[track_caller]
-    pub fn unexpected_reply() -> ServiceError {
-        ServiceError::internal("unexpected kind of reply")
-    }
-
     /// Returns how this error is presented to clients.
     pub fn info(&self) -> ErrorInfo {
         use Outcome::{NotApplied, Unknown};
@@ -175,6 +176,13 @@ impl ServiceError {
                 *message,
                 StatusCode::BAD_REQUEST,
                 "invalid_argument",
+                HINT_FIX,
+            ),
+            ServiceError::Unclear { message, .. } => row(
+                Code::InvalidArgument,
+                message.clone(),
+                StatusCode::BAD_REQUEST,
+                "bad_request",
                 HINT_FIX,
             ),
             ServiceError::Unsupported(message) => row(

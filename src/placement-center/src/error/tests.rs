@@ -44,6 +44,7 @@ fn table() -> Vec<Expected> {
         (scheduler::Rejection::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
         (ServiceError::NotFound("no".to_owned()), NotFound, "etcdserver: no", 404, "not_found", NotApplied, None),
         (ServiceError::Invalid("no"), InvalidArgument, "etcdserver: no", 400, "invalid_argument", NotApplied, None),
+        (ServiceError::Unclear { message: "which?".to_owned(), hint: "name it".to_owned() }, InvalidArgument, "etcdserver: which?", 400, "bad_request", NotApplied, None),
         (ServiceError::Unsupported("no"), Unimplemented, "etcdserver: no", 501, "not_supported", NotApplied, None),
         (ServiceError::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
         (ServiceError::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
@@ -136,6 +137,7 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::Registry(_) => "registry",
         ServiceError::NotFound(_) => "not found",
         ServiceError::Invalid(_) => "invalid",
+        ServiceError::Unclear { .. } => "unclear",
         ServiceError::Unsupported(_) => "unsupported",
         ServiceError::NoSpace => "no space",
         ServiceError::Corrupt => "corrupt",
@@ -190,7 +192,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 76;
+const KINDS: usize = 77;
 
 #[test]
 fn every_error_matches_the_table() {
@@ -273,10 +275,10 @@ fn no_applied_request_is_called_unavailable() {
 
 #[test]
 fn internal_error_keeps_its_cause_and_location() {
-    let ServiceError::Internal(cause) = ServiceError::unexpected_reply() else {
+    let ServiceError::Internal(cause) = ServiceError::internal("a test") else {
         panic!("not an internal error");
     };
-    assert!(cause.starts_with("unexpected kind of reply"), "{cause}");
+    assert!(cause.starts_with("a test"), "{cause}");
     assert!(cause.contains(file!()), "{cause}");
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn fuzz_answers(kind: u8, bytes: Bytes) {
     match kind % 4 {
         0 => crate::members::fuzz_admin_messages(&bytes),
         1 => drop(decode_peer_message::<BrokerRequest>(&bytes)),
-        2 => drop(BrokerResponse::decode(&bytes)),
+        2 => drop(decode_peer_message::<BrokerResponse>(&bytes)),
         _ => {
             let count = bytes.first().copied().unwrap_or(0);
             drop(controller::decode_response(bytes, usize::from(count)));

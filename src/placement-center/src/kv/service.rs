@@ -7,6 +7,7 @@ use crate::members::service::MembersService;
 use crate::memory::Charge;
 use crate::raft::Deadline;
 use crate::raft::Raft;
+use crate::raft::reply::FromReply;
 use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{
@@ -43,14 +44,9 @@ impl KvService {
     ) -> Result<PutResponse, ServiceError> {
         self.raft.check_quota()?;
         kv::check_put(&request)?;
-        match self
-            .raft
-            .write(machine::encode_put(request), deadline)
-            .await?
-        {
-            Reply::Put(reply) => Ok(reply?),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self.raft
+            .propose(machine::encode_put(request), deadline)
+            .await
     }
 
     /// Deletes one key or a range of keys.
@@ -65,10 +61,7 @@ impl KvService {
         kv::check_delete_range(&request)?;
         let returns_range = delete_returns_range(&request);
         let command = machine::encode_delete_range(request);
-        match self.write(command, returns_range, deadline).await? {
-            Reply::DeleteRange(reply) => Ok(reply?),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self.write(command, returns_range, deadline).await
     }
 
     /// Runs a transaction. One without writes is served as a read.
@@ -98,10 +91,7 @@ impl KvService {
         self.raft.published.kv.skipped().mark_reads(&mut request);
         let returns_range = txn_returns_range(&request);
         let command = machine::encode_txn(request);
-        match self.write(command, returns_range, deadline).await? {
-            Reply::Txn(reply) => Ok(reply?),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self.write(command, returns_range, deadline).await
     }
 
     /// Compacts history. With `physical`, waits until the old versions are removed from the store.
@@ -113,14 +103,8 @@ impl KvService {
         request: CompactionRequest,
         deadline: Deadline,
     ) -> Result<CompactionResponse, ServiceError> {
-        let reply = match self
-            .raft
-            .write(machine::encode_compact(request), deadline)
-            .await?
-        {
-            Reply::Compact(reply) => reply?,
-            _ => return Err(ServiceError::unexpected_reply()),
-        };
+        let command = machine::encode_compact(request);
+        let reply: CompactionResponse = self.raft.propose(command, deadline).await?;
         if request.physical {
             // The compaction is applied, so no error from here on may say otherwise.
             let swept = deadline
@@ -158,18 +142,18 @@ impl KvService {
     }
 
     /// Proposes a write. Apply builds its response and cannot wait, so the memory for a range is reserved first.
-    async fn write(
+    async fn write<T: FromReply<Reply>>(
         &self,
         command: Bytes,
         returns_range: bool,
         deadline: Deadline,
-    ) -> Result<Reply, ServiceError> {
+    ) -> Result<T, ServiceError> {
         let mut reservation = None;
         if returns_range {
             let bytes = kv::WRITE_RESPONSE_BYTES_MAX;
             reservation = self.raft.reserve_response(bytes, deadline).await?;
         }
-        let reply = self.raft.write(command, deadline).await?;
+        let reply = self.raft.propose(command, deadline).await?;
         reservation.into_iter().for_each(Charge::keep_until_encoded);
         Ok(reply)
     }

@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 use crate::raft::Deadline;
 use protocol::etcdserverpb::CompactionResponse;
 use state::auth::AccessRequest;
-use state::machine::{self, Reply};
+use state::machine;
 use tonic::metadata::AsciiMetadataValue;
 
 /// Metadata key of a `Compact` call that skips to the given revision and compacts nothing.
@@ -29,13 +29,8 @@ impl KvService {
         self.members
             .require_feature(machine::SKIP_FEATURE, deadline)
             .await?;
-        match self
-            .raft
-            .write(machine::encode_skip(target), deadline)
-            .await?
-        {
-            Reply::Compact(reply) => Ok(reply?),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self.raft
+            .propose(machine::encode_skip(target), deadline)
+            .await
     }
 }

@@ -16,7 +16,7 @@ use protocol::etcdserverpb::{
 use state::auth::{self, AccessRequest};
 use state::kv::Rejection;
 use state::lease::{self, TimeToLive};
-use state::machine::{self, Reply};
+use state::machine;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::View;
@@ -75,10 +75,9 @@ impl LeaseService {
                 id => id,
             };
             let command = machine::encode_lease_grant(LeaseGrantRequest { ttl, id });
-            match self.raft.write(command, deadline).await? {
-                Reply::LeaseGrant(Err(Rejection::LeaseExists)) if request.id == 0 => {}
-                Reply::LeaseGrant(reply) => return Ok(reply?),
-                _ => return Err(ServiceError::unexpected_reply()),
+            match self.raft.propose(command, deadline).await {
+                Err(ServiceError::Refused(Rejection::LeaseExists)) if request.id == 0 => {}
+                granted => return granted,
             }
         }
         Err(Rejection::LeaseExists.into())
@@ -94,10 +93,7 @@ impl LeaseService {
         deadline: Deadline,
     ) -> Result<LeaseRevokeResponse, ServiceError> {
         let command = machine::encode_lease_revoke(LeaseRevokeRequest { id });
-        match self.raft.write(command, deadline).await? {
-            Reply::LeaseRevoke(reply) => Ok(reply?),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self.raft.propose(command, deadline).await
     }
 
     /// Renews leases. One that has expired but is not revoked yet is [`TimeToLive::Expiring`];

@@ -16,7 +16,7 @@ use protocol::etcdserverpb::{
     MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
 };
 use protocol::placement::internal::v1::MemberUpdate;
-use state::machine::{self, Reply};
+use state::machine;
 use state::members::Updated;
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,11 +108,8 @@ impl MembersService {
             peer_address: address.clone(),
         });
         let updating = async {
-            let Reply::UpdateMember(updated) = self.raft.write(update, deadline).await? else {
-                return Err(ServiceError::unexpected_reply());
-            };
-            let refused = match updated {
-                Updated::Done => return Ok(()),
+            let refused = match self.raft.propose(update, deadline).await? {
+                Updated::Done => return Ok::<_, ServiceError>(()),
                 Updated::NoSuchMember => AdminError::NotFound(MemberRef::Id(request.id)),
                 Updated::AddressTaken => AdminError::AddressTaken { address, id: 0 },
                 Updated::BadAddress | Updated::Unspecified => AdminError::BadAddress(address),

@@ -20,7 +20,7 @@ pub(crate) struct Monitoring {
     pub(crate) frontend: Arc<Frontend>,
     pub(crate) admin: Arc<dyn Admin>,
     pub(crate) leases: Arc<Leases>,
-    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) brokers: Arc<Controller>,
     pub(crate) watches: state::watch::Hub,
     pub(crate) log_level: Arc<dyn LogLevel>,
     pub(crate) tls: Tls,
@@ -40,7 +40,7 @@ mod tests;
 use crate::config::{Addresses, Config};
 use crate::lease::controller::Leases;
 use crate::members::Admin;
-use crate::placement::controller::Brokers;
+use crate::placement::controller::Controller;
 use crate::raft::Raft;
 use crate::server::Frontend;
 use crate::server::http::ApiError;

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &CancellationToken) {
     let leases = Arc::clone(&services.lease.leases);
-    let brokers = Arc::clone(&services.placement.brokers);
+    let brokers = Arc::clone(&services.placement.controller);
     tasks.spawn(
         "lease expiry",
         run_lease_expiry(Arc::clone(&leases), stop.clone()),
@@ -32,7 +32,7 @@ pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &C
     tasks.spawn(
         "registry",
         run_registry_controller(
-            RegistryController::new(&services.registry.raft),
+            RegistryController::new(&services.placement.raft),
             stop.clone(),
         ),
     );

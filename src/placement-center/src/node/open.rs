@@ -4,7 +4,7 @@ use super::bootstrap::{self, ClusterOrigin};
 use super::error::StartError;
 use crate::config::{Config, PlacementConfig};
 use crate::lease::controller::Leases;
-use crate::placement::controller::Brokers;
+use crate::placement::controller::Controller;
 use crate::server::http;
 use crate::tls::Tls;
 use consensus::{Group, Handle, Priority};
@@ -24,7 +24,7 @@ pub(super) struct Opened {
     pub(super) log: LogStore,
     pub(super) published: StateReaders,
     pub(super) leases: Arc<Leases>,
-    pub(super) brokers: Arc<Brokers>,
+    pub(super) brokers: Arc<Controller>,
     pub(super) wire: Wire,
 }
 
@@ -122,7 +122,7 @@ fn start_group(
     }
     let vital = handle.with_priority(Priority::Vital);
     let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
-    let brokers = Brokers::new(vital, Arc::clone(&published.placement), placement);
+    let brokers = Controller::new(vital, Arc::clone(&published.placement), placement);
     // Logins replayed from before this start must not restore their tokens.
     let replayed = handle.status().last_index;
     published.auth.tokens().ignore_up_to(replayed);

@@ -4,7 +4,7 @@
 use super::error::NotAMember;
 use crate::lease::controller::Leases;
 use crate::members::Cluster;
-use crate::placement::controller::Brokers;
+use crate::placement::controller::Controller;
 use crate::raft::peers::{ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester};
 use bytes::Bytes;
 use consensus::{Handle, Status};
@@ -21,7 +21,7 @@ pub(super) struct NodeHost {
     pub(super) members: Arc<members::MembersReader>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) leases: Arc<Leases>,
-    pub(super) brokers: Arc<Brokers>,
+    pub(super) brokers: Arc<Controller>,
 }
 
 impl Host for NodeHost {

@@ -11,10 +11,9 @@ use crate::lease::service::LeaseService;
 use crate::maintenance::{BACKUPS_MAX, MaintenanceService};
 use crate::members::Admin;
 use crate::members::service::MembersService;
-use crate::placement::controller::Brokers;
-use crate::placement::service::PlacementService;
+use crate::placement::controller::Controller;
+use crate::placement::service::Placement;
 use crate::raft::Raft;
-use crate::registry::service::RegistryService;
 use crate::server::Frontend;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::dispatch::GrpcServices;
@@ -48,7 +47,7 @@ pub(crate) struct Parts {
     pub(crate) admin: Arc<dyn Admin>,
     pub(crate) watches: Hub,
     pub(crate) leases: Arc<Leases>,
-    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) brokers: Arc<Controller>,
     pub(crate) jwt: Option<Jwt>,
     /// The minimum TTL of a lease, in seconds.
     pub(crate) lease_ttl_min: i64,
@@ -63,8 +62,7 @@ pub(crate) struct Services {
     pub(crate) lease: Arc<LeaseService>,
     pub(crate) maintenance: Arc<MaintenanceService>,
     pub(crate) members: Arc<MembersService>,
-    pub(crate) placement: Arc<PlacementService>,
-    pub(crate) registry: Arc<RegistryService>,
+    pub(crate) placement: Arc<Placement>,
     pub(crate) watch: Arc<WatchService>,
 }
 
@@ -90,10 +88,10 @@ impl Services {
             members: Arc::clone(&members),
             leases: Arc::clone(&lease),
         });
-        let placement = Arc::new(PlacementService {
+        let placement = Arc::new(Placement {
             raft: raft(),
             members: Arc::clone(&members),
-            brokers: parts.brokers,
+            controller: parts.brokers,
             config: config.placement.clone(),
             planning: Arc::new(Semaphore::new(1)),
         });
@@ -116,10 +114,6 @@ impl Services {
                 admin: parts.admin,
                 reclaiming: Arc::new(Semaphore::new(1)),
                 backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
-            }),
-            registry: Arc::new(RegistryService {
-                raft: raft(),
-                placement: Arc::clone(&placement),
             }),
             watch: Arc::new(WatchService {
                 raft: raft(),
@@ -147,7 +141,7 @@ impl Services {
         let election = ElectionServer::new(Grpc::new(front, &self.concurrency));
         let placement = PlacementServiceServer::new(Grpc::new(front, &self.placement));
         let scheduling = SchedulingServiceServer::new(Grpc::new(front, &self.placement));
-        let registry = CoordinationServiceServer::new(Grpc::new(front, &self.registry));
+        let registry = CoordinationServiceServer::new(Grpc::new(front, &self.placement));
         let routes = Routes::new(kv.clone())
             .add_service(native.clone())
             .add_service(watch.max_decoding_message_size(bytes_max))
@@ -176,7 +170,7 @@ impl Services {
             .merge(lease::http::routes().with_state(Http::new(limits, raft, &self.lease)))
             .merge(auth::http::routes().with_state(Http::new(limits, raft, &self.auth)))
             .merge(placement::http::routes().with_state(Http::new(limits, raft, &self.placement)))
-            .merge(registry::http::routes().with_state(Http::new(limits, raft, &self.registry)))
+            .merge(registry::http::routes().with_state(Http::new(limits, raft, &self.placement)))
             .merge(members::http::routes().with_state(Http::new(limits, raft, &self.members)))
     }
 }

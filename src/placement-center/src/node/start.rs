@@ -191,7 +191,7 @@ fn listen(
         frontend: Arc::clone(frontend),
         admin: Arc::clone(&services.members.admin),
         leases: Arc::clone(&services.lease.leases),
-        brokers: Arc::clone(&services.placement.brokers),
+        brokers: Arc::clone(&services.placement.controller),
         watches: services.watch.watches.clone(),
         log_level: sockets.log_level,
         tls: sockets.tls.clone(),

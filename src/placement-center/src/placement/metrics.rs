@@ -2,8 +2,8 @@
 
 mod load;
 
-use super::controller::Brokers;
-use super::service::expired::ExpiredLeases;
+use super::controller::Controller;
+use super::service::leader::ExpiredLeases;
 use crate::metrics::count;
 use crate::metrics::text::{Kind, Page};
 use scheduler::entity::{Cluster, NodeState};
@@ -18,8 +18,8 @@ const STATES: [(NodeState, &str); 5] = [
 ];
 
 /// Writes the broker counts of each cluster, shard availability and the controller's counters.
-pub fn brokers(page: &mut Page, published: &PlacementReader, brokers: &Brokers) {
-    let clusters = published.read(|state| {
+pub fn brokers(page: &mut Page, placement: &PlacementReader, controller: &Controller) {
+    let clusters = placement.read(|state| {
         let clusters = state.clusters().map(|cluster| {
             let nodes: Vec<_> = state.nodes(cluster.id).map(|node| node.state()).collect();
             let counts = STATES
@@ -28,7 +28,7 @@ pub fn brokers(page: &mut Page, published: &PlacementReader, brokers: &Brokers) 
         });
         clusters.collect::<Vec<_>>()
     });
-    let frozen = brokers.frozen();
+    let frozen = controller.frozen.lock().clone();
     let name = "placement_brokers";
     let help = "Brokers, by cluster and state.";
     page.family(Kind::Gauge, name, help);
@@ -46,16 +46,16 @@ pub fn brokers(page: &mut Page, published: &PlacementReader, brokers: &Brokers) 
         page.sample(name, &labels(cluster), count);
     }
     let clusters: Vec<_> = clusters.into_iter().map(|(cluster, _)| cluster).collect();
-    availability(page, published, brokers, &clusters);
-    load::write(page, published, brokers, &clusters);
-    counters(page, published, brokers);
+    availability(page, placement, controller, &clusters);
+    load::write(page, placement, controller, &clusters);
+    counters(page, placement, controller);
 }
 
 /// Only the leader counts leases that have expired and are not fenced.
 fn availability(
     page: &mut Page,
-    published: &PlacementReader,
-    brokers: &Brokers,
+    placement: &PlacementReader,
+    controller: &Controller,
     clusters: &[Cluster],
 ) {
     let name = "placement_brokers_unresponsive";
@@ -64,16 +64,19 @@ fn availability(
     page.family(Kind::Gauge, name, help);
     let (mut unavailable, mut under_min_isr, mut stalled, mut under_replicated) = (0, 0, 0, 0);
     for cluster in clusters {
-        let expired = brokers.lapses(cluster.id).unwrap_or_default();
+        let expired = controller
+            .core
+            .expired_leases(cluster.id)
+            .unwrap_or_default();
         page.sample(name, &labels(cluster), expired.len());
-        let down = published.read(|state| ExpiredLeases::new(cluster.id, expired).down(state));
-        let counts = count_shards(published, Scan::new(cluster.id, None, None), &down);
+        let down = placement.read(|state| ExpiredLeases::new(cluster.id, expired).down(state));
+        let counts = count_shards(placement, Scan::new(cluster.id, None, None), &down);
         unavailable += counts.unavailable;
         under_min_isr += counts.under_min_isr;
         stalled += counts.stalled;
         under_replicated += counts.under_replicated;
     }
-    let unhealthy = published.read(|state| state.unhealthy_shards().len()) as u64;
+    let unhealthy = placement.read(|state| state.unhealthy_shards().len()) as u64;
     let help = "Shards that differ from their policy (ailing), and among them those that accept no writes, by cause.";
     page.family(Kind::Gauge, "placement_shards", help);
     for (state, count) in [
@@ -86,11 +89,11 @@ fn availability(
     }
 }
 
-fn counters(page: &mut Page, published: &PlacementReader, brokers: &Brokers) {
+fn counters(page: &mut Page, placement: &PlacementReader, controller: &Controller) {
     let name = "placement_revision";
     let help = "Latest revision of the placement state.";
-    page.gauge(name, help, published.revision());
-    let counters = &brokers.counters;
+    page.gauge(name, help, placement.revision());
+    let counters = &controller.counters;
     let name = "placement_heartbeats_total";
     let help = "Broker heartbeats handled; counted on the leader.";
     page.counter(name, help, count(&counters.heartbeats));

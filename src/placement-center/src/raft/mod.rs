@@ -7,6 +7,7 @@ mod deadline;
 mod integrity;
 pub(crate) mod peers;
 mod read;
+pub(crate) mod reply;
 pub mod session;
 mod write;
 

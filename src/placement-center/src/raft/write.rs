@@ -5,6 +5,7 @@ use super::Raft;
 use super::deadline::Deadline;
 use super::deadline::Interrupted;
 use super::peers::{COMMAND, Forwarded};
+use super::reply::{FromReply, typed};
 use crate::error::{Outcome, ServiceError};
 use bytes::Bytes;
 use consensus::{PendingReply, ProposeError};
@@ -75,6 +76,15 @@ impl Raft {
                 Ok(PendingWrite(Route::Local(pending)))
             }
         }
+    }
+
+    /// Proposes a command whose reply is a `T`, and waits for it.
+    pub(crate) async fn propose<T: FromReply<Reply>>(
+        &self,
+        command: Bytes,
+        deadline: Deadline,
+    ) -> Result<T, ServiceError> {
+        typed(self.write(command, deadline).await?)
     }
 
     /// Proposes a command and waits for its reply.

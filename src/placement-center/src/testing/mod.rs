@@ -12,7 +12,7 @@ use crate::lease::controller::{run_lease_expiry, write_checkpoints};
 use crate::members::Cluster;
 use crate::memory::{Budget, evict_slow_clients};
 use crate::node::services::{Parts, Services};
-use crate::placement::controller::Brokers;
+use crate::placement::controller::Controller;
 use crate::placement::controller::{run_controller, run_load_balancer};
 use crate::raft::Identity;
 use crate::raft::peers::Requester;
@@ -160,7 +160,7 @@ impl Fixture {
         let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
         let leases = Arc::new(leases);
         let placement = Arc::clone(&published.placement);
-        let brokers = Arc::new(Brokers::new(vital, placement, &options.placement));
+        let brokers = Arc::new(Controller::new(vital, placement, &options.placement));
         let memory = Budget::new(options.limits.client_memory_bytes);
         let evicting = evict_slow_clients(Arc::clone(&memory), stop.clone());
         server.spawn(async move { evicting.await.unwrap() });

@@ -8,7 +8,7 @@ use registry::entity::{ClusterId, Entry, EntryKey, Key, Owner, Presence};
 use registry::invariants::{Previous, Violation};
 use registry::{CommandContext, Event};
 use scheduler::entity::Liveness;
-use state::placement::Placed;
+use state::placement::PlacementReply;
 use state::registry::RegistryReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -142,7 +142,7 @@ impl Model {
     }
 
     /// Applies a placement command. The registry sees broker changes in the same step.
-    pub(super) fn apply_placement(&mut self, command: &scheduler::Command) -> Placed {
+    pub(super) fn apply_placement(&mut self, command: &scheduler::Command) -> PlacementReply {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
         let lease_lives = |lease| leases.lives(lease);
@@ -176,7 +176,7 @@ impl Model {
                 .update_presence(&turn, key.cluster, key.node, presence);
             own.record_events(&events, lease_lives);
         }
-        Placed {
+        PlacementReply {
             reply: outcome.reply,
             revision: own.clusters.revision(),
         }

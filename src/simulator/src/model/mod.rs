@@ -135,7 +135,7 @@ impl Model {
                 Reply::Decided(counts && self.leases.apply_checkpoints(checkpoints))
             }
             Change::Registry(command) => Reply::RegistryReply(self.coordinate(command)),
-            Change::Placement(command) => Reply::Placed(self.apply_placement(command)),
+            Change::Placement(command) => Reply::PlacementReply(self.apply_placement(command)),
         }
     }
 
@@ -325,7 +325,7 @@ pub(crate) fn same(a: &Reply, b: &Reply) -> bool {
         (Reply::LeaseRevoke(a), Reply::LeaseRevoke(b)) => a == b,
         (Reply::Decided(a), Reply::Decided(b)) => a == b,
         (Reply::RegistryReply(a), Reply::RegistryReply(b)) => a == b,
-        (Reply::Placed(a), Reply::Placed(b)) => a == b,
+        (Reply::PlacementReply(a), Reply::PlacementReply(b)) => a == b,
         _ => false,
     }
 }

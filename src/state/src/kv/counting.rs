@@ -31,13 +31,13 @@ pub(super) fn count_rest<R: Read>(
     let (first, mut recorder) = (first.to_vec(), Recorder::default());
     let Some(Resident {
         subtotals,
-        turnover,
+        create_delete_log,
         ..
     }) = snapshot.resident
     else {
         return sum_buckets(snapshot, cursor, &first, end, &mut recorder);
     };
-    if let Some(suffix) = subtotals.suffix(&first, end, snapshot.revision, turnover) {
+    if let Some(suffix) = subtotals.suffix(&first, end, snapshot.revision, create_delete_log) {
         let before = sum_buckets(snapshot, cursor, &first, Some(&suffix.start), &mut recorder)?;
         return Ok(before + suffix.keys);
     }

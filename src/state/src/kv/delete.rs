@@ -129,7 +129,10 @@ impl Writer<'_, '_> {
                 .put_shared(HISTORY, &self.store.scratch.key, tombstone);
             self.store.meta.logical_bytes += version_bytes(key.len(), 0);
             self.store.meta.keys -= 1;
-            self.store.resident.turnover.deleted(key, self.next.main);
+            self.store
+                .resident
+                .create_delete_log
+                .deleted(key, self.next.main);
             if self.store.events.is_enabled() {
                 self.store.events.add(NewEvent {
                     key,

@@ -2,11 +2,11 @@
 //! compacted them away, and a queue leaves them exactly there.
 //!
 //! A scan that starts at `start` and first finds `end` proves that `start..end` is empty at its revision. At any other
-//! revision, that gap can hold only keys that were created or deleted in between, and [`Turnover`] knows the lowest.
+//! revision, that gap can hold only keys that were created or deleted in between, and [`CreateDeleteLog`] knows the lowest.
 
 use super::CURRENT;
+use super::create_delete_log::CreateDeleteLog;
 use super::key::Span;
-use super::turnover::Turnover;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,10 +43,10 @@ impl Gap {
     }
 
     /// The part of this gap that is also empty at `revision`; `None` if that is unknown.
-    fn at(self, start: &[u8], revision: i64, turnover: &Turnover) -> Option<Gap> {
+    fn at(self, start: &[u8], revision: i64, create_delete_log: &CreateDeleteLog) -> Option<Gap> {
         let end = self.end.as_deref();
         let (from, to) = (self.revision.min(revision), self.revision.max(revision));
-        let difference = turnover.between(Span::Range { start, end }, from, to)?;
+        let difference = create_delete_log.between(Span::Range { start, end }, from, to)?;
         let end = difference.lowest.map(Arc::from).or(self.end);
         Some(Gap { end, revision })
     }
@@ -59,13 +59,13 @@ impl Gaps {
         &self,
         reader: &'r R,
         revision: i64,
-        turnover: &Turnover,
+        create_delete_log: &CreateDeleteLog,
         start: &[u8],
         end: Option<&[u8]>,
     ) -> Result<Cursor<'r>> {
         let known = self.get(start);
         let is_outdated = known.as_ref().is_none_or(|gap| gap.revision < revision);
-        let gap = known.and_then(|gap| gap.at(start, revision, turnover));
+        let gap = known.and_then(|gap| gap.at(start, revision, create_delete_log));
         let (from, to) = match gap.as_ref().map(|gap| gap.end.as_deref()) {
             None => (start, end),
             Some(Some(gap_end)) => (gap_end, end),

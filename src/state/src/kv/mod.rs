@@ -11,6 +11,7 @@ mod check;
 mod compare;
 mod counting;
 mod counts;
+mod create_delete_log;
 mod delete;
 mod error;
 mod event;
@@ -35,7 +36,6 @@ mod snapshot;
 mod store;
 mod subtotals;
 mod sweep;
-mod turnover;
 mod txn;
 mod write;
 

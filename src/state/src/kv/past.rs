@@ -32,9 +32,9 @@ pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64
 
 /// The earliest revision, `at` or later, since which the growth of `span` is known from memory, and that growth.
 fn resident_growth<R>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64) -> Option<(i64, i64)> {
-    let turnover = &snapshot.resident?.turnover;
-    let from = turnover.floor().clamp(at, snapshot.revision);
-    let difference = turnover.between(span, from, snapshot.revision)?;
+    let create_delete_log = &snapshot.resident?.create_delete_log;
+    let from = create_delete_log.floor().clamp(at, snapshot.revision);
+    let difference = create_delete_log.between(span, from, snapshot.revision)?;
     Some((from, difference.growth))
 }
 

@@ -85,9 +85,11 @@ impl<'r, R: Read> Snapshot<'r, R> {
     /// Scans the live keys in `start..end`, in order. The cursor may be unable to seek below its first key.
     pub(super) fn scan_current(&self, start: &[u8], end: Option<&[u8]>) -> Result<Cursor<'r>> {
         match self.resident {
-            Some(Resident { turnover, gaps, .. }) => {
-                gaps.scan(self.reader, self.revision, turnover, start, end)
-            }
+            Some(Resident {
+                create_delete_log,
+                gaps,
+                ..
+            }) => gaps.scan(self.reader, self.revision, create_delete_log, start, end),
             None => self.reader.scan(CURRENT, start, end, Order::Forward),
         }
     }

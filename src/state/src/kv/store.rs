@@ -10,8 +10,8 @@ use super::resident::Resident;
 use super::skipped::Skipped;
 use super::write::{Scratch, Writer};
 use super::{
-    KvReader, META, Rejection, check_delete_range, check_put, check_txn, response_limit, sweep,
-    turnover, txn,
+    KvReader, META, Rejection, check_delete_range, check_put, check_txn, create_delete_log,
+    response_limit, sweep, txn,
 };
 use crate::lease;
 use bytes::Bytes;
@@ -57,7 +57,7 @@ impl Store {
             counts: Counts::load(reader)?,
             events: Collector::default(),
             cache: LatestVersionCache::default(),
-            resident: Arc::new(Resident::new(meta.revision, turnover::BYTES_MAX)),
+            resident: Arc::new(Resident::new(meta.revision, create_delete_log::BYTES_MAX)),
             scratch: Scratch::default(),
             puts: 0,
         };
@@ -206,7 +206,7 @@ impl Store {
             let range = self.meta.revision + 1..revision;
             self.skipped.add(range, self.meta.compacted, batch);
             self.meta.revision = revision;
-            self.resident.turnover.reach(revision);
+            self.resident.create_delete_log.reach(revision);
             self.meta.save(batch);
         }
     }

@@ -2,10 +2,10 @@
 //! buckets would make a page dearer the longer the range is.
 //!
 //! A long count leaves subtotals behind: for every few thousand keys, how many precede that key. A later count with the
-//! same end sums buckets only up to the next subtotal, and [`Turnover`] corrects the rest to its own revision.
+//! same end sums buckets only up to the next subtotal, and [`CreateDeleteLog`] corrects the rest to its own revision.
 
+use super::create_delete_log::CreateDeleteLog;
 use super::key::Span;
-use super::turnover::Turnover;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl Subtotals {
         start: &[u8],
         end: Option<&[u8]>,
         revision: i64,
-        turnover: &Turnover,
+        create_delete_log: &CreateDeleteLog,
     ) -> Option<Suffix> {
         let covers = |counted: &&Arc<Counted>| {
             counted.end.as_deref() == end && counted.start.as_slice() <= start
@@ -93,8 +93,16 @@ impl Subtotals {
             end,
         };
         let growth = match counted.revision <= revision {
-            true => turnover.between(span, counted.revision, revision)?.growth,
-            false => -turnover.between(span, revision, counted.revision)?.growth,
+            true => {
+                create_delete_log
+                    .between(span, counted.revision, revision)?
+                    .growth
+            }
+            false => {
+                -create_delete_log
+                    .between(span, revision, counted.revision)?
+                    .growth
+            }
         };
         Some(Suffix {
             start: next.key.clone(),

@@ -95,7 +95,7 @@ impl<'w, 'b> Writer<'w, 'b> {
             self.store.meta.revision = self.next.main;
             self.store.meta.save(self.batch);
             self.store.counts.flush(self.batch);
-            self.store.resident.turnover.reach(self.next.main);
+            self.store.resident.create_delete_log.reach(self.next.main);
             self.store.events.close(self.next.main);
         }
     }
@@ -149,8 +149,8 @@ impl<'w, 'b> Writer<'w, 'b> {
         }
         if old.is_none() {
             self.store.meta.keys += 1;
-            let turnover = &self.store.resident.turnover;
-            turnover.created(&request.key, self.next.main);
+            let create_delete_log = &self.store.resident.create_delete_log;
+            create_delete_log.created(&request.key, self.next.main);
             self.store.counts.created(self.batch, &request.key)?;
         }
         let prev_kv = previous

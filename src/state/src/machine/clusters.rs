@@ -2,7 +2,7 @@
 
 use super::{Machine, encode};
 use crate::auth::Author;
-use crate::placement::Placed;
+use crate::placement::PlacementReply;
 use crate::registry::{self, RegistryReply};
 use ::registry::CommandContext;
 use ::registry::entity::Presence;
@@ -18,7 +18,7 @@ impl Machine {
         author: Option<&Author>,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
-    ) -> Result<Placed, MachineError> {
+    ) -> Result<PlacementReply, MachineError> {
         let placed = self.placement.apply(context, command, batch)?;
         let leases = &self.leases;
         let lives = |lease| leases.exists(lease);

@@ -208,9 +208,12 @@ impl StateMachine for Machine {
             command::Command::LeaseCheckpoint(checkpoint) => {
                 Reply::Decided(self.checkpoint(&checkpoint, context, batch))
             }
-            command::Command::Placement(command) => {
-                Reply::Placed(self.apply_placement(&command, author.as_ref(), context, batch)?)
-            }
+            command::Command::Placement(command) => Reply::PlacementReply(self.apply_placement(
+                &command,
+                author.as_ref(),
+                context,
+                batch,
+            )?),
             command::Command::Registry(command) => Reply::RegistryReply(self.apply_registry(
                 &command,
                 author.as_ref(),
@@ -313,7 +316,7 @@ pub enum Reply {
     /// which it was decided.
     Decided(bool),
     /// Reply to a placement command.
-    Placed(placement::Placed),
+    PlacementReply(placement::PlacementReply),
     /// Reply to a coordination command.
     RegistryReply(registry::RegistryReply),
     /// Reply to a change of users, roles or alarms, or to any command that was denied.

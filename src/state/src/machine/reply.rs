@@ -51,7 +51,7 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::UpdateMember(updated)) => Wire::UpdatedMember(updated.into()),
         Ok(Reply::LeaseGrant(reply)) => wire(LEASE_GRANT, reply, Wire::LeaseGrant),
         Ok(Reply::LeaseRevoke(reply)) => wire(LEASE_REVOKE, reply, Wire::LeaseRevoke),
-        Ok(Reply::Placed(placed)) => Wire::Placement(placement::encode_placed(&placed)),
+        Ok(Reply::PlacementReply(placed)) => Wire::Placement(placement::encode_placed(&placed)),
         Ok(Reply::RegistryReply(answered)) => Wire::Registry(registry::encode_result(&answered)),
         Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Rejection::number)),
         // Only the leader proposes these, so a forwarder gets no details.
@@ -85,7 +85,7 @@ pub fn decode_reply(bytes: Bytes) -> Result<Result<Reply, ProposeError>, NotUnde
         Wire::LeaseGrant(response) => Reply::LeaseGrant(Ok(response)),
         Wire::LeaseRevoke(response) => Reply::LeaseRevoke(Ok(response)),
         Wire::Placement(placed) => {
-            Reply::Placed(placement::decode_placed(&placed).ok_or(NotUnderstood)?)
+            Reply::PlacementReply(placement::decode_placed(&placed).ok_or(NotUnderstood)?)
         }
         Wire::Registry(answered) => {
             Reply::RegistryReply(registry::decode_result(&answered).ok_or(NotUnderstood)?)
@@ -213,7 +213,7 @@ mod tests {
                 ..Default::default()
             })),
             Reply::LeaseRevoke(Ok(Default::default())),
-            Reply::Placed(placement::Placed {
+            Reply::PlacementReply(placement::PlacementReply {
                 reply: scheduler::Reply::Refused(scheduler::Rejection::Ended),
                 revision: 7,
             }),

@@ -1,7 +1,7 @@
 //! Encoding of placement commands, replies and records. Commands are stored in the log and records in the state store;
 //! golden tests pin their bytes, so reordering a variant or field fails a test.
 
-use super::{PLACEMENT, Placed};
+use super::{PLACEMENT, PlacementReply};
 use crate::versioned::{DecodeError, decode, encode, encode_in};
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::encode_varint;
@@ -26,14 +26,14 @@ pub(super) fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
 }
 
 /// Encodes the result of a command for the member that forwarded it.
-pub fn encode_placed(placed: &Placed) -> Bytes {
+pub fn encode_placed(placed: &PlacementReply) -> Bytes {
     encode(&(&placed.reply, placed.revision)).into()
 }
 
 /// Decodes the result of a forwarded command; `None` if the bytes are malformed.
-pub fn decode_placed(bytes: &[u8]) -> Option<Placed> {
+pub fn decode_placed(bytes: &[u8]) -> Option<PlacementReply> {
     let (reply, revision) = decode(bytes).ok()?;
-    Some(Placed { reply, revision })
+    Some(PlacementReply { reply, revision })
 }
 
 /// Encodes a message about brokers that is sent between members. Never stored.

@@ -38,7 +38,7 @@ pub const FAMILIES: &[Family] = &[PLACEMENT];
 
 /// The result of a placement command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placed {
+pub struct PlacementReply {
     /// The scheduler's reply.
     pub reply: Reply,
     /// Placement revision after the command; unchanged if the command had no effect.

@@ -2,7 +2,7 @@
 
 use super::codec::decode_command;
 use super::rows::{self, load};
-use super::{Placed, PlacementReader};
+use super::{PlacementReader, PlacementReply};
 use consensus::{ApplyContext, MachineError};
 use protocol::placement::internal::v1::Fence;
 use scheduler::Key;
@@ -61,7 +61,7 @@ impl Store {
         context: ApplyContext,
         command: &[u8],
         batch: &mut ApplyBatch<'_>,
-    ) -> std::result::Result<Placed, MachineError> {
+    ) -> std::result::Result<PlacementReply, MachineError> {
         let command = decode_command(command)
             .map_err(|error| MachineError::Command(format!("placement: {error}")))?;
         let (outcome, state) = self
@@ -83,7 +83,7 @@ impl Store {
         }
         rows::store(&state, &outcome.changes, batch);
         self.changed |= !outcome.changes.is_empty();
-        Ok(Placed {
+        Ok(PlacementReply {
             reply: outcome.reply,
             revision: state.revision(),
         })

@@ -24,7 +24,7 @@ impl Rig {
         Rig { stores, store }
     }
 
-    fn apply(&mut self, command: &Command) -> Placed {
+    fn apply(&mut self, command: &Command) -> PlacementReply {
         let applied = Applied {
             index: self.stores.state.applied().index + 1,
             term: 1,

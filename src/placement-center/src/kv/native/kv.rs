@@ -20,7 +20,6 @@ use protocol::placement::v1::{
     SetResponse,
 };
 use state::auth::AccessRequest;
-use state::machine::Reply;
 use state::{kv, machine};
 use std::sync::Arc;
 use storage::View;
@@ -63,7 +62,7 @@ impl KvService {
     ) -> Result<SetResponse, ServiceError> {
         self.raft.check_quota()?;
         let command = fenced(translate::encode_leased_set(request, lease)?, fence);
-        translate::set_response(self.raft.write(command, deadline).await?)
+        self.raft.propose(command, deadline).await
     }
 
     pub(crate) async fn delete_key(
@@ -73,7 +72,7 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<DeleteResponse, ServiceError> {
         let command = fenced(translate::encode_delete(request)?, fence);
-        translate::delete_response(self.raft.write(command, deadline).await?)
+        self.raft.propose(command, deadline).await
     }
 
     /// Deletes all keys with a prefix; an empty one deletes every key.
@@ -91,10 +90,7 @@ impl KvService {
         };
         kv::check_delete_range(&request)?;
         let command = fenced(machine::encode_delete_range(request), fence);
-        match self.raft.write(command, deadline).await? {
-            Reply::DeleteRange(reply) => Ok(reply?),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self.raft.propose(command, deadline).await
     }
 
     pub(crate) async fn get_key(

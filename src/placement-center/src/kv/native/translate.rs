@@ -2,6 +2,7 @@
 
 use crate::error::ServiceError;
 use crate::kv::grpc::range_stream::successor;
+use crate::raft::reply::replies;
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
@@ -89,41 +90,18 @@ fn compare_and(key: Bytes, expected: i64, operation: Request) -> Result<TxnReque
     })
 }
 
-/// Converts the reply to an [`encode_set`] command.
-pub(super) fn set_response(reply: Reply) -> Result<SetResponse, ServiceError> {
-    match reply {
-        Reply::Put(put) => Ok(SetResponse {
-            revision: revision(put?.header),
-            written: true,
-        }),
-        Reply::Txn(txn) => txn
-            .map(|txn| SetResponse {
-                revision: revision(txn.header),
-                written: txn.succeeded,
-            })
-            .map_err(ServiceError::from),
-        _ => Err(ServiceError::unexpected_reply()),
+// The replies to the commands of `encode_set` and `encode_delete`.
+replies! { Reply:
+    SetResponse {
+        Reply::Put(put) => SetResponse { revision: revision(put?.header), written: true },
+        Reply::Txn(txn) => txn.map(|txn| SetResponse { revision: revision(txn.header), written: txn.succeeded })?,
     }
-}
-
-/// Converts the reply to an [`encode_delete`] command.
-pub(super) fn delete_response(reply: Reply) -> Result<DeleteResponse, ServiceError> {
-    match reply {
+    DeleteResponse {
         Reply::DeleteRange(delete) => {
             let delete = delete?;
-            Ok(DeleteResponse {
-                revision: revision(delete.header),
-                deleted: delete.deleted > 0,
-            })
-        }
-        Reply::Txn(txn) => {
-            let txn = txn?;
-            Ok(DeleteResponse {
-                revision: revision(txn.header),
-                deleted: deleted_any(&txn),
-            })
-        }
-        _ => Err(ServiceError::unexpected_reply()),
+            DeleteResponse { revision: revision(delete.header), deleted: delete.deleted > 0 }
+        },
+        Reply::Txn(txn) => txn.map(|txn| DeleteResponse { revision: revision(txn.header), deleted: deleted_any(&txn) })?,
     }
 }
 

@@ -1,88 +1,91 @@
-//! Automatic rebalancing. Runs on the Raft leader and proposes a plan for each cluster that is stable but unbalanced.
-//!
-//! This is separate from the controller task because planning a million shards takes seconds, and shard leader
-//! elections must not wait for it.
+//! The tasks that rebalance clusters by count and by load. They are separate from the controller's passes because
+//! planning a million shards takes seconds, and shard leader elections must not wait for it.
 
-use super::Brokers;
+use super::Controller;
+use scheduler::controller::Host;
 use scheduler::entity::ClusterId;
-use scheduler::{Command, LoadFingerprint, NewPlan, PlannerInput};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// How often clusters are checked for imbalance.
+/// How often the counts are checked for imbalance.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The task sleeps this many times as long as planning took, because planning occupies a whole core.
-const PAUSE_FACTOR: u32 = 20;
+/// The next check waits this many times as long as planning took, because planning occupies a whole core.
+const CHECK_PAUSE_FACTOR: u32 = 20;
+/// Longest sleep between samples of the load, in milliseconds. It bounds the delay for a new cluster or a new leader.
+const SLEEP_MAX_MS: u64 = 500;
+/// A cluster's next sample waits at least this many times as long as the last one took.
+const SAMPLE_PAUSE_FACTOR: u64 = 4;
 
-/// Each cluster's load fingerprint at its last planning. A cluster is planned again only when that changes. Not
-/// replicated: a new leader plans every cluster once.
-type Fingerprints = BTreeMap<ClusterId, LoadFingerprint>;
-
-/// Runs the balancer until `stop` is cancelled.
+/// Balances the counts of replicas and leaders until `stop` is cancelled.
 pub async fn run_balancer(
-    brokers: Arc<Brokers>,
+    controller: Arc<Controller>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
-    let mut fingerprints = Fingerprints::new();
-    let mut pause = CHECK_INTERVAL;
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(pause) => {}
+    let running = async {
+        loop {
+            let started = Instant::now();
+            controller.rebalance_clusters().await;
+            sleep(CHECK_INTERVAL.max(started.elapsed() * CHECK_PAUSE_FACTOR)).await;
         }
-        tokio::select! {
-            () = stop.cancelled() => return Ok(()),
-            took = brokers.rebalance_clusters(&mut fingerprints) => pause = CHECK_INTERVAL.max(took * PAUSE_FACTOR),
-        }
-    }
+    };
+    stop.run_until_cancelled(running).await;
+    Ok(())
 }
 
-impl Brokers {
-    /// Checks every cluster once and returns the time taken.
-    async fn rebalance_clusters(self: &Arc<Self>, fingerprints: &mut Fingerprints) -> Duration {
-        let Some(term) = self.sessions.lock().term() else {
-            fingerprints.clear();
-            return Duration::ZERO;
-        };
-        let started = Instant::now();
-        let now = self.handle.time_ms();
-        let clusters = self.published.read(|state| {
-            let clusters = state.clusters();
-            clusters.map(|cluster| cluster.id).collect::<Vec<_>>()
-        });
+/// Samples and balances the load until `stop` is cancelled.
+pub async fn run_load_balancer(
+    controller: Arc<Controller>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
+    let running = async {
+        let mut due = BTreeMap::new();
+        loop {
+            let pause = controller.sample_due_clusters(&mut due).await;
+            sleep(Duration::from_millis(pause)).await;
+        }
+    };
+    stop.run_until_cancelled(running).await;
+    Ok(())
+}
+
+impl Controller {
+    async fn rebalance_clusters(&self) {
+        let Some(term) = self.core.term() else { return };
+        let clusters: Vec<_> =
+            (self.core.host).read(|state| state.clusters().map(|cluster| cluster.id).collect());
         for cluster in clusters {
-            let (brokers, known) = (Arc::clone(self), fingerprints.get(&cluster).cloned());
-            let planning = tokio::task::spawn_blocking(move || brokers.plan(cluster, known, now));
-            // A panic has already been logged; the next pass retries the cluster.
-            let Ok(Some((fingerprint, plan))) = planning.await else {
-                continue;
-            };
-            fingerprints.insert(cluster, fingerprint);
-            if let Some(plan) = plan {
-                self.propose_batch(term, &[Command::Rebalance(plan)]).await;
+            if let Some(Some(plan)) = self.blocking(move |core| core.rebalance(cluster)).await {
+                self.propose_batch(term, &[plan]).await;
             }
         }
-        started.elapsed()
     }
 
-    /// Returns the cluster's load fingerprint and a plan, if it needs one. `None` if the cluster is not stable or its
-    /// fingerprint still equals `known`.
-    fn plan(
-        &self,
-        cluster: ClusterId,
-        known: Option<LoadFingerprint>,
-        now: u64,
-    ) -> Option<(LoadFingerprint, Option<NewPlan>)> {
-        let (fingerprint, inputs) = self.published.read(|state| {
-            let fingerprint = state.stable_fingerprint(cluster, now)?;
-            let has_changed = known.as_ref() != Some(&fingerprint);
-            has_changed.then(|| (fingerprint, state.planner_inputs(cluster, now)))
-        })?;
-        let plan = |input: &PlannerInput| self.within_watermarks(input.rebalance()?);
-        Some((fingerprint, inputs.iter().find_map(plan)))
+    /// Samples the clusters that are `due`, and returns the time until the next one is, in milliseconds.
+    async fn sample_due_clusters(&self, due: &mut BTreeMap<ClusterId, u64>) -> u64 {
+        let Some(term) = self.core.term() else {
+            due.clear();
+            return SLEEP_MAX_MS;
+        };
+        let now = || self.core.host.now_ms();
+        let (intervals, mut next) = (self.core.sample_intervals(), now() + SLEEP_MAX_MS);
+        due.retain(|cluster, _| intervals.contains_key(cluster));
+        for (cluster, interval) in intervals {
+            let (due, started) = (due.entry(cluster).or_default(), now());
+            // A shorter interval takes effect at once.
+            if !(started + 1..=started + interval * SAMPLE_PAUSE_FACTOR).contains(due) {
+                let sampled = self.blocking(move |core| core.sample(cluster)).await;
+                let pause = (now() - started).min(interval) * SAMPLE_PAUSE_FACTOR;
+                *due = started + interval.max(pause);
+                if let Some(Some(commands)) = sampled {
+                    self.propose_batch(term, &commands).await;
+                }
+            }
+            next = next.min(*due);
+        }
+        next.saturating_sub(now())
     }
 }

@@ -1,14 +1,17 @@
-//! Broker requests that a follower forwards to the Raft leader.
+//! Requests that only the Raft leader can handle, and that a follower forwards to it. Members of different versions
+//! exchange these enums, so their variants and nesting stay as they are.
 
-use super::Brokers;
-use super::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use super::load::{LoadRequest, LoadResponse};
-use super::log_ends::LogEnd;
+use super::{Controller, Member};
 use bytes::Bytes;
-use scheduler::entity::{ClusterId, ShardId};
-use scheduler::{LogReport, Rejection, Session};
+use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use scheduler::controller::{Core, LogEnd, NotLeader};
+use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
+use scheduler::load::{LoadExplanation, Report, Summary};
+use scheduler::{LogReport, NewPlan, Rejection, Session, WhatIf};
 use serde::{Deserialize, Serialize};
 use state::placement::{decode_peer_message, encode_peer_message};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -20,93 +23,158 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request that only the leader can handle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BrokerRequest {
-    /// Renews broker leases; see [`Brokers::renew_leases`].
+    /// See [`Controller::renew_leases`].
     Heartbeats(Vec<Heartbeat>),
-    /// Gets the last heartbeat and report of each broker in a cluster.
+    /// See [`Core::contacts`].
     Contacts(ClusterId),
-    /// See [`Brokers::record_log_ends`].
+    /// See [`Core::record_log_ends`].
     ReportLogEnds(Session, Vec<LogEnd>),
-    /// See [`Brokers::log_ends`].
+    /// See [`Core::log_ends`].
     LogEnds(ShardId),
-    /// See [`Brokers::lapses`]. A leader of version 0.1.0 sends an empty response.
+    /// See [`Core::expired_leases`]. A leader of version 0.1.0 sends an empty response.
     ExpiredLeases(ClusterId),
     /// Sent only once every member supports load reports.
     Load(LoadRequest),
 }
 
-/// The leader's response to a [`BrokerRequest`].
+/// The response to the [`BrokerRequest`] in the same position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BrokerResponse {
-    /// For [`BrokerRequest::Heartbeats`]: one acknowledgement per heartbeat, in order.
     Heartbeats(Vec<Option<HeartbeatAck>>),
-    /// For [`BrokerRequest::Contacts`].
     Contacts(Vec<LastHeartbeat>),
-    /// For [`BrokerRequest::ReportLogEnds`].
     Reported,
-    /// For [`BrokerRequest::LogEnds`].
     LogEnds(Vec<LogReport>),
-    /// For [`BrokerRequest::ExpiredLeases`].
     ExpiredLeases(Vec<ExpiredLease>),
-    /// For [`BrokerRequest::Load`].
     Load(Result<LoadResponse, Rejection>),
 }
 
-impl BrokerRequest {
-    /// Encodes the request for the peer transport.
-    pub(crate) fn encode(&self) -> Bytes {
-        encode_peer_message(self)
-    }
+/// A request about load.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LoadRequest {
+    /// Records a broker's report.
+    Report(Session, Report),
+    /// Summarizes a cluster, with at most this many shards.
+    Summary(ClusterId, usize),
+    /// Explains a shard.
+    Explain(ClusterId, ShardId),
+    /// Computes a plan for approval.
+    Plan(ClusterId),
+    /// Simulates events, whose labels name this kind of failure domain.
+    Simulate(ClusterId, Domain, Vec<WhatIf>),
+    /// Drops the moves that would take their target above the low watermark.
+    WithinWatermarks(NewPlan),
 }
 
-impl BrokerResponse {
-    /// Decodes a response; `None` if the other member could not handle the request.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<BrokerResponse> {
-        decode_peer_message(bytes)
-    }
+/// The response to the [`LoadRequest`] of the same name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LoadResponse {
+    /// Whether the report was recorded; a partial one may need a full one first.
+    Report(bool),
+    /// `None` before the first sample.
+    Summary(Option<Summary>),
+    Explain(Option<LoadExplanation>),
+    Plan(Option<NewPlan>, LoadEffect),
+    Simulate(LoadEffect),
+    WithinWatermarks(Option<NewPlan>),
 }
 
-impl Brokers {
-    /// Handles a request locally; `None` if this member is not the leader or runs out of time.
-    pub(crate) async fn handle_request(&self, request: &BrokerRequest) -> Option<BrokerResponse> {
-        let response = async {
-            match request {
-                BrokerRequest::Heartbeats(heartbeats) => self
-                    .renew_leases(heartbeats)
-                    .await
-                    .map(BrokerResponse::Heartbeats),
-                BrokerRequest::Contacts(cluster) => {
-                    self.contacts(*cluster).map(BrokerResponse::Contacts)
-                }
-                BrokerRequest::ReportLogEnds(session, logs) => self
-                    .record_log_ends(*session, logs)
-                    .map(|()| BrokerResponse::Reported),
-                BrokerRequest::LogEnds(shard) => self.log_ends(*shard).map(BrokerResponse::LogEnds),
-                BrokerRequest::ExpiredLeases(cluster) => {
-                    self.lapses(*cluster).map(BrokerResponse::ExpiredLeases)
-                }
-                BrokerRequest::Load(request) => self
-                    .handle_load_request(request)
-                    .await
-                    .map(BrokerResponse::Load),
-            }
-        };
-        let response = timeout(RESPONSE_TIMEOUT, response).await.ok()?;
-        response
-            .inspect_err(|error| log::debug!("cannot handle a broker request: {error}"))
-            .ok()
-    }
+type Handled = Result<Result<LoadResponse, Rejection>, NotLeader>;
 
+impl Controller {
     /// Handles an encoded request from another member. An empty response means failure.
     pub async fn handle_forwarded(&self, request: Bytes) -> Bytes {
-        match decode_peer_message::<BrokerRequest>(&request) {
-            Some(BrokerRequest::Heartbeats(heartbeats)) if heartbeats.len() > HEARTBEATS_MAX => {
-                Bytes::new()
+        let response = match decode_peer_message(&request) {
+            Some(BrokerRequest::Heartbeats(beats)) if beats.len() > HEARTBEATS_MAX => None,
+            Some(request) => self.handle_request(&request).await,
+            None => None,
+        };
+        response.map_or(Bytes::new(), |response| encode_peer_message(&response))
+    }
+
+    /// Handles a request locally; `None` if this member is not the leader or runs out of time.
+    pub(crate) async fn handle_request(&self, request: &BrokerRequest) -> Option<BrokerResponse> {
+        use {BrokerRequest as Request, BrokerResponse as Response};
+        let core = &self.core;
+        let response = async {
+            Ok::<_, NotLeader>(match request {
+                Request::Heartbeats(beats) => Response::Heartbeats(self.renew_leases(beats).await?),
+                Request::Contacts(cluster) => Response::Contacts(core.contacts(*cluster)?),
+                Request::ReportLogEnds(session, logs) => {
+                    core.record_log_ends(*session, logs)?;
+                    Response::Reported
+                }
+                Request::LogEnds(shard) => Response::LogEnds(core.log_ends(*shard)?),
+                Request::ExpiredLeases(id) => Response::ExpiredLeases(core.expired_leases(*id)?),
+                Request::Load(request) => Response::Load(self.handle_load(request.clone()).await?),
+            })
+        };
+        timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()
+    }
+
+    async fn handle_load(&self, request: LoadRequest) -> Handled {
+        self.core.term().ok_or(NotLeader)?;
+        match request {
+            LoadRequest::Report(session, report) => {
+                let recorded = self.core.record_report(session, report)?;
+                let counter = match recorded {
+                    Ok(_) => &self.counters.load_reports,
+                    Err(_) => &self.counters.load_reports_rejected,
+                };
+                counter.fetch_add(1, Relaxed);
+                Ok(recorded.map(LoadResponse::Report))
             }
-            Some(request) => {
-                let response = self.handle_request(&request).await;
-                response.map_or(Bytes::new(), |response| encode_peer_message(&response))
+            LoadRequest::Summary(cluster, limit) => {
+                let summary = self.core.last_sample(cluster).map(|sample| {
+                    let mut summary = sample.summary.clone();
+                    summary.hottest.truncate(limit);
+                    summary
+                });
+                Ok(Ok(LoadResponse::Summary(summary)))
             }
-            None => Bytes::new(),
+            LoadRequest::WithinWatermarks(plan) => {
+                let kept = self.core.within_watermarks(plan);
+                Ok(Ok(LoadResponse::WithinWatermarks(kept)))
+            }
+            LoadRequest::Explain(cluster, shard) => {
+                let explain = move |core: &Core<Member>| {
+                    let sample = core.last_sample(cluster);
+                    let explanation = sample.and_then(|sample| sample.snapshot.explain(shard));
+                    Ok(LoadResponse::Explain(explanation))
+                };
+                self.compute(explain).await
+            }
+            LoadRequest::Plan(cluster) => {
+                let plan = move |core: &Core<Member>| {
+                    let snapshot = core.snapshot(cluster).ok_or_else(no_reports)?;
+                    let (plan, effect) = snapshot.manual_plan()?;
+                    Ok(LoadResponse::Plan(plan, effect))
+                };
+                self.compute(plan).await
+            }
+            LoadRequest::Simulate(cluster, spread, events) => {
+                let simulate = move |core: &Core<Member>| {
+                    let snapshot = core.snapshot(cluster).ok_or_else(no_reports)?;
+                    Ok(LoadResponse::Simulate(snapshot.simulate(spread, &events)?))
+                };
+                self.compute(simulate).await
+            }
         }
     }
+
+    /// Runs `work` on a blocking thread, for one request at a time.
+    async fn compute(
+        &self,
+        work: impl FnOnce(&Core<Member>) -> Result<LoadResponse, Rejection> + Send + 'static,
+    ) -> Handled {
+        let permit = Arc::clone(&self.load_planning).acquire_owned().await;
+        // The permit is held until the work ends, even if the request was abandoned.
+        let working = self.blocking(move |core| (work(core), permit).0);
+        // After a panic, the caller retries as after a change of leader.
+        working.await.ok_or(NotLeader)
+    }
+}
+
+/// The rejection of a request that needs load reports, in a cluster without any.
+pub(crate) fn no_reports() -> Rejection {
+    Rejection::Waiting("no broker has reported its load".to_owned())
 }

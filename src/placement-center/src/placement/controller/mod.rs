@@ -1,12 +1,12 @@
-//! Broker liveness and failover on the Raft leader.
+//! Runs the placement controller on the Raft leader. Its decisions are in [`scheduler::controller`].
 //!
 //! From a heartbeat to a failover:
 //!
 //! 1. Any member accepts a broker's heartbeat in [`super::grpc`]; a follower forwards it ([`forwarded`]).
-//! 2. The leader renews the broker's lease in memory ([`Brokers::renew_leases`]). The lease counts from the last time a
-//!    quorum confirmed this leader ([`proof`]).
+//! 2. The leader renews the broker's lease in memory ([`Controller::renew_leases`]). The lease counts from the last
+//!    time a quorum confirmed this leader ([`proof`]).
 //! 3. When heartbeats stop, [`reconcile`] probes the broker's addresses ([`probe`]) and, once the lease has
-//!    expired, proposes to fence it. The expiry rules are in `crate::placement`.
+//!    expired, proposes to fence it.
 //! 4. The controller then proposes new leaders for the fenced broker's shards, at a limited rate ([`throttle`]).
 //!
 //! A known broker's heartbeat needs no log entry, no lock on the placement state and normally no other member, so load
@@ -14,31 +14,27 @@
 
 mod balancing;
 mod forwarded;
-pub(crate) mod liveness;
-pub(crate) mod load;
-pub(crate) mod log_ends;
 mod probe;
 mod proof;
 mod reconcile;
 mod throttle;
 
-pub use balancing::run_balancer;
-pub(crate) use forwarded::{BrokerRequest, BrokerResponse};
-pub use load::run_load_balancer;
+pub use balancing::{run_balancer, run_load_balancer};
+pub(crate) use forwarded::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
 pub use proof::run_proof_renewal;
 pub use reconcile::run_controller;
 
 use crate::config::PlacementConfig;
 use consensus::{Handle, ReadError, Role};
-use liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, Sessions};
-use log_ends::{LogEnd, LogEnds};
 use parking_lot::Mutex;
 use proof::Proof;
-use scheduler::entity::{ClusterId, ShardId};
-use scheduler::{LogReport, Session};
+use scheduler::State;
+use scheduler::controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
+use scheduler::controller::{Core, Host, NotLeader};
+use scheduler::entity::{ClusterId, Millis, NodeKey};
 use state::machine::Reply;
 use state::placement::PlacementReader;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -65,61 +61,75 @@ pub struct Counters {
     pub load_reports_rejected: AtomicU64,
 }
 
-/// Tracks the brokers of all clusters. One per member, behind an `Arc`.
-pub struct Brokers {
+/// This member, as the host of the controller's core.
+pub(crate) struct Member {
     handle: Handle<Reply>,
-    published: Arc<PlacementReader>,
-    sessions: Mutex<Sessions>,
+    placement: Arc<PlacementReader>,
+    /// Origin of the monotonic clock.
+    started: Instant,
+}
+
+impl Host for Member {
+    fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        self.placement.read(read)
+    }
+
+    fn now_ms(&self) -> u64 {
+        millis(self.started.elapsed())
+    }
+
+    fn log_time_ms(&self) -> Millis {
+        self.handle.time_ms()
+    }
+
+    fn take_restarted(&self) -> BTreeSet<NodeKey> {
+        self.placement.take_restarted()
+    }
+}
+
+/// The placement controller of one member.
+pub struct Controller {
+    pub(crate) core: Arc<Core<Member>>,
+    handle: Handle<Reply>,
     /// Per cluster, the unresponsive brokers that the fence rate limit keeps from being fenced.
-    frozen: Mutex<BTreeMap<ClusterId, usize>>,
-    log_ends: Mutex<LogEnds>,
-    loads: Mutex<load::Loads>,
+    pub(super) frozen: Mutex<BTreeMap<ClusterId, usize>>,
     /// Allows one request at a time to plan, simulate or explain by load, since each occupies a whole core.
     load_planning: Arc<Semaphore>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
-    /// The margin that brokers subtract from their lease: [`PlacementConfig::drift`], capped to leave time for the next
-    /// heartbeat. The center always waits out the full drift.
-    pub(super) drift_ms: u32,
-    /// See [`PlacementConfig::unclean_wait`].
-    unclean_wait: Duration,
     /// Wakes the controller when a deposed shard leader reports that it has stepped down.
     stepped_down: Notify,
-    /// Origin of the session clock.
-    started: Instant,
     /// Exported as metrics.
     pub counters: Counters,
 }
 
-impl Brokers {
-    /// Creates the tracker. It is inactive until this member becomes the Raft leader.
+impl Controller {
+    /// Creates the controller. It is inactive until this member becomes the Raft leader.
     pub fn new(
         handle: Handle<Reply>,
-        published: Arc<PlacementReader>,
+        placement: Arc<PlacementReader>,
         config: &PlacementConfig,
-    ) -> Brokers {
-        let timeouts = LivenessConfig {
+    ) -> Controller {
+        let liveness = LivenessConfig {
             lease_ms: millis(config.lease),
             drift_ms: millis(config.drift),
             probe_ms: millis(config.probe),
             fence_percent: u64::from(config.fence_percent),
             window_ms: millis(config.fence_window),
         };
-        Brokers {
+        let member = Member {
+            handle: handle.clone(),
+            placement,
+            started: Instant::now(),
+        };
+        Controller {
+            core: Arc::new(Core::new(member, liveness, millis(config.unclean_wait))),
             handle,
-            published,
-            sessions: Mutex::new(Sessions::new(timeouts)),
             frozen: Mutex::default(),
-            log_ends: Mutex::default(),
-            loads: Mutex::default(),
             load_planning: Arc::new(Semaphore::new(1)),
             proof: Mutex::default(),
             lease: config.lease,
-            drift_ms: u32::try_from(config.drift.min(config.lease / 4).as_millis())
-                .unwrap_or(u32::MAX),
-            unclean_wait: config.unclean_wait,
             stepped_down: Notify::new(),
-            started: Instant::now(),
             counters: Counters::default(),
         }
     }
@@ -129,102 +139,23 @@ impl Brokers {
     ///
     /// Each lease counts from a moment when this member was confirmed as leader, so it expires before the lease that
     /// any later leader assumes. The caller must set a timeout. Cancel-safe: the leases may or may not be renewed.
-    ///
-    /// # Errors
-    /// This member is not the leader, or cannot confirm it. Safe to retry.
-    pub async fn renew_leases(
+    async fn renew_leases(
         &self,
         heartbeats: &[Heartbeat],
-    ) -> Result<Vec<Option<HeartbeatAck>>, ReadError> {
-        let (term, mut acks) = {
-            let now = self.now_ms();
-            let mut sessions = self.sessions.lock();
-            let term = sessions.term().ok_or(ReadError::LeaderChanged)?;
-            if heartbeats
-                .iter()
-                .any(|heartbeat| sessions.completes_handover(heartbeat))
-            {
-                self.stepped_down.notify_one();
-            }
-            let acks = heartbeats
-                .iter()
-                .map(|heartbeat| sessions.record_heartbeat(*heartbeat, now));
-            (term, acks.collect::<Vec<_>>())
-        };
-        if acks.contains(&None) {
-            // The broker may have registered since the last reconcile pass: check the placement state.
-            self.published.read(|state| {
-                let mut sessions = self.sessions.lock();
-                let now = self.now_ms();
-                for (ack, heartbeat) in acks.iter_mut().zip(heartbeats) {
-                    if ack.is_none() && sessions.term() == Some(term) {
-                        sessions.update_broker(state, heartbeat.session.node, now);
-                        *ack = sessions.record_heartbeat(*heartbeat, now);
-                    }
-                }
-            });
+    ) -> Result<Vec<Option<HeartbeatAck>>, NotLeader> {
+        let mut renewal = self.core.record_heartbeats(heartbeats)?;
+        if renewal.completes_handover {
+            self.stepped_down.notify_one();
         }
-        let proof_age_ms = self.proof_age(term).await?;
-        for ack in acks.iter_mut().flatten() {
+        let proof_age_ms = self.proof_age(renewal.term).await.map_err(|error| {
+            log::debug!("cannot renew broker leases: {error}");
+            NotLeader
+        })?;
+        for ack in renewal.acks.iter_mut().flatten() {
             ack.lease_ms = ack.lease_ms.saturating_sub(proof_age_ms);
+            self.counters.heartbeats.fetch_add(1, Relaxed);
         }
-        let renewed = acks.iter().flatten().count();
-        self.counters.heartbeats.fetch_add(renewed as u64, Relaxed);
-        Ok(acks)
-    }
-
-    /// Returns the brokers of a cluster that have sent a heartbeat in this leader's term.
-    ///
-    /// # Errors
-    /// This member is not the leader.
-    pub fn contacts(&self, cluster: ClusterId) -> Result<Vec<LastHeartbeat>, ReadError> {
-        let sessions = self.sessions.lock();
-        sessions.term().ok_or(ReadError::LeaderChanged)?;
-        Ok(sessions.contacts(cluster, self.now_ms()))
-    }
-
-    /// The expired leases of a cluster.
-    ///
-    /// # Errors
-    /// This member is not the leader.
-    pub fn lapses(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, ReadError> {
-        let sessions = self.sessions.lock();
-        sessions.term().ok_or(ReadError::LeaderChanged)?;
-        Ok(sessions.expired_leases(cluster, self.now_ms()))
-    }
-
-    /// Records the log ends that a broker reports for its replicas of leaderless shards.
-    ///
-    /// # Errors
-    /// This member is not the leader.
-    pub fn record_log_ends(&self, session: Session, logs: &[LogEnd]) -> Result<(), ReadError> {
-        self.sessions
-            .lock()
-            .term()
-            .ok_or(ReadError::LeaderChanged)?;
-        let now = self.now_ms();
-        self.published
-            .read(|state| self.log_ends.lock().record(state, session, logs, now));
-        Ok(())
-    }
-
-    /// Returns the log ends reported for a leaderless shard in this leader's term.
-    ///
-    /// # Errors
-    /// This member is not the leader.
-    pub fn log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ReadError> {
-        self.sessions
-            .lock()
-            .term()
-            .ok_or(ReadError::LeaderChanged)?;
-        Ok(self
-            .published
-            .read(|state| self.log_ends.lock().of(state, shard)))
-    }
-
-    /// Returns, per cluster, how many unresponsive brokers the fence rate limit keeps from being fenced.
-    pub fn frozen(&self) -> BTreeMap<ClusterId, usize> {
-        self.frozen.lock().clone()
+        Ok(renewal.acks)
     }
 
     /// Confirms with a quorum that this member was the leader of `term` at some time after the call began.
@@ -238,19 +169,18 @@ impl Brokers {
         }
     }
 
-    /// The term in which this member tracks brokers; `None` if it is not the leader or there are none.
-    fn tracking_term(&self) -> Option<u64> {
-        let sessions = self.sessions.lock();
-        sessions.term().filter(|_| !sessions.is_empty())
-    }
-
     fn leads_in(&self, term: u64) -> bool {
         let status = self.handle.status();
         status.role == Role::Leader && status.term == term
     }
 
-    fn now_ms(&self) -> u64 {
-        millis(self.started.elapsed())
+    /// Runs `work` on a blocking thread. `None` if it panicked, which is logged.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Core<Member>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let core = Arc::clone(&self.core);
+        tokio::task::spawn_blocking(move || work(&core)).await.ok()
     }
 }
 

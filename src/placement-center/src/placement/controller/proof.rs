@@ -5,8 +5,9 @@
 //! election. A lease is therefore safe if it counts from the start of that round: the granted lease is the configured
 //! lease minus the age of the proof.
 
-use super::liveness::STALL_MS;
-use super::{Brokers, millis};
+use super::{Controller, millis};
+use scheduler::controller::Host;
+use scheduler::controller::liveness::STALL_MS;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,22 +51,22 @@ impl Proof {
 /// Renews the proof while this member is the leader, and ticks the sessions' stall detection, until `stop` is
 /// cancelled.
 pub async fn run_proof_renewal(
-    brokers: Arc<Brokers>,
+    controller: Arc<Controller>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
     // A separate loop: a renewal can block on other members while this one still receives heartbeats.
     let ticking = async {
         loop {
             tokio::time::sleep(Duration::from_millis(STALL_MS / 6)).await;
-            brokers.sessions.lock().tick(brokers.now_ms());
+            controller.core.tick();
         }
     };
     let renewing = async {
         loop {
-            tokio::time::sleep(brokers.lease / PROOFS_PER_LEASE).await;
-            if let Some(term) = brokers.tracking_term() {
+            tokio::time::sleep(controller.lease / PROOFS_PER_LEASE).await;
+            if let Some(term) = controller.core.tracking_term() {
                 // The next iteration retries a failure. Meanwhile heartbeats renew the proof themselves.
-                let _ = timeout(brokers.lease, brokers.renew_proof(term)).await;
+                let _ = timeout(controller.lease, controller.renew_proof(term)).await;
             }
         }
     };
@@ -76,7 +77,7 @@ pub async fn run_proof_renewal(
     }
 }
 
-impl Brokers {
+impl Controller {
     /// Ensures that leadership in `term` is proven, and returns the milliseconds to subtract from the leases of
     /// heartbeats that have just arrived.
     pub(super) async fn proof_age(&self, term: u64) -> Result<u64, consensus::ReadError> {
@@ -107,7 +108,7 @@ impl Brokers {
 
     fn clocks(&self) -> Clocks {
         Clocks {
-            monotonic_ms: self.now_ms(),
+            monotonic_ms: self.core.host.now_ms(),
             wall_ms: self.handle.wall_ms(),
         }
     }

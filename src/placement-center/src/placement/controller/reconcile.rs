@@ -1,15 +1,12 @@
-//! Placement controller. Runs on the Raft leader: checks broker liveness, derives the pending commands (fencing,
-//! elections, operator steps) from the placement state, and proposes them.
-//!
-//! Every pass starts from the current state, so a new leader continues where the old one stopped.
+//! Runs the controller's passes while this member is the Raft leader, and proposes their commands: fencing, elections
+//! and operator steps.
 
-use super::liveness::{BrokerSnapshot, LivenessReport};
-use super::log_ends::LogEnds;
 use super::throttle::ElectionThrottle;
-use super::{Brokers, probe};
+use super::{Controller, probe};
 use consensus::Role;
-use scheduler::entity::{ClusterId, Liveness};
-use scheduler::{Command, Observations, Recovery, Session, State};
+use scheduler::controller::Host;
+use scheduler::entity::ClusterId;
+use scheduler::{Command, Recovery, Session, State};
 use state::machine::{self, Reply};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -39,24 +36,12 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum concurrent probes. Further suspects count as unreachable without a probe.
 const PROBES_MAX: usize = 256;
 
-/// The result of one reconcile pass.
-struct PassResult {
-    /// Commands to propose, in order.
-    commands: Vec<Command>,
-    /// See [`LivenessReport::suspects`].
-    suspects: Vec<Session>,
-    /// See [`LivenessReport::frozen`].
-    frozen: BTreeMap<ClusterId, usize>,
-    /// How long the placement state was locked.
-    took: Duration,
-}
-
 /// Runs the controller until `stop` is cancelled.
 pub async fn run_controller(
-    brokers: Arc<Brokers>,
+    controller: Arc<Controller>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
-    let mut changes = brokers.published.subscribe();
+    let mut changes = controller.core.host.placement.subscribe();
     let mut probes = JoinSet::new();
     let mut pause = Duration::ZERO;
     loop {
@@ -64,8 +49,8 @@ pub async fn run_controller(
             tokio::time::sleep(pause.max(PAUSE_MIN)).await;
             tokio::select! {
                 () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
-                () = brokers.handle.leader_changed() => {}
-                () = brokers.stepped_down.notified() => {}
+                () = controller.handle.leader_changed() => {}
+                () = controller.stepped_down.notified() => {}
                 Ok(()) = changes.changed() => {}
             }
         };
@@ -76,15 +61,15 @@ pub async fn run_controller(
         changes.mark_unchanged();
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            took = brokers.reconcile(&mut probes) => pause = took * PAUSE_FACTOR,
+            took = controller.reconcile(&mut probes) => pause = took * PAUSE_FACTOR,
         }
     }
 }
 
-impl Brokers {
+impl Controller {
     /// Runs passes and proposes their commands until no follow-up work remains. Returns the longest time that a pass
     /// locked the placement state.
-    async fn reconcile(self: &Arc<Self>, probes: &mut JoinSet<()>) -> Duration {
+    async fn reconcile(&self, probes: &mut JoinSet<()>) -> Duration {
         while probes.try_join_next().is_some() {}
         let Some(term) = self.follow_leadership().await else {
             return Duration::ZERO;
@@ -92,15 +77,20 @@ impl Brokers {
         let mut lock_time = Duration::ZERO;
         let mut throttle = ElectionThrottle::default();
         loop {
-            let brokers = Arc::clone(self);
-            let pass = tokio::task::spawn_blocking(move || brokers.run_pass(term));
-            // Leadership was lost, or the pass panicked, which is logged; the next call retries.
-            let Ok(Some(result)) = pass.await else {
+            let pass = self.blocking(move |core| {
+                let started = Instant::now();
+                Some((core.pass(term)?, started.elapsed()))
+            });
+            // Leadership was lost, or the pass panicked; the next call retries.
+            let Some(Some((result, took))) = pass.await else {
                 return lock_time;
             };
-            lock_time = lock_time.max(result.took);
+            let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+            self.counters.passes.fetch_add(1, Relaxed);
+            self.counters.pass_micros.fetch_add(micros, Relaxed);
+            lock_time = lock_time.max(took);
             self.update_frozen(result.frozen);
-            self.probe(&result.suspects, probes);
+            self.probe(result.suspects, probes);
             let mut commands = result.commands;
             let has_more = commands.len() > COMMANDS_PER_PASS_MAX;
             commands.truncate(COMMANDS_PER_PASS_MAX);
@@ -120,11 +110,10 @@ impl Brokers {
     /// while it is the leader.
     async fn follow_leadership(&self) -> Option<u64> {
         let status = self.handle.status();
-        let tracked_term = self.sessions.lock().term();
+        let tracked_term = self.core.term();
         if status.role != Role::Leader {
             if tracked_term.is_some() {
-                self.sessions.lock().demote();
-                *self.log_ends.lock() = LogEnds::default();
+                self.core.demote();
                 self.frozen.lock().clear();
             }
             return None;
@@ -137,77 +126,17 @@ impl Brokers {
         if !matches!(caught_up, Ok(Ok(()))) || !self.leads_in(status.term) {
             return None;
         }
-        // Registrations rejected before this term say nothing about the processes that run now.
-        self.published.take_restarted();
-        let count = self.published.read(|state| {
-            let mut sessions = self.sessions.lock();
-            let log_time_ms = self.handle.time_ms();
-            sessions.promote(status.term, state, self.now_ms(), log_time_ms);
-            state
-                .clusters()
+        self.core.promote(status.term);
+        let count: usize = self.core.host.read(|state| {
+            let clusters = state.clusters();
+            clusters
                 .map(|cluster| state.nodes(cluster.id).count())
-                .sum::<usize>()
+                .sum()
         });
         if count > 0 {
             log::info!("tracking {count} brokers as leader of term {}", status.term);
         }
         Some(status.term)
-    }
-
-    /// Runs one pass: checks liveness and derives the pending commands. `None` if this member no longer leads in
-    /// `term`.
-    fn run_pass(&self, term: u64) -> Option<PassResult> {
-        let (started, log_time_ms) = (Instant::now(), self.handle.time_ms());
-        let disks = self.disks();
-        let mut result = self.published.read(|state| {
-            let report = self.check_liveness(term, state)?;
-            let liveness = Observations {
-                expired: report.expired,
-                caught_up: report.caught_up,
-                stepped_down: report.stepped_down,
-                away: report.away,
-                disks,
-            };
-            let mut commands = scheduler::checkers(state, &liveness, log_time_ms);
-            commands.extend(self.unclean_elections(state));
-            Some(PassResult {
-                commands,
-                suspects: report.suspects,
-                frozen: report.frozen,
-                took: Duration::ZERO,
-            })
-        })?;
-        result.took = started.elapsed();
-        let micros = u64::try_from(result.took.as_micros()).unwrap_or(u64::MAX);
-        self.counters.passes.fetch_add(1, Relaxed);
-        self.counters.pass_micros.fetch_add(micros, Relaxed);
-        Some(result)
-    }
-
-    /// Returns unclean elections for shards whose in-sync replicas did not return in time, in groups that allow them.
-    fn unclean_elections(&self, state: &State) -> impl Iterator<Item = Command> {
-        let wait = super::millis(self.unclean_wait);
-        let due = self.log_ends.lock().decide(state, self.now_ms(), wait);
-        due.into_iter().map(Command::ApproveUnclean)
-    }
-
-    /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would
-    /// not be tracked as one that may still act as a shard leader.
-    fn check_liveness(&self, term: u64, state: &State) -> Option<LivenessReport> {
-        let is_current = self.sessions.lock().is_current(state);
-        let snapshot = (!is_current).then(|| BrokerSnapshot::take(state));
-        let mut sessions = self.sessions.lock();
-        if sessions.term() != Some(term) {
-            return None;
-        }
-        let now = self.now_ms();
-        if let Some(snapshot) = snapshot {
-            sessions.update(snapshot, now);
-        }
-        for key in self.published.take_restarted() {
-            sessions.restarted(key);
-        }
-        Some(sessions.check(now))
     }
 
     /// Proposes `commands` in order, in limited batches. Returns whether any changed the state.
@@ -254,8 +183,8 @@ impl Brokers {
         for (command, pending) in commands.iter().zip(pending) {
             let reply = async { pending?.await };
             match timeout(PROPOSAL_TIMEOUT, reply).await {
-                Ok(Ok(Reply::Placed(placed))) => {
-                    changed |= self.record_outcome(command, &placed.reply)
+                Ok(Ok(Reply::PlacementReply(applied))) => {
+                    changed |= self.record_outcome(command, &applied.reply)
                 }
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => {
@@ -275,20 +204,20 @@ impl Brokers {
     fn record_outcome(&self, command: &Command, reply: &scheduler::Reply) -> bool {
         self.counters.commands.fetch_add(1, Relaxed);
         match (command, reply) {
-            (_, scheduler::Reply::Refused(refusal)) => {
-                log::debug!("{command:?} was rejected: {refusal}");
+            (_, scheduler::Reply::Refused(rejection)) => {
+                log::debug!("{command:?} was rejected: {rejection}");
                 return false;
             }
             (Command::FenceNode(session), _) => {
                 self.counters.fenced.fetch_add(1, Relaxed);
-                let is_stopping =
-                    |state: &State| state.node(session.node).is_some_and(|it| it.stopping);
-                match self.published.read(is_stopping) {
-                    true => log::info!("broker {} has shut down", broker_label(*session)),
-                    false => log::warn!(
-                        "fenced broker {}: heartbeat lease expired",
-                        broker_label(*session)
-                    ),
+                let is_stopping = |state: &State| {
+                    (state.node(session.node)).is_some_and(|broker| broker.stopping)
+                };
+                let broker = broker_label(*session);
+                if self.core.host.read(is_stopping) {
+                    log::info!("broker {broker} has shut down");
+                } else {
+                    log::warn!("fenced broker {broker}: heartbeat lease expired");
                 }
             }
             (Command::ApproveUnclean(Recovery { shard, .. }), _) => log::warn!(
@@ -358,28 +287,16 @@ impl Brokers {
 
     /// Starts a TCP probe of each suspect. A probe ends before the lease does unless the name lookup is slow, in which
     /// case the broker gets another `probe_ms`.
-    fn probe(self: &Arc<Self>, suspects: &[Session], probes: &mut JoinSet<()>) {
-        if suspects.is_empty() {
-            return;
-        }
-        let addresses: BTreeMap<_, _> = self.published.read(|state| {
-            let known = suspects.iter().filter_map(|suspect| {
-                let node = state.node(suspect.node)?;
-                (node.liveness == Liveness::Serving).then(|| (suspect.node, node.addresses.clone()))
-            });
-            known.collect()
-        });
-        for suspect in suspects {
-            let addresses = addresses.get(&suspect.node).cloned().unwrap_or_default();
+    fn probe(&self, suspects: Vec<(Session, Vec<String>)>, probes: &mut JoinSet<()>) {
+        for (suspect, addresses) in suspects {
             if probes.len() >= PROBES_MAX || addresses.is_empty() {
-                self.sessions.lock().probed(*suspect, false);
+                self.core.probed(suspect, false);
                 continue;
             }
-            let (brokers, suspect) = (Arc::clone(self), *suspect);
+            let (core, time) = (Arc::clone(&self.core), self.lease / 3);
             probes.spawn(async move {
-                let accepts = probe::accepts(addresses, brokers.lease / 3).await;
-                let mut sessions = brokers.sessions.lock();
-                sessions.probed(suspect, accepts.unwrap_or(false));
+                let accepts = probe::accepts(addresses, time).await;
+                core.probed(suspect, accepts.unwrap_or(false));
             });
         }
     }

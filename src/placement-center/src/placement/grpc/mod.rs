@@ -1,26 +1,33 @@
-//! `placement.v1.PlacementService`: shard placement, for brokers and their administrators.
+//! `placement.v1.PlacementService` and `SchedulingService`: shard placement, for brokers and their administrators.
 
-mod scheduling;
+mod brokers;
+mod clusters;
+mod groups;
+mod heartbeats;
+mod load;
+mod plans;
+mod shards;
+pub(crate) mod translate;
 mod watch;
 
-use super::service::PlacementService;
-use super::service::heartbeats::Heartbeats;
-use super::service::{audit, heartbeats, names};
+use super::service::{Placement, names};
 use crate::auth::presented::presented_user;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::native::native_service;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::Streamed;
+use heartbeats::Heartbeats;
 use protocol::Encoded;
-use protocol::placement::v1::placement_service_server::PlacementService as Service;
+use protocol::placement::v1::placement_service_server::PlacementService;
+use protocol::placement::v1::scheduling_service_server::SchedulingService;
 use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
 
 native_service! {
-    impl Service for Grpc<PlacementService> {
+    impl PlacementService for Grpc<Placement> {
         type HeartbeatStream = Heartbeats;
         type WatchClusterStream = Streamed<Encoded>;
 
@@ -29,8 +36,8 @@ native_service! {
             request: Request<Streaming<HeartbeatRequest>>,
         ) -> Result<Response<Heartbeats>, Status> {
             let (call, requests) = Call::native(&self.frontend, Rpc::Heartbeat, request)?;
-            let service = Arc::clone(&self.service);
-            Ok(Response::new(heartbeats::serve(service, call, requests)))
+            let placement = Arc::clone(&self.service);
+            Ok(Response::new(heartbeats::serve(placement, call, requests)))
         }
 
         async fn watch_cluster(
@@ -38,18 +45,17 @@ native_service! {
             request: Request<WatchClusterRequest>,
         ) -> Result<Response<Streamed<Encoded>>, Status> {
             let (call, request) = Call::native(&self.frontend, Rpc::WatchCluster, request)?;
-            let service = Arc::clone(&self.service);
-            let found = service.cluster(request.cluster, call.deadline()).await;
-            // After the barrier, this member has every revision that the client can have seen.
-            let known = service.raft.read_barrier(call.deadline()).await;
-            match known.and(found) {
+            let store = self.service.services(call.deadline()).store();
+            // After this linearizable read, the member has every revision that the client can have seen.
+            let found = async { store.cluster(&translate::cluster_from(request.cluster)?).await };
+            match found.await {
                 Ok(cluster) => {
                     let options = WatchOptions {
                         cluster,
                         after: request.after_revision,
-                        only: names::any_node(request.only_node),
+                        only: names::any_broker(request.only_node),
                     };
-                    Ok(watch::watch(service, call, options))
+                    Ok(watch::watch(Arc::clone(&self.raft.published.placement), call, options))
                 }
                 Err(failure) => call.finish_native(Err(failure)),
             }
@@ -59,54 +65,67 @@ native_service! {
             &self,
             request: Request<RegisterNodeRequest>,
         ) -> Result<Response<RegisterNodeResponse>, Status> {
-            let user = presented_user(request.metadata());
-            self.unary(Rpc::RegisterNode, request, None, |service, request, deadline| {
-                service.register_node(request, user, deadline)
-            })
-            .await
+            let user = presented_user(request.metadata()).unwrap_or_default();
+            let (call, request) = Call::native(&self.frontend, Rpc::RegisterNode, request)?;
+            let response = brokers::register_node(self.service.services(call.deadline()), request, user).await;
+            call.finish_native(response)
         }
     }
 
     unary {
-        CreateCluster: create_cluster(CreateClusterRequest) -> CreateClusterResponse, audit::create_cluster;
-        DeleteCluster: delete_cluster(DeleteClusterRequest) -> DeleteClusterResponse = delete_named_cluster,
-            audit::delete_cluster;
-        ListClusters: list_clusters(ListClustersRequest) -> ListClustersResponse;
-        SetLimits: set_limits(SetLimitsRequest) -> SetLimitsResponse, audit::set_limits;
-        RequestShutdown: request_shutdown(RequestShutdownRequest) -> RequestShutdownResponse;
-        UnregisterNode: unregister_node(UnregisterNodeRequest) -> UnregisterNodeResponse, audit::unregister_node;
-        ListNodes: list_nodes(ListNodesRequest) -> ListNodesResponse;
-        UpdateNode: update_node(UpdateNodeRequest) -> UpdateNodeResponse, audit::update_node;
-        CreateGroup: create_group(CreateGroupRequest) -> CreateGroupResponse, audit::create_group;
-        GetGroup: get_group(GetGroupRequest) -> GetGroupResponse;
-        ListGroups: list_groups(ListGroupsRequest) -> ListGroupsResponse;
-        UpdateGroup: update_group(UpdateGroupRequest) -> UpdateGroupResponse, audit::update_group;
-        DeleteGroup: delete_group(DeleteGroupRequest) -> DeleteGroupResponse, audit::delete_group;
-        GetShard: get_shard(GetShardRequest) -> GetShardResponse;
-        ListShards: list_shards(ListShardsRequest) -> ListShardsResponse;
-        LocateKey: locate_key(LocateKeyRequest) -> LocateKeyResponse;
-        LocateOwner: locate_owner(LocateOwnerRequest) -> LocateOwnerResponse;
-        ReportIsr: report_isr(ReportIsrRequest) -> ReportIsrResponse;
-        ReportReplica: report_replica(ReportReplicaRequest) -> ReportReplicaResponse;
-        TransferLeader: transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, audit::transfer_leader;
-        ReportLogEnds: report_log_ends(ReportLogEndsRequest) -> ReportLogEndsResponse;
-        ReportStrayReplicas: report_stray_replicas(ReportStrayReplicasRequest) -> ReportStrayReplicasResponse
-            = report_strays;
-        RecoverShard: recover_shard(RecoverShardRequest) -> RecoverShardResponse, audit::recover_shard;
-        ReportRecovered: report_recovered(ReportRecoveredRequest) -> ReportRecoveredResponse;
-        MoveReplica: move_replica(MoveReplicaRequest) -> MoveReplicaResponse, audit::move_replica;
-        ListOperators: list_operators(ListOperatorsRequest) -> ListOperatorsResponse;
-        CancelOperator: cancel_operator(CancelOperatorRequest) -> CancelOperatorResponse, audit::cancel_operator;
-        SetBalance: set_balance(SetBalanceRequest) -> SetBalanceResponse, audit::set_balance;
-        ExplainShard: explain_shard(ExplainShardRequest) -> ExplainShardResponse;
-        Simulate: simulate(SimulateRequest) -> SimulateResponse;
-        MakePlan: make_plan(MakePlanRequest) -> MakePlanResponse, audit::make_plan;
-        ListPlans: list_plans(ListPlansRequest) -> ListPlansResponse;
-        GetPlan: get_plan(GetPlanRequest) -> GetPlanResponse;
-        ApprovePlan: approve_plan(ApprovePlanRequest) -> ApprovePlanResponse, audit::approve_plan;
-        CancelPlan: cancel_plan(CancelPlanRequest) -> CancelPlanResponse, audit::cancel_plan;
-        RevertPlan: revert_plan(RevertPlanRequest) -> RevertPlanResponse = revert, audit::revert_plan;
-        GetConfig: get_config(GetConfigRequest) -> GetConfigResponse;
-        SetConfig: set_config(SetConfigRequest) -> SetConfigResponse, audit::set_config;
+        CreateCluster: clusters::create_cluster(CreateClusterRequest) -> CreateClusterResponse;
+        DeleteCluster: clusters::delete_cluster(DeleteClusterRequest) -> DeleteClusterResponse;
+        ListClusters: clusters::list_clusters(ListClustersRequest) -> ListClustersResponse;
+        SetLimits: clusters::set_limits(SetLimitsRequest) -> SetLimitsResponse;
+        RequestShutdown: brokers::request_shutdown(RequestShutdownRequest) -> RequestShutdownResponse;
+        UnregisterNode: brokers::unregister_node(UnregisterNodeRequest) -> UnregisterNodeResponse;
+        ListNodes: brokers::list_nodes(ListNodesRequest) -> ListNodesResponse;
+        UpdateNode: brokers::update_node(UpdateNodeRequest) -> UpdateNodeResponse;
+        CreateGroup: groups::create_group(CreateGroupRequest) -> CreateGroupResponse;
+        GetGroup: groups::get_group(GetGroupRequest) -> GetGroupResponse;
+        ListGroups: groups::list_groups(ListGroupsRequest) -> ListGroupsResponse;
+        UpdateGroup: groups::update_group(UpdateGroupRequest) -> UpdateGroupResponse;
+        DeleteGroup: groups::delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
+        GetShard: shards::get_shard(GetShardRequest) -> GetShardResponse;
+        ListShards: shards::list_shards(ListShardsRequest) -> ListShardsResponse;
+        LocateKey: shards::locate_key(LocateKeyRequest) -> LocateKeyResponse;
+        LocateOwner: shards::locate_owner(LocateOwnerRequest) -> LocateOwnerResponse;
+        ReportIsr: shards::report_isr(ReportIsrRequest) -> ReportIsrResponse;
+        ReportReplica: shards::report_replica(ReportReplicaRequest) -> ReportReplicaResponse;
+        TransferLeader: shards::transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
+        ReportLogEnds: shards::report_log_ends(ReportLogEndsRequest) -> ReportLogEndsResponse;
+        ReportStrayReplicas: shards::report_stray_replicas(ReportStrayReplicasRequest) -> ReportStrayReplicasResponse;
+        RecoverShard: shards::recover_shard(RecoverShardRequest) -> RecoverShardResponse;
+        ReportRecovered: shards::report_recovered(ReportRecoveredRequest) -> ReportRecoveredResponse;
+        MoveReplica: plans::move_replica(MoveReplicaRequest) -> MoveReplicaResponse;
+        ListOperators: plans::list_operators(ListOperatorsRequest) -> ListOperatorsResponse;
+        CancelOperator: plans::cancel_operator(CancelOperatorRequest) -> CancelOperatorResponse;
+        SetBalance: clusters::set_balance(SetBalanceRequest) -> SetBalanceResponse;
+        ExplainShard: shards::explain_shard(ExplainShardRequest) -> ExplainShardResponse;
+        Simulate: plans::simulate(SimulateRequest) -> SimulateResponse;
+        MakePlan: plans::make_plan(MakePlanRequest) -> MakePlanResponse;
+        ListPlans: plans::list_plans(ListPlansRequest) -> ListPlansResponse;
+        GetPlan: plans::get_plan(GetPlanRequest) -> GetPlanResponse;
+        ApprovePlan: plans::approve_plan(ApprovePlanRequest) -> ApprovePlanResponse;
+        CancelPlan: plans::cancel_plan(CancelPlanRequest) -> CancelPlanResponse;
+        RevertPlan: plans::revert_plan(RevertPlanRequest) -> RevertPlanResponse;
+        GetConfig: clusters::get_config(GetConfigRequest) -> GetConfigResponse;
+        SetConfig: clusters::set_config(SetConfigRequest) -> SetConfigResponse;
+    }
+}
+
+native_service! {
+    impl SchedulingService for Grpc<Placement> {}
+
+    unary {
+        CreateGroupWithRules: groups::create_group_with_rules(CreateGroupWithRulesRequest)
+            -> CreateGroupResponse;
+        GetRules: groups::get_rules(GetRulesRequest) -> GetRulesResponse;
+        SetRules: groups::set_rules(SetRulesRequest) -> SetRulesResponse;
+        ReportLoad: load::report_load(ReportLoadRequest) -> ReportLoadResponse;
+        GetLoad: load::get_load(GetLoadRequest) -> GetLoadResponse;
+        SetLoadSettings: load::set_load_settings(SetLoadSettingsRequest) -> SetLoadSettingsResponse;
+        GetPlanLoad: load::get_plan_load(GetPlanRequest) -> LoadEffect;
+        SimulateLoad: load::simulate_load(SimulateRequest) -> LoadEffect;
     }
 }

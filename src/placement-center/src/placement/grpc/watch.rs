@@ -6,8 +6,7 @@
 
 mod response;
 
-use crate::placement::service::PlacementService;
-use crate::placement::service::translate;
+use super::translate;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Source, feed};
 use crate::server::grpc::streaming::Streamed;
@@ -16,7 +15,7 @@ use protocol::placement::v1::change::Change;
 use response::ResponseBuilder;
 use scheduler::State;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, Shard};
-use state::placement::{Delta, Interest, Scan, Subject};
+use state::placement::{Delta, Interest, PlacementReader, Scan, Subject};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +48,7 @@ pub(super) struct WatchOptions {
 }
 
 struct Watcher {
-    service: Arc<PlacementService>,
+    placement: Arc<PlacementReader>,
     revisions: watch::Receiver<u64>,
     options: WatchOptions,
     stage: Stage,
@@ -76,13 +75,13 @@ enum Stage {
 
 /// Opens a watch stream.
 pub(super) fn watch(
-    service: Arc<PlacementService>,
+    placement: Arc<PlacementReader>,
     call: Call,
     options: WatchOptions,
 ) -> tonic::Response<Streamed<Encoded>> {
-    let revisions = service.placement().subscribe();
+    let revisions = placement.subscribe();
     let mut watcher = Watcher {
-        service: Arc::clone(&service),
+        placement,
         revisions,
         options,
         stage: Stage::Following,
@@ -147,7 +146,7 @@ impl Watcher {
     }
 
     fn is_deleted(&self) -> bool {
-        let placement = self.service.placement();
+        let placement = &self.placement;
         placement.read(|it| {
             it.revision() == self.options.after && it.cluster(self.options.cluster).is_none()
         })
@@ -156,7 +155,7 @@ impl Watcher {
     /// Starts sending a snapshot.
     fn start_snapshot(&mut self) {
         let cluster = self.options.cluster;
-        self.stage = self.service.placement().read(|state| Stage::Snapshot {
+        self.stage = self.placement.read(|state| Stage::Snapshot {
             revision: state.revision(),
             is_first: true,
             nodes: state.nodes(cluster).map(|node| node.id).collect(),
@@ -185,7 +184,7 @@ impl Watcher {
         let settings = |node| Subject::Config(ConfigScope { cluster, node });
         let mut response = ResponseBuilder::with_room(CHANGES_MAX);
         response.reset = std::mem::take(is_first);
-        self.service.placement().read(|state| {
+        self.placement.read(|state| {
             if response.reset {
                 options.add_subject(state, settings(None), &mut response);
             }
@@ -226,7 +225,7 @@ impl Watcher {
 
     /// Returns the changes since the last message, as many as fit. `None` if their history is no longer available.
     fn changes(&mut self) -> Option<ResponseBuilder> {
-        let placement = self.service.placement();
+        let placement = &self.placement;
         if self.unsent.subjects.is_empty() {
             let WatchOptions {
                 cluster,
@@ -267,7 +266,7 @@ impl WatchOptions {
                     .zip(scope.node)
                     .is_some_and(|(own, its)| own != its);
                 if let Some(config) = state.config(scope).filter(|_| !is_of_other) {
-                    response.add(Change::Config(translate::config(scope, config)));
+                    response.add(Change::Config(translate::config(scope.node, config)));
                 }
             }
             Subject::Node(key) => response.add(match state.node(key) {

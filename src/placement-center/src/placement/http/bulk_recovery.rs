@@ -1,27 +1,25 @@
 //! Bulk recovery of leaderless shards: previews the choice of leaders, then recovers the previewed shards.
 
 use super::Shared;
-use super::audited;
-use super::names::{Named, find_cluster, find_group, find_shard, named, shard_name, shard_parts};
-use super::shards::{GROUP, scan_from};
-use super::{next_page, page};
-use crate::placement::service::audit::accepted_loss;
+use super::names::{Named, cluster, shard_parts};
+use super::next_page;
+use super::shards::{GROUP, selection};
+use crate::placement::service::names::{ClusterName, ShardName, shard_name};
+use crate::placement::service::recovery::{CONCURRENCY, Election};
 use crate::server::http::ApiError;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use http::Uri;
+use scheduler::LogReport;
 use scheduler::entity::{NodeId, ShardId};
-use scheduler::{LogReport, Recovery};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Maximum shards per request.
 const SHARDS_MAX: usize = 1_000;
-const CONCURRENCY: usize = 64;
 
 const HINT: &str = "send {\"shards\": [{\"shard\": \"orders/17\", \"shard_epoch\": 42}], \"accept_loss\": true} with at \
                     most 1000 shards, as GET lists them";
@@ -88,8 +86,8 @@ struct Log {
 impl Preview {
     fn of(state: &scheduler::State, id: ShardId, reports: &[LogReport]) -> Option<Preview> {
         let shard = state.shard(id).filter(|shard| shard.leader.is_none())?;
-        let log = |node| reports.iter().find(|it| it.node == node);
-        let ends = |node| log(node).map(|it| (it.last_epoch, it.end));
+        let log = |node| reports.iter().find(|log| log.node == node);
+        let ends = |node| log(node).map(|log| (log.last_epoch, log.end));
         let chosen = match state.unreported_replica(id, reports) {
             Some(node) => Err(format!(
                 "broker {node} is running but has not reported its log yet"
@@ -97,13 +95,13 @@ impl Preview {
             None if reports.is_empty() => Err("no broker with a replica is running".to_owned()),
             None => state
                 .recovery_leader(id, reports)
-                .map_err(|it| it.to_string()),
+                .map_err(|rejection| rejection.to_string()),
         };
-        let first = reports.first().and_then(|it| ends(it.node));
-        let logs = shard.replicas().filter_map(log).map(|it| Log {
-            node: it.node,
-            last_epoch: it.last_epoch,
-            end: it.end,
+        let first = reports.first().and_then(|log| ends(log.node));
+        let logs = shard.replicas().filter_map(log).map(|log| Log {
+            node: log.node,
+            last_epoch: log.last_epoch,
+            end: log.end,
         });
         Some(Preview {
             shard: shard_name(state, id),
@@ -113,7 +111,7 @@ impl Preview {
             logs: logs.collect(),
             missing: shard
                 .last_known_isr()
-                .filter(|it| log(*it).is_none())
+                .filter(|broker| log(*broker).is_none())
                 .collect(),
             obstacle: chosen.err(),
         })
@@ -126,34 +124,12 @@ async fn preview(
     uri: Uri,
 ) -> Result<Json<Previews>, ApiError> {
     let query = Query::parse(&uri, &[GROUP, LIMIT, AFTER])?;
-    let (limit, name) = (query.limit()?.min(SHARDS_MAX), named(name)?);
-    let (group, after) = (query.text(GROUP), query.text(AFTER));
-    let read = |state: &scheduler::State| {
-        let cluster = find_cluster(state, &name)?.id;
-        let group = group.as_deref().map(|it| find_group(state, cluster, it));
-        let group = group.transpose()?.map(|it| it.id);
-        let after = scan_from(state, cluster, after.as_deref())?;
-        let leaderless = state.leaderless().filter(|id| {
-            let is_own = state
-                .group(id.group)
-                .is_some_and(|it| it.cluster == cluster);
-            is_own && Some(*id) > after && group.is_none_or(|it| it == id.group)
-        });
-        let named = leaderless
-            .take(limit + 1)
-            .map(|id| (id, shard_name(state, id)));
-        Ok(named.collect())
-    };
-    let leaderless = shared.read_state(read).await?;
-    let (leaderless, next) = page(leaderless, limit, |(_, last)| next_page(&uri, last));
-    let shared = &shared;
-    let previews = stream::iter(leaderless).map(|(id, _)| async move {
-        let reports = shared.log_ends(id).await?;
-        let placement = shared.service.placement();
-        Ok::<_, ApiError>(placement.read(|state| Preview::of(state, id, &reports)))
-    });
-    let previews: Vec<_> = previews.buffered(CONCURRENCY).try_collect().await?;
-    let shards = previews.into_iter().flatten().collect();
+    let (limit, selection) = (query.limit()?.min(SHARDS_MAX), selection(&query)?);
+    let (cluster, recovery) = (cluster(name)?, shared.services().recovery());
+    let (shards, last) = recovery
+        .preview(&cluster, &selection, limit, Preview::of)
+        .await?;
+    let next = last.map(|last| next_page(&uri, &last));
     Ok(Json(Previews { shards, next }))
 }
 
@@ -198,10 +174,8 @@ async fn recover(
     name: Named<String>,
     request: Request,
 ) -> Result<Json<Outcomes>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let approval: Approval = json_body::parse(&body, HINT)?;
+    let cluster = cluster(name)?;
+    let approval: Approval = shared.body(request, HINT).await?;
     if !approval.accept_loss {
         let message = "acknowledged records may be lost; set accept_loss to proceed";
         return Err(ApiError::bad_request(message, HINT));
@@ -209,10 +183,10 @@ async fn recover(
     if approval.shards.len() > SHARDS_MAX {
         return Err(ApiError::bad_request("too many shards", HINT));
     }
-    shared.cluster(&name).await?;
-    let (shared, name) = (&shared, &name);
+    shared.services().store().cluster(&cluster).await?;
+    let (shared, cluster) = (&shared, &cluster);
     let outcomes = stream::iter(approval.shards).map(|previewed| async move {
-        let failure = recover_one(shared, name, &previewed).await.err();
+        let failure = recover_one(shared, cluster, &previewed).await.err();
         Outcome {
             shard: previewed.shard,
             error: failure.map(|error| error.to_string()),
@@ -222,18 +196,23 @@ async fn recover(
     Ok(Json(Outcomes { shards }))
 }
 
-async fn recover_one(shared: &Shared, cluster: &str, wanted: &Previewed) -> Result<(), ApiError> {
+async fn recover_one(
+    shared: &Shared,
+    cluster: &ClusterName,
+    wanted: &Previewed,
+) -> Result<(), ApiError> {
     let (group, number) = shard_parts(&wanted.shard)?;
-    let find = |state: &scheduler::State| find_shard(state, cluster, group, number).map(|it| it.0);
-    let shard = shared.service.placement().read(find)?;
-    let recovery = Recovery {
-        shard,
-        expected: wanted.shard_epoch,
-        reports: shared.all_log_ends(shard).await?,
+    let name = ShardName {
+        cluster: cluster.clone(),
+        group: group.to_owned(),
+        number,
+    };
+    let election = Election {
+        candidates: Vec::new(),
+        expected: Some(wanted.shard_epoch),
         waited: true,
         approved: true,
     };
-    let what = accepted_loss(cluster, group, number, &[]);
-    let electing = shared.service.elect_unclean(recovery, shared.deadline());
-    audited(&what, electing).await.map(drop)
+    shared.services().recovery().elect(&name, election).await?;
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Explains a shard's placement: each broker's role in it, or why the broker has no replica.
 
 use super::Shared;
-use super::names::{Named, find_shard, named};
+use super::names::{Named, shard};
 use super::shards::ShardView;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
@@ -63,7 +63,8 @@ struct LogView {
 }
 
 impl ReasonView {
-    fn of(reason: Reason) -> ReasonView {
+    fn of(reason: Reason, logs: &[LogReport]) -> ReasonView {
+        let log = logs.iter().find(|log| log.node == reason.node);
         ReasonView {
             node: reason.node,
             role: reason.replica.map(|copy| copy.role),
@@ -71,18 +72,11 @@ impl ReasonView {
             reason: reason.text,
             replicas: reason.replicas,
             leaders: reason.leaders,
-            log: None,
+            log: log.map(|log| LogView {
+                last_epoch: log.last_epoch,
+                end: log.end,
+            }),
         }
-    }
-
-    /// Adds the broker's log end, if it reported one.
-    fn with_log(self, logs: &[LogReport]) -> ReasonView {
-        let log = logs.iter().find(|log| log.node == self.node);
-        let log = log.map(|log| LogView {
-            last_epoch: log.last_epoch,
-            end: log.end,
-        });
-        ReasonView { log, ..self }
     }
 }
 
@@ -93,38 +87,21 @@ pub(super) async fn explain(
     uri: Uri,
 ) -> Result<Json<ExplanationView>, ApiError> {
     Query::parse(&uri, &[])?;
-    let (cluster, group, number) = named(name)?;
-    let find = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
-    let id = shared.read_state(find).await?;
-    let load = shared.service.explain_load(id, shared.deadline()).await;
-    let read = |state: &scheduler::State| {
-        let (id, shard) = find_shard(state, &cluster, &group, number)?;
-        let mut explained = state.explain(id).expect("the shard was just found");
-        load.iter().for_each(|load| explained.add_load(load));
-        let nodes = explained.nodes.into_iter();
-        let (operator, waits) = explained.operator.unzip();
-        let lost = shard.leader.is_none().then_some(id);
-        let view = ExplanationView {
-            shard: ShardView::of(state, id, shard),
-            nodes: nodes.map(ReasonView::of).collect(),
-            operator,
-            waits_for: waits.flatten().map(|refusal| refusal.to_string()),
-            limit: explained.limit,
-            load: load.as_ref().map(|it| ShardLoadView {
-                leader: it.load.leader,
-                follower: it.load.follower,
-                too_hot: it.too_hot,
-                cooling: it.cooling,
-            }),
-        };
-        Ok::<_, ApiError>((view, lost))
-    };
-    let (mut view, lost) = shared.service.placement().read(read)?;
-    if let Some(shard) = lost {
-        // Log ends need the center's leader; the rest is useful without them.
-        let logs = shared.log_ends(shard).await.unwrap_or_default();
-        let nodes = view.nodes.into_iter();
-        view.nodes = nodes.map(|node| node.with_log(&logs)).collect();
-    }
-    Ok(Json(view))
+    let shards = shared.services().shards();
+    let (explained, _) = shards.explain(&shard(name)?, ShardView::of).await?;
+    let (operator, waits) = explained.explanation.operator.unzip();
+    let reasons = explained.explanation.nodes.into_iter();
+    Ok(Json(ExplanationView {
+        shard: explained.shard,
+        nodes: (reasons.map(|reason| ReasonView::of(reason, &explained.logs))).collect(),
+        operator,
+        waits_for: waits.flatten().map(|rejection| rejection.to_string()),
+        limit: explained.explanation.limit,
+        load: explained.load.map(|shard| ShardLoadView {
+            leader: shard.load.leader,
+            follower: shard.load.follower,
+            too_hot: shard.too_hot,
+            cooling: shard.cooling,
+        }),
+    }))
 }

@@ -1,12 +1,11 @@
 //! Routes for the measured load of a cluster and its load settings.
 
-use super::names::{Named, named, shard_name};
-use super::{Shared, audited, revision};
-use crate::audit::wording;
-use crate::placement::service::load::{HOTTEST_DEFAULT, LoadStatus};
+use super::Shared;
+use super::names::{Named, cluster};
+use crate::placement::service::load::LoadStatus;
+use crate::placement::service::names::shard_name;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
 use axum::Json;
@@ -132,14 +131,20 @@ impl EffectView {
 }
 
 impl LoadView {
-    fn of(state: &scheduler::State, cluster: ClusterId, status: LoadStatus) -> LoadView {
-        let LoadStatus { load, summary } = status;
+    fn of(state: &scheduler::State, status: LoadStatus) -> LoadView {
+        let LoadStatus {
+            cluster,
+            load,
+            summary,
+        } = status;
         let nodes = summary.nodes.iter().map(|usage| {
             let node = usage.node;
             let known = state.node(NodeKey { cluster, node });
             UsageView {
                 node,
-                rack: known.map(|it| it.labels.rack.clone()).unwrap_or_default(),
+                rack: known
+                    .map(|broker| broker.labels.rack.clone())
+                    .unwrap_or_default(),
                 reports: usage.reports,
                 watermark: usage.watermark,
                 capacity: usage.capacity,
@@ -172,14 +177,13 @@ async fn read(
     uri: Uri,
 ) -> Result<Json<LoadView>, ApiError> {
     let hottest = Query::parse(&uri, &[HOTTEST])?.number(HOTTEST)?;
-    let hottest = hottest.map_or(HOTTEST_DEFAULT, |limit| limit as usize);
-    let cluster = shared.cluster(&named(name)?).await?;
-    let service = &shared.service;
-    let status = service
-        .load_status(cluster, hottest, shared.deadline())
-        .await?;
-    let view = |state: &scheduler::State| LoadView::of(state, cluster, status);
-    Ok(Json(service.placement().read(view)))
+    let (hottest, load) = (
+        hottest.map(|limit| limit as usize),
+        shared.services().load(),
+    );
+    Ok(Json(
+        load.status(&cluster(name)?, hottest, LoadView::of).await?,
+    ))
 }
 
 async fn change(
@@ -187,21 +191,14 @@ async fn change(
     name: Named<String>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let change: LoadSettingsChange = json_body::parse(&body, HINT_SETTINGS)?;
+    let cluster = cluster(name)?;
+    let change: LoadSettingsChange = shared.body(request, HINT_SETTINGS).await?;
     if change == LoadSettingsChange::default() {
         return Err(ApiError::bad_request(
             "the request changes nothing",
             HINT_SETTINGS,
         ));
     }
-    let cluster = shared.cluster(&name).await?;
-    let values = wording::value(&change);
-    let what = format!("change the load settings of cluster {name:?}: {values}");
-    let changing = shared
-        .service
-        .change_load_settings(cluster, change, shared.deadline());
-    Ok(revision(&audited(&what, changing).await?))
+    let load = shared.services().load();
+    Ok(Changed::at(load.change_settings(&cluster, change).await?))
 }

@@ -5,7 +5,6 @@ mod bulk_recovery;
 mod explain;
 mod groups;
 mod health;
-mod intents;
 mod load;
 mod moves;
 pub(crate) mod names;
@@ -16,14 +15,10 @@ mod planning;
 mod plans;
 mod recovery;
 mod settings;
-mod shard_problems;
 mod shards;
 
-use super::service::PlacementService;
-use super::service::expired::ExpiredLeases;
-use crate::audit::audit_change;
-use crate::audit::wording;
-use crate::error::ServiceError;
+use super::service::names::full_name;
+use super::service::{Page, Placement, Services, clusters};
 use crate::server::http::Http;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
@@ -33,13 +28,11 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::{StatusCode, Uri};
-use names::{Named, find_cluster, full_name, named};
+use names::{Named, cluster};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use protocol::placement::v1::{ClusterName, CreateClusterRequest};
-use scheduler::LogReport;
-use scheduler::entity::{Balance, Cluster, ClusterId, Limits, ShardId};
+use scheduler::entity::{Balance, ClusterId, Limits};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use state::placement::Placed;
 use utoipa::ToSchema;
 
 const HINT_CREATE: &str = "send {\"kind\": \"mqtt\", \"name\": \"main\"}";
@@ -54,7 +47,7 @@ const FORCE: Parameter = Parameter::new(
 );
 
 /// The state of the handlers.
-pub(crate) type Shared = Http<PlacementService>;
+pub(crate) type Shared = Http<Placement>;
 
 /// The routes.
 pub(crate) fn routes() -> Api<Shared> {
@@ -108,7 +101,6 @@ pub(crate) fn routes() -> Api<Shared> {
             .returns::<Changed>(200),
         )
         .merge(health::routes())
-        .merge(intents::routes())
         .merge(load::routes())
         .merge(settings::routes())
         .merge(nodes::routes())
@@ -123,50 +115,30 @@ pub(crate) fn routes() -> Api<Shared> {
 }
 
 impl Shared {
-    /// Resolves a name in a path to the cluster's kind and name.
-    pub(crate) async fn cluster_name(&self, name: &str) -> Result<ClusterName, ApiError> {
-        let read = |state: &scheduler::State| {
-            let cluster = find_cluster(state, name)?;
-            Ok(ClusterName {
-                kind: cluster.kind.clone(),
-                name: cluster.name.clone(),
-            })
-        };
-        self.read_state(read).await
+    /// The services for a request that starts now.
+    pub(crate) fn services(&self) -> Services<'_> {
+        self.service.services(self.deadline())
     }
 
-    /// Reads the placement state linearizably.
-    pub(crate) async fn read_state<T>(
+    /// The body of a request that takes no parameters; `hint` shows a valid one.
+    pub(crate) async fn body<T: DeserializeOwned>(
         &self,
-        read: impl FnOnce(&scheduler::State) -> Result<T, ApiError>,
+        request: Request,
+        hint: &'static str,
     ) -> Result<T, ApiError> {
-        let service = &self.service;
-        service.read_placement(self.deadline(), read).await?
+        Query::parse(request.uri(), &[])?;
+        json_body::parse(&json_body::read(request, &self.limits).await?, hint)
     }
 
-    /// Resolves a cluster name.
-    async fn cluster(&self, name: &str) -> Result<ClusterId, ApiError> {
-        self.read_state(|state| Ok(find_cluster(state, name)?.id))
-            .await
-    }
-
-    /// Resolves a cluster name and fetches the cluster's expired broker leases.
-    async fn lapses(&self, name: &str) -> Result<(ClusterId, ExpiredLeases), ApiError> {
-        let cluster = self.cluster(name).await?;
-        let lapses = self.service.lapses(cluster, self.deadline());
-        Ok((cluster, lapses.await?))
-    }
-
-    /// The log ends that the replicas of a leaderless shard have reported.
-    async fn log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ApiError> {
-        let service = &self.service;
-        Ok(service.log_ends(shard, self.deadline()).await?)
-    }
-
-    /// Like `log_ends`, but fails until every live replica has reported.
-    async fn all_log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ApiError> {
-        let service = &self.service;
-        Ok(service.all_log_ends(shard, self.deadline()).await?)
+    /// Like [`Shared::body`], for a body that may be left out.
+    pub(crate) async fn optional_body<T: DeserializeOwned + Default>(
+        &self,
+        request: Request,
+        hint: &'static str,
+    ) -> Result<T, ApiError> {
+        Query::parse(request.uri(), &[])?;
+        let body = json_body::read_optional(request, &self.limits).await?;
+        body.map_or_else(|| Ok(T::default()), |body| json_body::parse(&body, hint))
     }
 }
 
@@ -177,29 +149,10 @@ const AFTER: Parameter = Parameter::new(
     "Start after this entry. The `next` URL of a response sets it for the next page.",
 );
 
-/// Runs a change and audits its outcome as `what`.
-pub(crate) async fn audited<T>(
-    what: &str,
-    change: impl Future<Output = Result<T, ServiceError>>,
-) -> Result<T, ApiError> {
-    Ok(audit_change(&what, change).await?)
-}
-
-/// The response to a change that has no other result.
-fn revision(placed: &Placed) -> Json<Changed> {
-    Changed::at(placed.revision)
-}
-
-/// Truncates the entries to one page, and returns the next page's URL if there were more.
-fn page<T>(
-    mut entries: Vec<T>,
-    limit: usize,
-    next: impl Fn(&T) -> String,
-) -> (Vec<T>, Option<String>) {
-    let has_more = entries.len() > limit;
-    entries.truncate(limit);
-    let next = entries.last().filter(|_| has_more).map(next);
-    (entries, next)
+/// The URL of the page after this one, whose last item has the cursor `after`.
+fn next_of<T>(page: &Page<T>, uri: &Uri, after: impl FnOnce(&T) -> String) -> Option<String> {
+    let last = page.items.last().filter(|_| page.more)?;
+    Some(next_page(uri, &after(last)))
 }
 
 /// The request's URL with its `after` cursor replaced.
@@ -229,17 +182,16 @@ struct Summary {
 }
 
 impl Summary {
-    fn of(state: &scheduler::State, cluster: &Cluster) -> Summary {
-        let groups = || state.groups_by_name(cluster.id, "");
+    fn of(summary: clusters::Summary) -> Summary {
         Summary {
-            cluster: full_name(cluster),
-            id: cluster.id,
-            uuid: state.cluster_identity(cluster.id).map(|it| it.uuid.clone()),
-            nodes: state.nodes(cluster.id).count(),
-            groups: groups().count(),
-            shards: groups().map(|group| state.shards(group.id).len()).sum(),
-            limits: cluster.limits.clone(),
-            balance: state.balance(cluster.id),
+            cluster: full_name(&summary.cluster),
+            id: summary.cluster.id,
+            uuid: summary.uuid,
+            nodes: summary.brokers,
+            groups: summary.groups,
+            shards: summary.shards,
+            limits: summary.cluster.limits,
+            balance: summary.balance,
         }
     }
 }
@@ -251,11 +203,8 @@ struct Clusters {
 
 async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Clusters>, ApiError> {
     Query::parse(&uri, &[])?;
-    let read = |state: &scheduler::State| {
-        let clusters = state.clusters().map(|cluster| Summary::of(state, cluster));
-        Ok(clusters.collect())
-    };
-    let clusters = shared.read_state(read).await?;
+    let (summaries, _) = shared.services().clusters().list().await?;
+    let clusters = summaries.into_iter().map(Summary::of).collect();
     Ok(Json(Clusters { clusters }))
 }
 
@@ -265,9 +214,8 @@ async fn one(
     uri: Uri,
 ) -> Result<Json<Summary>, ApiError> {
     Query::parse(&uri, &[])?;
-    let name = named(name)?;
-    let read = |state: &scheduler::State| Ok(Summary::of(state, find_cluster(state, &name)?));
-    Ok(Json(shared.read_state(read).await?))
+    let summary = shared.services().clusters().get(&cluster(name)?).await?;
+    Ok(Json(Summary::of(summary)))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -292,22 +240,17 @@ async fn create(
     State(shared): State<Shared>,
     request: Request,
 ) -> Result<(StatusCode, Json<Created>), ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let NewCluster { kind, name } = json_body::parse(&body, HINT_CREATE)?;
+    let NewCluster { kind, name } = shared.body(request, HINT_CREATE).await?;
     let cluster = format!("{kind}:{name}");
-    let request = CreateClusterRequest {
-        cluster: Some(ClusterName { kind, name }),
-    };
-    let service = &shared.service;
-    let creating = service.create_cluster(request, shared.deadline());
-    let created = audited(&format!("create cluster {cluster:?}"), creating).await?;
-    let response = Created {
-        cluster,
-        id: created.id,
-        revision: created.revision,
-    };
-    Ok((StatusCode::CREATED, Json(response)))
+    let (ClusterId(id), revision) = shared.services().clusters().create(kind, name).await?;
+    Ok((
+        StatusCode::CREATED,
+        Json(Created {
+            cluster,
+            id,
+            revision,
+        }),
+    ))
 }
 
 async fn delete(
@@ -316,16 +259,8 @@ async fn delete(
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
     let force = Query::parse(&uri, &[FORCE])?.flag(FORCE)?;
-    let name = named(name)?;
-    let cluster = shared.cluster(&name).await?;
-    let what = format!(
-        "delete cluster {name:?}{}",
-        if force { " by force" } else { "" }
-    );
-    let deleting = shared
-        .service
-        .delete_cluster(cluster, force, shared.deadline());
-    Ok(revision(&audited(&what, deleting).await?))
+    let clusters = shared.services().clusters();
+    Ok(Changed::at(clusters.delete(&cluster(name)?, force).await?))
 }
 
 async fn set_limits(
@@ -333,17 +268,9 @@ async fn set_limits(
     name: Named<String>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let limits: Limits = json_body::parse(&body, HINT_LIMITS)?;
-    let cluster = shared.cluster(&name).await?;
-    let values = wording::value(&limits);
-    let what = format!("set the limits of cluster {name:?} to {values}");
-    let changing = shared
-        .service
-        .change_limits(cluster, limits, shared.deadline());
-    Ok(revision(&audited(&what, changing).await?))
+    let (cluster, limits) = (cluster(name)?, shared.body(request, HINT_LIMITS).await?);
+    let clusters = shared.services().clusters();
+    Ok(Changed::at(clusters.set_limits(&cluster, limits).await?))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -357,17 +284,10 @@ async fn set_balance(
     name: Named<String>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let Balancing { balance } = json_body::parse(&body, HINT_BALANCE)?;
-    let cluster = shared.cluster(&name).await?;
-    let mode = wording::value(&balance);
-    let what = format!("make the balance of cluster {name:?} {mode}");
-    let changing = shared
-        .service
-        .change_balance(cluster, balance, shared.deadline());
-    Ok(revision(&audited(&what, changing).await?))
+    let cluster = cluster(name)?;
+    let Balancing { balance } = shared.body(request, HINT_BALANCE).await?;
+    let clusters = shared.services().clusters();
+    Ok(Changed::at(clusters.set_balance(&cluster, balance).await?))
 }
 
 #[cfg(test)]

@@ -1,12 +1,9 @@
 //! Manual replica moves. Like automatic moves, they run as operators.
 
 use super::Shared;
-use super::audited;
-use super::names::{Named, find_shard, named};
+use super::names::{Named, shard};
 use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, merge_versions, version_number};
-use crate::server::http::decode::Query;
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
@@ -53,23 +50,10 @@ async fn start_move(
     name: Named<(String, String, u32)>,
     request: Request,
 ) -> Result<Json<StartedMove>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let (cluster, group, number) = named(name)?;
-    let condition = version_number(request.headers())?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let wanted: MoveRequest = json_body::parse(&body, HINT)?;
+    let (shard, condition) = (shard(name)?, version_number(request.headers())?);
+    let wanted: MoveRequest = shared.body(request, HINT).await?;
     let expected = merge_versions(condition, wanted.expected_shard_epoch)?;
-    let read = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
-    let shard = shared.read_state(read).await?;
-    let MoveRequest { from, to, .. } = wanted;
-    let service = &shared.service;
-    let started = service.start_replica_move(shard, from, to, expected, shared.deadline());
-    let what =
-        format!("move shard {group}/{number} of cluster {cluster:?} from node {from} to node {to}");
-    let started = audited(&what, started).await;
-    let (operator, revision) = started.map_err(|error| match condition {
-        Some(_) => error.of_conditional(),
-        None => error,
-    })?;
+    let starting = (shared.services().moves()).start(&shard, (wanted.from, wanted.to), expected);
+    let (operator, revision) = starting.await.map_err(ApiError::conditional(condition))?;
     Ok(Json(StartedMove { operator, revision }))
 }

@@ -2,14 +2,10 @@
 
 mod view;
 
-pub(super) use view::NodeStatus;
-
 use super::Shared;
-use super::audited;
-use super::names::{Named, find_node, missing, named};
-use super::revision;
-use crate::audit::wording;
-use crate::placement::service::admin::NodeChange;
+use super::names::{Named, cluster, in_cluster, named};
+use crate::placement::service::brokers::{BrokerChange, BrokerInfo};
+use crate::placement::service::names::ClusterName;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::json_body;
@@ -18,7 +14,7 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
-use scheduler::entity::{Caps, Labels, NodeId, NodeKey};
+use scheduler::entity::{Caps, Labels, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use view::NodeView;
@@ -109,30 +105,13 @@ struct Nodes {
 /// The broker `wanted`, or all brokers of the cluster.
 async fn views(
     shared: &Shared,
-    cluster: &str,
-    wanted: Option<u32>,
+    cluster: &ClusterName,
+    wanted: Option<NodeId>,
 ) -> Result<Vec<NodeView>, ApiError> {
-    let service = &shared.service;
-    let (id, lapses) = shared.lapses(cluster).await?;
-    let intents = shared.intents(id, &lapses);
-    let contacts = service.contacts(id, shared.deadline()).await?;
-    let read = |state: &scheduler::State| {
-        if let Some(node) = wanted {
-            find_node(state, cluster, node)?;
-        }
-        let nodes = state.nodes(id);
-        let nodes = nodes.filter(|node| wanted.is_none_or(|wanted| node.id.0 == wanted));
-        let views = nodes.map(|node| {
-            let key = NodeKey {
-                cluster: id,
-                node: node.id,
-            };
-            let contact = contacts.get(&(key, node.epoch));
-            NodeView::of(state, key, node, contact, &lapses, &intents)
-        });
-        Ok(views.collect())
-    };
-    shared.read_state(read).await
+    let services = shared.services();
+    let intents = services.health().intents(cluster).await?;
+    let view = |info: BrokerInfo<'_>| NodeView::of(info, &intents);
+    Ok(services.brokers().list(cluster, wanted, view).await?.0)
 }
 
 async fn list(
@@ -141,7 +120,7 @@ async fn list(
     uri: Uri,
 ) -> Result<Json<Nodes>, ApiError> {
     Query::parse(&uri, &[])?;
-    let nodes = views(&shared, &named(name)?, None).await?;
+    let nodes = views(&shared, &cluster(name)?, None).await?;
     Ok(Json(Nodes { nodes }))
 }
 
@@ -151,11 +130,9 @@ async fn one(
     uri: Uri,
 ) -> Result<Json<NodeView>, ApiError> {
     Query::parse(&uri, &[])?;
-    let (cluster, node) = named(name)?;
-    let found = views(&shared, &cluster, Some(node)).await?.pop();
-    found
-        .map(Json)
-        .ok_or_else(|| missing(format!("there is no node {node}")))
+    let (cluster, broker) = in_cluster(name)?;
+    let mut found = views(&shared, &cluster, Some(NodeId(broker))).await?;
+    Ok(Json(found.remove(0)))
 }
 
 /// Omitted fields are unchanged.
@@ -177,24 +154,19 @@ async fn describe(
     name: Named<(String, u32)>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
+    let name = in_cluster(name)?;
     let Change {
         weight,
         labels,
         caps,
-    } = json_body::parse(&body, HINT_CHANGE)?;
+    } = shared.body(request, HINT_CHANGE).await?;
     if weight.is_none() && labels.is_none() && caps.is_none() {
         return Err(ApiError::bad_request(
             "the request changes nothing",
             HINT_CHANGE,
         ));
     }
-    let fields = serde_json::json!({ "weight": weight, "labels": labels, "caps": caps });
-    let what = format!("set {} for", wording::value(&fields));
-    let change = NodeChange::Describe(weight, labels, caps);
-    change_broker(&shared, name, &what, change).await
+    change_broker(&shared, name, BrokerChange::Describe(weight, labels, caps)).await
 }
 
 async fn mark(
@@ -205,10 +177,10 @@ async fn mark(
     Query::parse(&uri, &[])?;
     let (cluster, node, mark) = named(name)?;
     let change = match mark.as_str() {
-        "cordon" => NodeChange::Cordon(true),
-        "uncordon" => NodeChange::Cordon(false),
-        "drain" => NodeChange::Drain(true),
-        "undrain" => NodeChange::Drain(false),
+        "cordon" => BrokerChange::Cordon(true),
+        "uncordon" => BrokerChange::Cordon(false),
+        "drain" => BrokerChange::Drain(true),
+        "undrain" => BrokerChange::Drain(false),
         _ => {
             return Err(ApiError::new(
                 http::StatusCode::NOT_FOUND,
@@ -218,7 +190,7 @@ async fn mark(
             ));
         }
     };
-    change_broker(&shared, (cluster, node), &mark, change).await
+    change_broker(&shared, (ClusterName::Text(cluster), node), change).await
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -233,19 +205,15 @@ async fn maintain(
     name: Named<(String, u32)>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let Maintenance { minutes } = json_body::parse(&body, HINT_MAINTENANCE)?;
+    let name = in_cluster(name)?;
+    let Maintenance { minutes } = shared.body(request, HINT_MAINTENANCE).await?;
     if !(1..=MINUTES_MAX).contains(&minutes) {
         return Err(ApiError::bad_request(
             format!("minutes is {minutes}"),
             format!("minutes is 1 to {MINUTES_MAX}; DELETE ends the maintenance"),
         ));
     }
-    let what = format!("{minutes} minutes of maintenance for");
-    let change = NodeChange::Maintenance(minutes * 60_000);
-    change_broker(&shared, name, &what, change).await
+    change_broker(&shared, name, BrokerChange::Maintenance(minutes * 60_000)).await
 }
 
 async fn end_maintenance(
@@ -254,9 +222,7 @@ async fn end_maintenance(
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
-    let name = named(name)?;
-    let change = NodeChange::Maintenance(0);
-    change_broker(&shared, name, "end the maintenance of", change).await
+    change_broker(&shared, in_cluster(name)?, BrokerChange::Maintenance(0)).await
 }
 
 async fn remove(
@@ -265,23 +231,14 @@ async fn remove(
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
     let force = Query::parse(&uri, &[FORCE])?.flag(FORCE)?;
-    let name = named(name)?;
-    let what = if force { "remove by force" } else { "remove" };
-    change_broker(&shared, name, what, NodeChange::Remove { force }).await
+    change_broker(&shared, in_cluster(name)?, BrokerChange::Remove { force }).await
 }
 
-/// Changes the broker with the given cluster name and id.
 async fn change_broker(
     shared: &Shared,
-    (cluster, number): (String, u32),
-    what: &str,
-    change: NodeChange,
+    (cluster, broker): (ClusterName, u32),
+    change: BrokerChange,
 ) -> Result<Json<Changed>, ApiError> {
-    let node = NodeKey {
-        cluster: shared.cluster(&cluster).await?,
-        node: NodeId(number),
-    };
-    let what = format!("{what} node {number} of cluster {cluster:?}");
-    let changing = shared.service.change_node(node, change, shared.deadline());
-    Ok(revision(&audited(&what, changing).await?))
+    let changing = (shared.services().brokers()).change(&cluster, NodeId(broker), [change]);
+    Ok(Changed::at(changing.await?))
 }

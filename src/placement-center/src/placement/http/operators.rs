@@ -1,12 +1,11 @@
 //! Routes for operators: multi-step changes of single shards, running or recently finished.
 
 use super::Shared;
-use super::audited;
-use super::names::{Named, find_cluster, missing, named, shard_name};
-use super::{AFTER, next_page, page, revision};
+use super::names::{Named, cluster, in_cluster};
+use super::{AFTER, next_of};
+use crate::placement::service::names::shard_name;
 use crate::server::http::ApiError;
 use crate::server::http::decode::{LIMIT, Query};
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
 use axum::Json;
@@ -104,45 +103,21 @@ impl OperatorView {
     }
 }
 
-fn is_in_cluster(state: &scheduler::State, operator: &Operator, cluster: ClusterId) -> bool {
-    let group = state.group(operator.shard.group);
-    group.is_some_and(|group| group.cluster == cluster)
-}
-
 async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
 ) -> Result<Json<Operators>, ApiError> {
     let query = Query::parse(&uri, &[RUNNING, LIMIT, AFTER])?;
-    let (limit, running) = (query.limit()?, query.flag(RUNNING)?);
-    let after = query.number(AFTER)?;
-    let cluster = named(name)?;
-    let read = |state: &scheduler::State| {
-        let cluster = find_cluster(state, &cluster)?.id;
-        let wanted = state.operators().rev().filter(|operator| {
-            let is_after_cursor = after.is_none_or(|after| operator.id.0 < after);
-            let is_wanted = !running || operator.progress == Progress::Running;
-            is_after_cursor && is_wanted && is_in_cluster(state, operator, cluster)
-        });
-        let views = wanted.map(|operator| OperatorView::of(state, operator));
-        Ok(views.take(limit + 1).collect())
-    };
-    let operators = shared.read_state(read).await?;
-    let next = |last: &OperatorView| next_page(&uri, &last.id.0.to_string());
-    let (operators, next) = page(operators, limit, next);
-    Ok(Json(Operators { operators, next }))
-}
-
-fn find<'a>(
-    state: &'a scheduler::State,
-    cluster: &str,
-    operator: u64,
-) -> Result<&'a Operator, ApiError> {
-    let cluster = find_cluster(state, cluster)?.id;
-    let found = state.operator(OperatorId(operator));
-    let found = found.filter(|found| is_in_cluster(state, found, cluster));
-    found.ok_or_else(|| missing(format!("there is no operator {operator}")))
+    let (range, running) = ((query.number(AFTER)?, query.limit()?), query.flag(RUNNING)?);
+    let (cluster, moves) = (cluster(name)?, shared.services().moves());
+    let (page, _) = moves
+        .list(&cluster, running, range, OperatorView::of)
+        .await?;
+    Ok(Json(Operators {
+        next: next_of(&page, &uri, |last| last.id.0.to_string()),
+        operators: page.items,
+    }))
 }
 
 async fn one(
@@ -151,9 +126,12 @@ async fn one(
     uri: Uri,
 ) -> Result<Json<OperatorView>, ApiError> {
     Query::parse(&uri, &[])?;
-    let (cluster, id) = named(name)?;
-    let read = |state: &scheduler::State| Ok(OperatorView::of(state, find(state, &cluster, id)?));
-    Ok(Json(shared.read_state(read).await?))
+    let ((cluster, id), moves) = (in_cluster(name)?, shared.services().moves());
+    Ok(Json(
+        moves
+            .get(&cluster, OperatorId(id), OperatorView::of)
+            .await?,
+    ))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -167,16 +145,10 @@ async fn cancel(
     name: Named<(String, u64)>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let (cluster, id) = named(name)?;
-    let body = json_body::read_optional(request, &shared.limits).await?;
-    let body = body.map(|body| json_body::parse::<Cancellation>(&body, HINT_CANCEL));
-    let Cancellation { reason } = body.transpose()?.unwrap_or_default();
-    let read = |state: &scheduler::State| Ok(find(state, &cluster, id)?.id);
-    let operator = shared.read_state(read).await?;
-    let what = format!("cancel operator {id} of cluster {cluster:?}");
-    let stopping = shared
-        .service
-        .stop_operator(operator, reason, shared.deadline());
-    Ok(revision(&audited(&what, stopping).await?))
+    let (cluster, id) = in_cluster(name)?;
+    let Cancellation { reason } = shared.optional_body(request, HINT_CANCEL).await?;
+    let moves = shared.services().moves();
+    Ok(Changed::at(
+        moves.cancel(Some(&cluster), OperatorId(id), reason).await?,
+    ))
 }

@@ -1,7 +1,8 @@
 //! Looks up the owners of an unsharded key, for scripts and debugging. Brokers use the `LocateOwner` RPC.
 
 use super::Shared;
-use super::names::{Named, named};
+use super::names::{Named, cluster};
+use crate::placement::service::lookup::OwnerQuery;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::reference::{Api, Parameter, Values, about};
@@ -9,7 +10,6 @@ use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
 use http::Uri;
-use protocol::placement::v1::LocateOwnerRequest;
 use scheduler::entity::NodeId;
 use scheduler::planner::{OWNERS_MAX, PARTS_MAX};
 use serde::Serialize;
@@ -76,28 +76,23 @@ async fn find(
         let given = query.number(parameter)?.unwrap_or_default();
         Ok(u32::try_from(given).unwrap_or(u32::MAX))
     };
-    let request = LocateOwnerRequest {
-        cluster: None,
+    let request = OwnerQuery {
         keys: vec![Bytes::copy_from_slice(key)],
         owners: number(COUNT)?,
         partitions: number(PARTITIONS)?,
     };
-    let cluster = shared.cluster(&named(name)?).await?;
-    let service = &shared.service;
-    let located = service.owners(cluster, &request, shared.deadline()).await?;
-    let best = located.owners.into_iter().next().unwrap_or_default();
-    let owners = best.nodes.iter().map(|node| {
-        let known = located.nodes.iter().find(|known| known.id == *node);
-        let known = known.cloned().unwrap_or_default();
-        Owner {
-            node: NodeId(*node),
-            alias: known.alias,
-            addresses: known.addresses,
-        }
+    let lookup = shared.services().lookup();
+    let ((mut keys, mut brokers), revision) = lookup.owners(&cluster(name)?, &request).await?;
+    let key = keys.remove(0);
+    let owners = key.brokers.iter().filter_map(|id| brokers.remove(id));
+    let owners = owners.map(|broker| Owner {
+        node: broker.id,
+        alias: broker.alias,
+        addresses: broker.addresses,
     });
     Ok(Json(Found {
         owners: owners.collect(),
-        partition: (request.partitions > 0).then_some(best.partition),
-        revision: located.revision,
+        partition: (request.partitions > 0).then_some(key.partition),
+        revision,
     }))
 }

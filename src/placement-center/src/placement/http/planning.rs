@@ -2,29 +2,26 @@
 //! or addition of brokers.
 
 use super::Shared;
-use super::audited;
 use super::load::EffectView;
-use super::names::{Named, named, shard_name};
-use crate::error::ServiceError;
+use super::names::{Named, cluster};
+use crate::placement::service::WEIGHT;
+use crate::placement::service::health::WorstLoss;
+use crate::placement::service::names::shard_name;
+use crate::placement::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use crate::server::http::ApiError;
-use crate::server::http::decode::Query;
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::StatusCode;
 use scheduler::entity::{Domain, LoadEffect, NodeId, PlanId};
-use scheduler::planner::{self, Plan, Score};
-use scheduler::{PlannerInput, Rejection, WhatIf};
+use scheduler::planner::{Plan, Score};
+use scheduler::{PlannerInput, WhatIf};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 const HINT_PLAN: &str = "send {\"spread\": \"zone\"} to plan for the groups that are spread over zones, or no body for racks";
 const HINT_SIMULATE: &str = "send {\"events\": [{\"lose_node\": 3}, {\"lose_domain\": \"rack-b\"}, {\"add_node\": {\"label\": \"rack-a\"}}]}, \
      and \"spread\" if the labels are not those of racks";
-
-/// Maximum events in one simulation.
-const EVENTS_MAX: usize = 1_000;
 
 pub(super) fn routes() -> Api<Shared> {
     Api::section("moves")
@@ -121,32 +118,6 @@ struct BrokerLoad {
     leaders: u32,
 }
 
-/// The worst-case effect of losing one more broker.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Strain)]
-pub(super) struct WorstLoss {
-    /// The broker whose loss is worst.
-    node: Option<NodeId>,
-    /// Most shards that one remaining broker would lead.
-    most_leaders: u32,
-    /// That load in thousandths of the fair share.
-    permille_of_fair: u64,
-    /// Shards that would have no leader.
-    leaderless: u32,
-}
-
-impl WorstLoss {
-    /// `nodes` maps the planner's indexes to broker ids.
-    pub(super) fn of(strain: &planner::FailoverLoad, nodes: &[NodeId]) -> WorstLoss {
-        WorstLoss {
-            node: nodes.get(strain.lost as usize).copied(),
-            most_leaders: strain.leaders,
-            permille_of_fair: strain.thousandths,
-            leaderless: strain.leaderless,
-        }
-    }
-}
-
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = PlanWish)]
 #[serde(deny_unknown_fields)]
@@ -160,29 +131,21 @@ async fn make(
     name: Named<String>,
     request: Request,
 ) -> Result<(StatusCode, Json<CreatedPlan>), ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read_optional(request, &shared.limits).await?;
-    let wanted = body.map(|body| json_body::parse::<PlanRequest>(&body, HINT_PLAN));
-    let spread = wanted
-        .transpose()?
-        .map_or(Domain::Rack, |wanted| wanted.spread);
-    let cluster = shared.cluster(&name).await?;
-    let service = &shared.service;
-    let planning = service.plan(cluster, spread, shared.deadline());
-    let planned = audited(&format!("plan for cluster {name:?}"), planning).await?;
-    let response = CreatedPlan {
-        outcome: outcome(
-            &shared,
-            &planned.outline,
-            &planned.plan,
-            planned.load.as_ref(),
-        ),
-        id: planned.id,
-        moves: planned.moves,
-        left: scheduler::omitted_moves(&planned.plan),
+    let cluster = cluster(name)?;
+    let wanted: Option<PlanRequest> = shared.optional_body(request, HINT_PLAN).await?;
+    let spread = wanted.map_or(Domain::Rack, |wanted| wanted.spread);
+    let view = |state: &scheduler::State, made: PlanResult| CreatedPlan {
+        outcome: outcome(state, &made.outline, &made.plan, made.load),
+        id: made.stored.as_ref().map(|plan| plan.id),
+        moves: made.stored.map_or(0, |plan| plan.moves.len()),
+        left: scheduler::omitted_moves(&made.plan),
     };
-    let status = match planned.id {
+    let (response, _) = shared
+        .services()
+        .planner()
+        .plan(&cluster, spread, view)
+        .await?;
+    let status = match response.id {
         Some(_) => StatusCode::CREATED,
         None => StatusCode::OK,
     };
@@ -221,7 +184,7 @@ struct AddedBroker {
 
 impl Default for AddedBroker {
     fn default() -> AddedBroker {
-        let (label, weight) = (String::new(), 100);
+        let (label, weight) = (String::new(), WEIGHT);
         AddedBroker { label, weight }
     }
 }
@@ -241,63 +204,51 @@ async fn simulate(
     name: Named<String>,
     request: Request,
 ) -> Result<Json<SimulationResult>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let name = named(name)?;
-    let body = json_body::read_optional(request, &shared.limits).await?;
-    let simulation = body.map(|body| json_body::parse::<SimulationRequest>(&body, HINT_SIMULATE));
-    let SimulationRequest { spread, events } = simulation.transpose()?.unwrap_or_default();
+    let cluster = cluster(name)?;
+    let SimulationRequest { spread, events } = shared.optional_body(request, HINT_SIMULATE).await?;
     if events.len() > EVENTS_MAX {
         let many = format!("{} events, more than {EVENTS_MAX}", events.len());
         return Err(ApiError::bad_request(many, "send fewer events"));
     }
-    let (cluster, spread) = (shared.cluster(&name).await?, spread.unwrap_or(Domain::Rack));
-    let events: Vec<WhatIf> = events.into_iter().map(WhatIf::from).collect();
-    let service = &shared.service;
-    let foreseen = service.simulate_events(cluster, spread, events.clone(), shared.deadline());
-    let foreseen = foreseen.await?;
-    let load = match service
-        .simulate_by_load(cluster, spread, events, shared.deadline())
-        .await
-    {
-        Err(ServiceError::Placement(Rejection::Waiting(_))) => None,
-        load => Some(load?),
+    let events = (
+        spread.unwrap_or(Domain::Rack),
+        events.into_iter().map(WhatIf::from).collect(),
+    );
+    let view = |state: &scheduler::State, simulation: Simulation| {
+        let (outline, forecast) = (simulation.outline, simulation.forecast);
+        let nodes = forecast
+            .loads
+            .iter()
+            .enumerate()
+            .map(|(at, load)| BrokerLoad {
+                node: outline.nodes.get(at).copied(),
+                replicas: load.replicas,
+                leaders: load.leaders,
+            });
+        SimulationResult {
+            outcome: outcome(state, &outline, &forecast.plan, simulation.load),
+            nodes: nodes.collect(),
+            one_more_lost: WorstLoss::of(&forecast.failover_load, &outline.nodes),
+        }
     };
-    let (outline, forecast) = (&foreseen.outline, &foreseen.forecast);
-    let name_of = |at: usize| outline.nodes.get(at).copied();
-    let loads = forecast.loads.iter().enumerate();
-    let nodes = loads.map(|(at, load)| BrokerLoad {
-        node: name_of(at),
-        replicas: load.replicas,
-        leaders: load.leaders,
-    });
-    Ok(Json(SimulationResult {
-        outcome: outcome(&shared, outline, &forecast.plan, load.as_ref()),
-        nodes: nodes.collect(),
-        one_more_lost: WorstLoss::of(&forecast.failover_load, &outline.nodes),
-    }))
+    let planner = shared.services().planner();
+    Ok(Json(planner.simulate(&cluster, events, true, view).await?))
 }
 
 fn outcome(
-    shared: &Shared,
+    state: &scheduler::State,
     outline: &PlannerInput,
     plan: &Plan,
-    load: Option<&LoadEffect>,
+    load: Option<LoadEffect>,
 ) -> Outcome {
-    let load = shared
-        .service
-        .placement()
-        .read(|state| load.map(|it| EffectView::of(state, it)));
-    let blocked = shared.service.placement().read(|state| {
-        let blocked = plan.blocked.iter().map(|blocked| {
-            let example = usize::try_from(blocked.example).ok();
-            let example = example.and_then(|at| outline.shards.get(at));
-            Blocked {
-                reason: blocked.constraint.to_string(),
-                shards: blocked.shards,
-                example: example.map(|id| shard_name(state, *id)),
-            }
-        });
-        blocked.collect()
+    let blocked = plan.blocked.iter().map(|blocked| {
+        let example = usize::try_from(blocked.example).ok();
+        let example = example.and_then(|at| outline.shards.get(at));
+        Blocked {
+            reason: blocked.constraint.to_string(),
+            shards: blocked.shards,
+            example: example.map(|id| shard_name(state, *id)),
+        }
     });
     Outcome {
         copies: plan.copies(),
@@ -305,8 +256,8 @@ fn outcome(
         transfers: plan.transfers(),
         before: quality(&plan.before),
         after: quality(&plan.after),
-        blocked,
-        load,
+        blocked: blocked.collect(),
+        load: load.map(|effect| EffectView::of(state, &effect)),
     }
 }
 

@@ -2,9 +2,9 @@
 
 use super::Shared;
 use super::load::EffectView;
-use super::names::{Named, find_cluster, missing, named, shard_name};
-use super::{AFTER, audited, next_page, page, planning};
-use crate::placement::service::admin::Decision;
+use super::names::{Named, cluster, in_cluster};
+use super::{AFTER, next_of, planning};
+use crate::placement::service::names::shard_name;
 use crate::server::http::ApiError;
 use crate::server::http::decode::{LIMIT, Query};
 use crate::server::http::reference::{Api, about};
@@ -135,30 +135,16 @@ async fn list(
     uri: Uri,
 ) -> Result<Json<Plans>, ApiError> {
     let query = Query::parse(&uri, &[LIMIT, AFTER])?;
-    let (limit, after) = (query.limit()?, query.number(AFTER)?);
-    let cluster = named(name)?;
-    let read = |state: &scheduler::State| {
-        let cluster = find_cluster(state, &cluster)?.id;
-        let plans = state
-            .plans()
-            .rev()
-            .filter(|plan| plan.cluster == cluster && after.is_none_or(|after| plan.id.0 < after));
-        Ok(plans
-            .map(|plan| Summary::of(state, plan))
-            .take(limit + 1)
-            .collect())
-    };
-    let plans = shared.read_state(read).await?;
-    let next = |last: &Summary| next_page(&uri, &last.id.0.to_string());
-    let (plans, next) = page(plans, limit, next);
-    Ok(Json(Plans { plans, next }))
-}
-
-fn find<'a>(state: &'a scheduler::State, cluster: &str, plan: u64) -> Result<&'a Plan, ApiError> {
-    let cluster = find_cluster(state, cluster)?.id;
-    let found = state.plan(PlanId(plan));
-    let found = found.filter(|found| found.cluster == cluster);
-    found.ok_or_else(|| missing(format!("there is no plan {plan}")))
+    let range = (query.number(AFTER)?, query.limit()?);
+    let (page, _) = shared
+        .services()
+        .plans()
+        .list(&cluster(name)?, range, Summary::of)
+        .await?;
+    Ok(Json(Plans {
+        next: next_of(&page, &uri, |last| last.id.0.to_string()),
+        plans: page.items,
+    }))
 }
 
 async fn one(
@@ -167,20 +153,17 @@ async fn one(
     uri: Uri,
 ) -> Result<Json<PlanView>, ApiError> {
     Query::parse(&uri, &[])?;
-    let (cluster, id) = named(name)?;
-    let read = |state: &scheduler::State| {
-        let plan = find(state, &cluster, id)?;
-        let moves = plan
+    let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
+    let view = |state: &scheduler::State, plan: &Plan| PlanView {
+        plan: Summary::of(state, plan),
+        load: (state.plan_load(plan.id)).map(|effect| EffectView::of(state, effect)),
+        moves: (plan
             .moves
             .iter()
-            .map(|part| MoveView::of(state, plan.id, part));
-        Ok(PlanView {
-            plan: Summary::of(state, plan),
-            load: state.plan_load(plan.id).map(|it| EffectView::of(state, it)),
-            moves: moves.collect(),
-        })
+            .map(|part| MoveView::of(state, plan.id, part)))
+        .collect(),
     };
-    Ok(Json(shared.read_state(read).await?))
+    Ok(Json(plans.get(&cluster, PlanId(id), view).await?.0))
 }
 
 async fn approve(
@@ -189,7 +172,8 @@ async fn approve(
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
-    decide(&shared, named(name)?, "approve", Decision::Approve).await
+    let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
+    Ok(Changed::at(plans.approve(&cluster, PlanId(id)).await?))
 }
 
 async fn cancel(
@@ -198,20 +182,8 @@ async fn cancel(
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
-    decide(&shared, named(name)?, "cancel", Decision::Cancel).await
-}
-
-async fn decide(
-    shared: &Shared,
-    (cluster, id): (String, u64),
-    what: &str,
-    decision: Decision,
-) -> Result<Json<Changed>, ApiError> {
-    let what = format!("{what} plan {id} of cluster {cluster:?}");
-    let (cluster_id, service) = (shared.cluster(&cluster).await?, &shared.service);
-    let decided = service.decide_plan(cluster_id, PlanId(id), decision, shared.deadline());
-    let revision = audited(&what, decided).await?;
-    Ok(Changed::at(revision))
+    let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
+    Ok(Changed::at(plans.cancel(&cluster, PlanId(id)).await?))
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -228,10 +200,7 @@ async fn revert(
     uri: Uri,
 ) -> Result<(StatusCode, Json<Reverted>), ApiError> {
     Query::parse(&uri, &[])?;
-    let (cluster, id) = named(name)?;
-    let what = format!("revert plan {id} of cluster {cluster:?}");
-    let (cluster_id, service) = (shared.cluster(&cluster).await?, &shared.service);
-    let reverted = service.revert_plan(cluster_id, PlanId(id), shared.deadline());
-    let (id, revision) = audited(&what, reverted).await?;
+    let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
+    let (Plan { id, .. }, revision) = plans.revert(&cluster, PlanId(id)).await?;
     Ok((StatusCode::CREATED, Json(Reverted { id, revision })))
 }

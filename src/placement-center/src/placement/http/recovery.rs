@@ -1,19 +1,14 @@
 //! Manual unclean leader election, for a shard with no complete replica left.
 
 use super::Shared;
-use super::audited;
-use super::names::{Named, find_shard, missing, named};
+use super::names::{Named, shard};
 use super::shards::Transferred;
-use crate::error::ServiceError;
-use crate::placement::service::audit::accepted_loss;
+use crate::placement::service::recovery::{Candidate, Election};
 use crate::server::http::ApiError;
-use crate::server::http::decode::Query;
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
-use scheduler::entity::{NodeId, NodeKey};
-use scheduler::{LogReport, Recovery};
+use scheduler::entity::NodeId;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -60,7 +55,7 @@ struct Log {
 
 impl RecoveryRequest {
     /// Rejects several candidates without log ends, and a request without `accept_loss`.
-    fn check(&self) -> Result<(), ApiError> {
+    fn election(&self) -> Result<Election, ApiError> {
         let is_known = |log: &Log| log.last_epoch.is_some() && log.end.is_some();
         if self.copies.len() > 1 && !self.copies.iter().all(is_known) {
             let message = "choosing among several replicas requires last_epoch and end for each";
@@ -70,48 +65,17 @@ impl RecoveryRequest {
             let message = "acknowledged records may be lost; set accept_loss to proceed";
             return Err(ApiError::bad_request(message, HINT));
         }
-        Ok(())
-    }
-
-    /// Builds the command. `reported` holds the log ends that the brokers reported.
-    fn recovery(
-        &self,
-        state: &scheduler::State,
-        cluster: &str,
-        group: &str,
-        number: u32,
-        reported: Vec<LogReport>,
-    ) -> Result<Recovery, ApiError> {
-        let (id, shard) = find_shard(state, cluster, group, number)?;
-        let cluster = state
-            .group(id.group)
-            .ok_or_else(|| ServiceError::internal("the shard has no group"))?
-            .cluster;
-        if self.copies.is_empty() && reported.is_empty() && shard.leader.is_none() {
-            let message = "no broker has reported its log end";
-            return Err(ApiError::bad_request(message, HINT));
-        }
-        let report = |log: &Log| {
-            let node = log.node;
-            let known = state.node(NodeKey { cluster, node });
-            let known = known.ok_or_else(|| missing(format!("there is no node {node}")))?;
-            Ok::<_, ApiError>(LogReport {
-                node,
-                node_epoch: known.epoch,
-                last_epoch: log.last_epoch.unwrap_or_default(),
-                end: log.end.unwrap_or_default(),
-            })
-        };
-        let reports = match self.copies.is_empty() {
-            true => reported,
-            false => self.copies.iter().map(report).collect::<Result<_, _>>()?,
-        };
-        Ok(Recovery {
-            shard: id,
-            expected: self.expected_shard_epoch.unwrap_or(shard.shard_epoch),
-            reports,
-            waited: self.accept_loss,
-            approved: self.accept_loss,
+        let candidates = self.copies.iter().map(|log| Candidate {
+            broker: log.node,
+            epoch: None,
+            last_epoch: log.last_epoch.unwrap_or_default(),
+            end: log.end.unwrap_or_default(),
+        });
+        Ok(Election {
+            candidates: candidates.collect(),
+            expected: self.expected_shard_epoch,
+            waited: true,
+            approved: true,
         })
     }
 }
@@ -121,33 +85,21 @@ async fn recover(
     name: Named<(String, String, u32)>,
     request: Request,
 ) -> Result<Json<Transferred>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let (cluster, group, number) = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let decision: RecoveryRequest = json_body::parse(&body, HINT)?;
-    decision.check()?;
-    let reported = match decision.copies.is_empty() {
-        true => {
-            let find =
-                |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
-            shared.all_log_ends(shared.read_state(find).await?).await?
-        }
-        false => Vec::new(),
-    };
-    let recovery = shared
-        .read_state(|state| decision.recovery(state, &cluster, &group, number, reported))
-        .await?;
-    let copies: Vec<u32> = decision.copies.iter().map(|log| log.node.0).collect();
-    let electing = shared.service.elect_unclean(recovery, shared.deadline());
-    let placed = audited(&accepted_loss(&cluster, &group, number, &copies), electing).await?;
-    Ok(Json(Transferred::of(&placed)?))
+    let shard = shard(name)?;
+    let request: RecoveryRequest = shared.body(request, HINT).await?;
+    let electing = shared
+        .services()
+        .recovery()
+        .elect(&shard, request.election()?);
+    Ok(Transferred::of(electing.await?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::Command;
-    use scheduler::entity::{Caps, ClusterId, GroupId, Labels, Policy, ShardId};
+    use crate::placement::service::names::{ClusterName, ShardName};
+    use scheduler::entity::{Caps, ClusterId, GroupId, Labels, NodeKey, Policy, ShardId};
+    use scheduler::{Command, LogReport};
     use scheduler::{NewGroup, Registration, Reply, Session, State};
 
     const CLUSTER: ClusterId = ClusterId(1);
@@ -231,17 +183,22 @@ mod tests {
         serde_json::from_str(body).expect("a decision")
     }
 
+    fn command(body: &str, state: &State, reported: Vec<LogReport>) -> Result<Command, ApiError> {
+        let name = ShardName {
+            cluster: ClusterName::Text("main".to_owned()),
+            group: "orders".to_owned(),
+            number: 0,
+        };
+        Ok(decision(body).election()?.command(state, &name, reported)?)
+    }
+
     #[test]
     fn named_replica_becomes_leader() {
         let mut state = lost();
         assert_eq!(state.shard(SHARD).expect("a shard").leader, None);
-        let decision = decision(r#"{"copies":[{"node":2}],"accept_loss":true}"#);
-        decision.check().expect("one replica needs no log end");
-        let recovery = decision.recovery(&state, "main", "orders", 0, Vec::new());
-        apply_ok(
-            &mut state,
-            Command::ApproveUnclean(recovery.expect("valid")),
-        );
+        let body = r#"{"copies":[{"node":2}],"accept_loss":true}"#;
+        let election = command(body, &state, Vec::new()).expect("one replica needs no log end");
+        apply_ok(&mut state, election);
         let shard = state.shard(SHARD).expect("a shard");
         assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
     }
@@ -249,9 +206,8 @@ mod tests {
     #[test]
     fn newest_log_wins_by_default() {
         let mut state = lost();
-        let decision = decision(r#"{"accept_loss":true}"#);
-        decision.check().expect("the brokers report the log ends");
-        let unreported = decision.recovery(&state, "main", "orders", 0, Vec::new());
+        let body = r#"{"accept_loss":true}"#;
+        let unreported = command(body, &state, Vec::new());
         assert_eq!(unreported.expect_err("none has").code(), "bad_request");
         let reported = LogReport {
             node: NodeId(2),
@@ -259,11 +215,8 @@ mod tests {
             last_epoch: 1,
             end: 7,
         };
-        let recovery = decision.recovery(&state, "main", "orders", 0, vec![reported]);
-        apply_ok(
-            &mut state,
-            Command::ApproveUnclean(recovery.expect("valid")),
-        );
+        let election = command(body, &state, vec![reported]).expect("valid");
+        apply_ok(&mut state, election);
         assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
     }
 
@@ -275,17 +228,17 @@ mod tests {
             r#"{"copies":[{"node":1},{"node":2}],"accept_loss":true}"#,
             r#"{"copies":[{"node":1,"last_epoch":1,"end":2},{"node":2,"end":9}],"accept_loss":true}"#,
         ] {
-            let refused = decision(unclear).check().expect_err(unclear);
+            let refused = decision(unclear).election().err().expect(unclear);
             assert_eq!(refused.code(), "bad_request", "{unclear}");
         }
         let known = r#"{"copies":[{"node":1,"last_epoch":1,"end":2},{"node":2,"last_epoch":1,"end":9}],"accept_loss":true}"#;
-        decision(known).check().expect("all log ends are given");
+        decision(known).election().expect("all log ends are given");
     }
 
     #[test]
     fn unknown_broker_is_not_found() {
-        let decision = decision(r#"{"copies":[{"node":9}],"accept_loss":true}"#);
-        let refused = decision.recovery(&lost(), "main", "orders", 0, Vec::new());
+        let body = r#"{"copies":[{"node":9}],"accept_loss":true}"#;
+        let refused = command(body, &lost(), Vec::new());
         assert_eq!(refused.expect_err("no broker 9").code(), "not_found");
     }
 }

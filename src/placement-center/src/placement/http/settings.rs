@@ -1,9 +1,8 @@
 //! Broker settings, per cluster or per broker, and which brokers have applied them.
 
 use super::Shared;
-use super::audited;
-use super::names::{Named, named};
-use crate::audit::wording;
+use super::names::{Named, cluster};
+use crate::placement::service::names::any_broker;
 use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::server::http::decode::Query;
@@ -13,7 +12,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::Uri;
-use protocol::placement::v1::{ClusterName, GetConfigRequest, SetConfigRequest};
+use scheduler::entity::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -72,16 +71,10 @@ struct Set {
     revision: u64,
 }
 
-/// The cluster from the path and the broker from the query; 0 means all brokers.
-async fn scope(
-    shared: &Shared,
-    name: Named<String>,
-    uri: &Uri,
-) -> Result<(ClusterName, u32), ApiError> {
-    let node = Query::parse(uri, &[NODE])?.number(NODE)?;
-    let node = node.and_then(|node| u32::try_from(node).ok());
-    let cluster = shared.cluster_name(&named(name)?).await?;
-    Ok((cluster, node.unwrap_or_default()))
+/// The broker that the query names; `None` means all.
+fn broker(uri: &Uri) -> Result<Option<NodeId>, ApiError> {
+    let number = Query::parse(uri, &[NODE])?.number(NODE)?;
+    Ok(number.and_then(|number| any_broker(u32::try_from(number).ok()?)))
 }
 
 async fn read(
@@ -89,21 +82,19 @@ async fn read(
     name: Named<String>,
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
-    let (cluster, node) = scope(&shared, name, &uri).await?;
-    let request = GetConfigRequest {
-        cluster: Some(cluster),
-        node,
-    };
-    let service = &shared.service;
-    let response = service.get_config(request, shared.deadline()).await?;
-    let config = response.config.unwrap_or_default();
+    let (broker, cluster) = (broker(&uri)?, cluster(name)?);
+    let rollout = shared
+        .services()
+        .clusters()
+        .config(&cluster, broker)
+        .await?;
     let settings = Settings {
-        version: config.version,
-        values: config.values.into_iter().collect(),
-        in_force: response.in_force,
-        pending: response.pending,
+        version: rollout.config.version,
+        values: rollout.config.values,
+        in_force: rollout.in_force,
+        pending: rollout.pending,
     };
-    Ok((etag(config.version), Json(settings)))
+    Ok((etag(settings.version), Json(settings)))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -121,7 +112,7 @@ async fn change(
     name: Named<String>,
     request: Request,
 ) -> Result<Json<Set>, ApiError> {
-    let (cluster, node) = scope(&shared, name, request.uri()).await?;
+    let (broker, cluster) = (broker(request.uri())?, cluster(name)?);
     let condition = version_number(request.headers())?;
     let body = json_body::read(request, &shared.limits).await?;
     let Change {
@@ -134,37 +125,8 @@ async fn change(
             HINT_SET,
         ));
     }
-    // Values may be secret, so only names are audited.
-    let names: Vec<&str> = values.keys().map(String::as_str).collect();
-    let target = if node == 0 {
-        "all nodes".to_owned()
-    } else {
-        format!("node {node}")
-    };
-    let names = wording::value(&names);
-    let what = format!(
-        "change settings {names} for {target} of cluster {}:{}",
-        cluster.kind, cluster.name
-    );
-    let removed = values.iter().filter(|(_, value)| value.is_none());
-    let request = SetConfigRequest {
-        cluster: Some(cluster),
-        node,
-        remove: removed.map(|(name, _)| name.clone()).collect(),
-        set: values
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value?)))
-            .collect(),
-        expected_version: merge_versions(condition, expected_version)?,
-    };
-    let service = &shared.service;
-    let set = audited(&what, service.set_config(request, shared.deadline())).await;
-    let set = set.map_err(|error| match condition {
-        Some(_) => error.of_conditional(),
-        None => error,
-    })?;
-    Ok(Json(Set {
-        version: set.version,
-        revision: set.revision,
-    }))
+    let expected = merge_versions(condition, expected_version)?;
+    let setting = (shared.services().clusters()).set_config(&cluster, broker, values, expected);
+    let (version, revision) = setting.await.map_err(ApiError::conditional(condition))?;
+    Ok(Json(Set { version, revision }))
 }

@@ -2,23 +2,22 @@
 
 use super::Shared;
 use super::explain::{ExplanationView, explain};
-use super::names::{Named, find_group, find_shard, named, shard_name, shard_parts};
-use super::shard_problems::{PROBLEM_NAMES, ProblemChecker, ShardProblem};
-use super::{audited, next_page, page};
-use crate::error::ServiceError;
+use super::names::{Named, cluster, shard, shard_parts};
+use super::next_of;
+use crate::placement::service::Versioned;
+use crate::placement::service::names::shard_name;
+use crate::placement::service::shard_problems::ShardProblem;
+use crate::placement::service::shards::{Cursor, Selection};
 use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::server::http::decode::{AFTER, LIMIT, Query};
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::Uri;
-use scheduler::Reply;
-use scheduler::entity::{ClusterId, GroupId, NodeId, Shard, ShardId};
+use scheduler::entity::{NodeId, Shard, ShardId};
 use serde::{Deserialize, Serialize};
-use state::placement::{Placed, Scan};
 use utoipa::ToSchema;
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";
@@ -35,6 +34,21 @@ const ONLY: Parameter = Parameter::new(
     Values::Word(PROBLEM_NAMES),
     "Only shards with this problem.",
 );
+const PROBLEM_NAMES: &[&str] = &[
+    "unavailable",
+    "under_replicated",
+    "crowded",
+    "under_min_isr",
+    "stalled",
+];
+/// In the order of their names.
+const PROBLEMS: [ShardProblem; PROBLEM_NAMES.len()] = [
+    ShardProblem::Unavailable,
+    ShardProblem::UnderReplicated,
+    ShardProblem::Crowded,
+    ShardProblem::UnderMinIsr,
+    ShardProblem::Stalled,
+];
 const LIST: &[Parameter] = &[GROUP, NODE, ONLY, LIMIT, AFTER];
 
 pub(super) fn routes() -> Api<Shared> {
@@ -125,46 +139,24 @@ impl ShardView {
     }
 }
 
-/// The filter of a shard list.
-struct Filter {
-    group: Option<String>,
-    node: Option<NodeId>,
-    only: Option<ShardProblem>,
-    after: Option<String>,
-}
-
-impl Filter {
-    fn parse(query: &Query) -> Result<Filter, ApiError> {
-        let node = query.number(NODE)?;
-        Ok(Filter {
-            group: query.text(GROUP),
-            node: node.and_then(|node| u32::try_from(node).ok()).map(NodeId),
-            only: query.text(ONLY).map(|word| word.parse()).transpose()?,
-            after: query.text(AFTER),
+/// The shards that the parameters of a list select.
+pub(super) fn selection(query: &Query) -> Result<Selection, ApiError> {
+    let problem = query.text(ONLY).map(|word| {
+        let known = PROBLEM_NAMES.iter().position(|name| *name == word);
+        known.map(|at| PROBLEMS[at]).ok_or_else(|| {
+            let hint = format!("only is one of {}", PROBLEM_NAMES.join(", "));
+            ApiError::bad_request(format!("parameter only is {word:?}"), hint)
         })
-    }
-
-    /// The range of shards to scan.
-    fn scan(&self, state: &scheduler::State, cluster: ClusterId) -> Result<Scan, ApiError> {
-        let group_id = |name: &str| Ok::<GroupId, ApiError>(find_group(state, cluster, name)?.id);
-        let after = scan_from(state, cluster, self.after.as_deref())?;
-        let group = self.group.as_deref().map(group_id).transpose()?;
-        Ok(Scan::new(cluster, group, after))
-    }
-}
-
-/// The shard that the parameter `after` names.
-pub(super) fn scan_from(
-    state: &scheduler::State,
-    cluster: ClusterId,
-    after: Option<&str>,
-) -> Result<Option<ShardId>, ApiError> {
-    let shard = after.map(|after| {
-        let (group, number) = shard_parts(after)?;
-        let group = find_group(state, cluster, group)?.id;
-        Ok(ShardId { group, number })
     });
-    shard.transpose()
+    let after = (query.text(AFTER)).map(|text| {
+        shard_parts(&text).map(|(group, number)| Cursor::Name(group.to_owned(), number))
+    });
+    Ok(Selection {
+        group: query.text(GROUP),
+        broker: (query.number(NODE)?).and_then(|broker| u32::try_from(broker).ok().map(NodeId)),
+        problem: problem.transpose()?,
+        after: after.transpose()?,
+    })
 }
 
 async fn list(
@@ -173,36 +165,15 @@ async fn list(
     uri: Uri,
 ) -> Result<Json<Shards>, ApiError> {
     let query = Query::parse(&uri, LIST)?;
-    let (limit, filter) = (query.limit()?, Filter::parse(&query)?);
-    let name = named(name)?;
-    let (cluster, lapses) = shared.lapses(&name).await?;
-    let placement = shared.service.placement();
-    let (scan, down) = placement.read(|state| (filter.scan(state, cluster), lapses.down(state)));
-    let mut scan = scan?;
-    let mut shards = Vec::new();
-    loop {
-        let wanted = limit + 1 - shards.len();
-        let has_more = placement.read(|state| {
-            let mut checker = ProblemChecker::new(state, &down);
-            scan.step(state, wanted, |id, shard| {
-                let is_wanted = filter.node.is_none_or(|node| shard.slot(node).is_some())
-                    && filter
-                        .only
-                        .is_none_or(|problem| checker.has(id, shard, problem));
-                if is_wanted {
-                    shards.push(ShardView::of(state, id, shard));
-                }
-                is_wanted
-            })
-        });
-        if !has_more || shards.len() > limit {
-            break;
-        }
-        // Lets other tasks run, and ends the scan if the client has disconnected.
-        tokio::task::yield_now().await;
-    }
-    let (shards, next) = page(shards, limit, |last| next_page(&uri, &last.shard));
-    Ok(Json(Shards { shards, next }))
+    let (limit, selection) = (query.limit()?, selection(&query)?);
+    let (cluster, shards) = (cluster(name)?, shared.services().shards());
+    let (page, _) = shards
+        .list(&cluster, &selection, limit, ShardView::of)
+        .await?;
+    Ok(Json(Shards {
+        next: next_of(&page, &uri, |last| last.shard.clone()),
+        shards: page.items,
+    }))
 }
 
 async fn one(
@@ -211,12 +182,11 @@ async fn one(
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
-    let (cluster, group, number) = named(name)?;
-    let read = |state: &scheduler::State| {
-        let (id, shard) = find_shard(state, &cluster, &group, number)?;
-        Ok(ShardView::of(state, id, shard))
-    };
-    let shard = shared.read_state(read).await?;
+    let (shard, _) = shared
+        .services()
+        .shards()
+        .get(&shard(name)?, ShardView::of)
+        .await?;
     Ok((etag(shard.shard_epoch), Json(shard)))
 }
 
@@ -233,25 +203,18 @@ struct Transfer {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = TransferredShard)]
 pub(super) struct Transferred {
-    pub(super) leader_epoch: u64,
-    pub(super) shard_epoch: u64,
-    pub(super) revision: u64,
+    leader_epoch: u64,
+    shard_epoch: u64,
+    revision: u64,
 }
 
 impl Transferred {
-    /// Converts the reply to a shard leader change.
-    pub(super) fn of(placed: &Placed) -> Result<Transferred, ServiceError> {
-        match placed.reply {
-            Reply::Shard {
-                leader_epoch,
-                shard_epoch,
-            } => Ok(Transferred {
-                leader_epoch,
-                shard_epoch,
-                revision: placed.revision,
-            }),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+    pub(super) fn of(((_, shard), revision): Versioned<(ShardId, Shard)>) -> Json<Transferred> {
+        Json(Transferred {
+            leader_epoch: shard.leader_epoch,
+            shard_epoch: shard.shard_epoch,
+            revision,
+        })
     }
 }
 
@@ -260,30 +223,9 @@ async fn transfer(
     name: Named<(String, String, u32)>,
     request: Request,
 ) -> Result<Json<Transferred>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let (cluster, group, number) = named(name)?;
-    let condition = version_number(request.headers())?;
-    let body = json_body::read_optional(request, &shared.limits).await?;
-    let body = body.map(|body| json_body::parse::<Transfer>(&body, HINT_TRANSFER));
-    let Transfer {
-        to,
-        expected_shard_epoch,
-    } = body.transpose()?.unwrap_or_default();
-    let read = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
-    let shard = shared.read_state(read).await?;
-    let expected = merge_versions(condition, expected_shard_epoch)?;
-    let target = to.map_or_else(
-        || "its preferred node".to_owned(),
-        |to| format!("node {to}"),
-    );
-    let what =
-        format!("transfer leadership of shard {group}/{number} of cluster {cluster:?} to {target}");
-    let service = &shared.service;
-    let placing = service.move_leader(shard, to, expected, shared.deadline());
-    let placed = audited(&what, placing).await;
-    let placed = placed.map_err(|error| match condition {
-        Some(_) => error.of_conditional(),
-        None => error,
-    })?;
-    Ok(Json(Transferred::of(&placed)?))
+    let (shard, condition) = (shard(name)?, version_number(request.headers())?);
+    let wanted: Transfer = shared.optional_body(request, HINT_TRANSFER).await?;
+    let expected = merge_versions(condition, wanted.expected_shard_epoch)?;
+    let transferring = (shared.services().shards()).transfer_leader(&shard, wanted.to, expected);
+    (transferring.await.map(Transferred::of)).map_err(ApiError::conditional(condition))
 }

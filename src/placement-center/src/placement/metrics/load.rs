@@ -3,7 +3,7 @@
 use super::labels;
 use crate::metrics::count;
 use crate::metrics::text::{Kind, Page};
-use crate::placement::controller::Brokers;
+use crate::placement::controller::Controller;
 use scheduler::entity::{Cluster, NodeKey, Resource, Watermark};
 use scheduler::load::{Freshness, Summary};
 use state::placement::PlacementReader;
@@ -43,13 +43,13 @@ const GAUGES: [Gauge; 4] = [
 
 pub(super) fn write(
     page: &mut Page,
-    published: &PlacementReader,
-    brokers: &Brokers,
+    placement: &PlacementReader,
+    controller: &Controller,
     clusters: &[Cluster],
 ) {
     let samples = clusters
         .iter()
-        .filter_map(|it| Some((it, brokers.load_sample(it.id)?)));
+        .filter_map(|it| Some((it, controller.core.last_sample(it.id)?)));
     let samples: Vec<_> = samples.collect();
     for Gauge { name, help, value } in GAUGES {
         page.family(Kind::Gauge, name, help);
@@ -76,18 +76,22 @@ pub(super) fn write(
             }
         }
     }
-    replicated(page, published, clusters);
+    replicated(page, placement, clusters);
     let name = "placement_load_reports_total";
     let help = "Load reports accepted; counted on the leader.";
-    page.counter(name, help, count(&brokers.counters.load_reports));
+    page.counter(name, help, count(&controller.counters.load_reports));
     let name = "placement_load_reports_rejected_total";
     let help =
         "Load reports rejected as implausible or from a replaced broker; counted on the leader.";
-    page.counter(name, help, count(&brokers.counters.load_reports_rejected));
+    page.counter(
+        name,
+        help,
+        count(&controller.counters.load_reports_rejected),
+    );
 }
 
 /// The gauges that every member can derive from the placement state.
-fn replicated(page: &mut Page, published: &PlacementReader, clusters: &[Cluster]) {
+fn replicated(page: &mut Page, placement: &PlacementReader, clusters: &[Cluster]) {
     let name = "placement_brokers_above_watermark";
     page.family(
         Kind::Gauge,
@@ -96,7 +100,7 @@ fn replicated(page: &mut Page, published: &PlacementReader, clusters: &[Cluster]
     );
     for cluster in clusters {
         for watermark in [Watermark::Low, Watermark::High] {
-            let above = published.read(|state| {
+            let above = placement.read(|state| {
                 let key = |node| NodeKey {
                     cluster: cluster.id,
                     node,
@@ -117,7 +121,7 @@ fn replicated(page: &mut Page, published: &PlacementReader, clusters: &[Cluster]
         "Shards that violate the rules of their group.",
     );
     for cluster in clusters {
-        let violations = published.read(|state| state.rule_violations(cluster.id));
+        let violations = placement.read(|state| state.rule_violations(cluster.id));
         page.sample(name, &labels(cluster), violations);
     }
 }

@@ -1,234 +1,203 @@
-//! RPCs for clusters, their limits and their broker configuration.
+//! Clusters, their limits and their broker configuration.
 
-use super::PlacementService;
-use super::heartbeats::Contacts;
-use super::names::{any_node, named};
-use super::translate;
-use crate::error::ServiceError;
-use crate::raft::Deadline;
-use protocol::placement::v1::*;
-use scheduler::entity::{self, ClusterId, ConfigScope, GroupId, NodeKey};
-use scheduler::{Command, Rejection, Reply, State};
-use state::placement::{Placed, Scan, count_shards};
+use super::leader::Leader;
+use super::names::{ClusterName, check_cluster};
+use super::store::Store;
+use super::{Result, Versioned};
+use crate::audit::{audit_change, wording};
+use scheduler::entity::*;
+use scheduler::{Command, ConfigChange, Rejection, ShardCounts, State};
+use state::placement::{Scan, count_shards};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-impl PlacementService {
-    pub(crate) async fn create_cluster(
-        &self,
-        request: CreateClusterRequest,
-        deadline: Deadline,
-    ) -> Result<CreateClusterResponse, ServiceError> {
-        let ClusterName { kind, name } = named(request.cluster)?;
-        let command = Command::CreateCluster { name, kind };
-        let placed = self.propose_placement(&command, deadline).await?;
-        let Reply::Cluster(id) = placed.reply else {
-            return Err(ServiceError::unexpected_reply());
-        };
-        // The cluster exists either way. Without a UUID it gets one when a broker registers.
-        if let Err(failure) = self.ensure_uuid(id, deadline).await {
-            log::warn!(
-                "cluster {} has no UUID yet: {}",
-                id.0,
-                failure.info().message
-            );
-        }
-        Ok(CreateClusterResponse {
-            id: id.0,
-            revision: placed.revision,
-        })
-    }
+/// How long a request waits for the members' versions before it continues without a cluster UUID.
+const VERSIONS_TIMEOUT: Duration = Duration::from_millis(400);
 
-    pub(crate) async fn delete_named_cluster(
-        &self,
-        request: DeleteClusterRequest,
-        deadline: Deadline,
-    ) -> Result<DeleteClusterResponse, ServiceError> {
-        self.raft.read_barrier(deadline).await?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let placed = self
-            .delete_cluster(cluster, request.force, deadline)
-            .await?;
-        Ok(DeleteClusterResponse {
-            revision: placed.revision,
-        })
-    }
+/// A cluster with its counts.
+pub(crate) struct Summary {
+    pub(crate) cluster: Cluster,
+    pub(crate) uuid: Option<String>,
+    pub(crate) balance: Balance,
+    pub(crate) brokers: usize,
+    pub(crate) groups: usize,
+    pub(crate) shards: usize,
+    /// Shards that differ from their policy.
+    pub(crate) unhealthy: usize,
+}
 
-    pub(crate) async fn delete_cluster(
-        &self,
-        cluster: ClusterId,
-        force: bool,
-        deadline: Deadline,
-    ) -> Result<Placed, ServiceError> {
-        self.require_identities(deadline).await?;
-        let has_nodes = self
-            .placement()
-            .read(|it| it.nodes(cluster).next().is_some());
-        // If there are brokers, the state machine rejects the command and names them.
-        if !force && !has_nodes && self.raft.published.registry.read(|it| it.size(cluster)) > 0 {
-            let content = "names, locks, services or other registry entries".to_owned();
-            return Err(Rejection::ClusterNotEmpty(content).into());
-        }
-        let command = Command::DeleteCluster { cluster, force };
-        self.propose_placement(&command, deadline).await
-    }
+/// A broker configuration, and the serving brokers in its scope that have and have not applied it.
+pub(crate) struct Rollout {
+    pub(crate) config: Config,
+    pub(crate) in_force: Vec<u32>,
+    pub(crate) pending: Vec<u32>,
+}
 
-    pub(crate) async fn list_clusters(
-        &self,
-        _: ListClustersRequest,
-        deadline: Deadline,
-    ) -> Result<ListClustersResponse, ServiceError> {
-        let list = |state: &State| (clusters(state), state.revision());
-        let (mut clusters, revision) = self.read_placement(deadline, list).await?;
-        for cluster in &mut clusters {
-            let id = ClusterId(cluster.id);
-            let lapses = self.lapses(id, deadline).await?;
-            let down = self.placement().read(|state| lapses.down(state));
-            let counts = count_shards(self.placement(), Scan::new(id, None, None), &down);
-            let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
-            cluster.shards_unavailable = narrow(counts.unavailable);
-            cluster.shards_under_min_isr = narrow(counts.under_min_isr);
-            cluster.shards_ailing = cluster.shards_ailing.max(narrow(counts.under_replicated));
-        }
-        Ok(ListClustersResponse { clusters, revision })
-    }
+#[derive(Clone, Copy)]
+pub(crate) struct Clusters<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
 
-    pub(crate) async fn set_limits(
-        &self,
-        request: SetLimitsRequest,
-        deadline: Deadline,
-    ) -> Result<SetLimitsResponse, ServiceError> {
-        let limits = request
-            .limits
-            .ok_or(ServiceError::Invalid("limits are required"))?;
-        let limits = translate::limits_from(&limits);
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let placed = self.change_limits(cluster, limits, deadline).await?;
-        Ok(SetLimitsResponse {
-            revision: placed.revision,
-        })
-    }
-
-    pub(crate) async fn set_balance(
-        &self,
-        request: SetBalanceRequest,
-        deadline: Deadline,
-    ) -> Result<SetBalanceResponse, ServiceError> {
-        let balance = translate::balance_from(request.balance)?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let placed = self.change_balance(cluster, balance, deadline).await?;
-        Ok(SetBalanceResponse {
-            revision: placed.revision,
-        })
-    }
-
-    pub(crate) async fn get_config(
-        &self,
-        request: GetConfigRequest,
-        deadline: Deadline,
-    ) -> Result<GetConfigResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let scope = ConfigScope {
-            cluster,
-            node: any_node(request.node),
-        };
-        let contacts = self.contacts(cluster, deadline).await?;
-        self.read_placement(deadline, |state| {
-            let config = state.config(scope).cloned().unwrap_or_default();
-            let (in_force, pending) = rollout(state, scope, config.version, &contacts);
-            GetConfigResponse {
-                config: Some(translate::config(scope, &config)),
-                in_force,
-                pending,
+impl Clusters<'_> {
+    pub(crate) async fn create(self, kind: String, name: String) -> Result<Versioned<ClusterId>> {
+        let what = format!("create cluster {:?}", format!("{kind}:{name}"));
+        let creating = async {
+            check_cluster(&kind, &name)?;
+            let (id, revision) = self
+                .store
+                .propose(Command::CreateCluster { name, kind })
+                .await?;
+            // The cluster exists either way. Without a UUID it gets one when a broker registers.
+            if let Err(failure) = self.ensure_uuid(id).await {
+                log::warn!("cluster {} has no UUID yet: {failure}", id.0);
             }
-        })
-        .await
+            Ok((id, revision))
+        };
+        audit_change(&what, creating).await
     }
 
+    /// Returns a cluster's UUID, assigning one if every member supports that; otherwise empty.
+    pub(super) async fn ensure_uuid(self, cluster: ClusterId) -> Result<String> {
+        let store = self.store;
+        let uuid = |state: &State| state.cluster_uuid(cluster).to_owned();
+        let known = store.local().read(uuid);
+        let soon = store.deadline.no_later_than(VERSIONS_TIMEOUT);
+        let supported = soon.within(&store.raft.abort, store.require_identities());
+        if !known.is_empty() || !matches!(supported.await, Ok(Ok(()))) {
+            return Ok(known);
+        }
+        let random = replica::peer::random().map_err(crate::error::ServiceError::internal)?;
+        let command = Command::IdentifyCluster {
+            cluster,
+            uuid: format!("{:032x}", u128::from_be_bytes(random)),
+        };
+        store.read_at(store.change(command).await?, uuid).await
+    }
+
+    pub(crate) async fn delete(self, name: &ClusterName, force: bool) -> Result<u64> {
+        let store = self.store;
+        let deleting = async {
+            let cluster = store.cluster(name).await?;
+            store.require_identities().await?;
+            let has_brokers = (store.local()).read(|state| state.nodes(cluster).next().is_some());
+            let entries = (store.raft.published.registry).read(|registry| registry.size(cluster));
+            // If there are brokers, the state machine rejects the command and names them.
+            if !force && !has_brokers && entries > 0 {
+                let content = "names, locks, services or other registry entries".to_owned();
+                return Err(Rejection::ClusterNotEmpty(content).into());
+            }
+            store
+                .change(Command::DeleteCluster { cluster, force })
+                .await
+        };
+        let how = if force { " by force" } else { "" };
+        audit_change(&format!("delete {name}{how}"), deleting).await
+    }
+
+    pub(crate) async fn list(self) -> Result<Versioned<Vec<Summary>>> {
+        let read = |state: &State| Ok(state.clusters().map(summarizer(state)).collect());
+        self.store.read(read).await
+    }
+
+    pub(crate) async fn get(self, name: &ClusterName) -> Result<Summary> {
+        let read = |state: &State| Ok(summarizer(state)(name.find(state)?));
+        Ok(self.store.read(read).await?.0)
+    }
+
+    /// Counts a cluster's shards by availability, which depends on the brokers' leases.
+    pub(crate) async fn count_shards(self, cluster: ClusterId) -> Result<ShardCounts> {
+        let expired = self.leader.expired_leases(cluster).await?;
+        let (local, scan) = (self.store.local(), Scan::new(cluster, None, None));
+        Ok(count_shards(
+            local,
+            scan,
+            &local.read(|state| expired.down(state)),
+        ))
+    }
+
+    pub(crate) async fn set_limits(self, name: &ClusterName, limits: Limits) -> Result<u64> {
+        let what = format!("set the limits of {name} to {}", wording::value(&limits));
+        let command = |_: &State, cluster| Ok(Command::SetLimits { cluster, limits });
+        self.store.administer(what, name, command).await
+    }
+
+    pub(crate) async fn set_balance(self, name: &ClusterName, balance: Balance) -> Result<u64> {
+        let what = format!("make the balance of {name} {}", wording::value(&balance));
+        let command = |_: &State, cluster| Ok(Command::SetBalance { cluster, balance });
+        self.store.administer(what, name, command).await
+    }
+
+    /// The configuration of one broker, or else of all.
+    pub(crate) async fn config(self, name: &ClusterName, node: Option<NodeId>) -> Result<Rollout> {
+        let cluster = self.store.cluster(name).await?;
+        let contacts = self.leader.contacts(cluster).await?;
+        Ok(self.store.local().read(|state| {
+            let config = state.config(ConfigScope { cluster, node });
+            let config = config.cloned().unwrap_or_default();
+            let in_scope = state.nodes(cluster).filter(|broker| {
+                broker.liveness == Liveness::Serving && node.is_none_or(|id| id == broker.id)
+            });
+            let (in_force, pending) = in_scope.partition(|broker| {
+                (contacts.of(broker))
+                    .is_some_and(|last| last.heartbeat.config_version >= config.version)
+            });
+            let ids = |brokers: Vec<&Node>| brokers.iter().map(|broker| broker.id.0).collect();
+            Rollout {
+                in_force: ids(in_force),
+                pending: ids(pending),
+                config,
+            }
+        }))
+    }
+
+    /// Sets `values`, or removes those that are `None`, if the version is the `expected` one. Returns the new version.
     pub(crate) async fn set_config(
-        &self,
-        request: SetConfigRequest,
-        deadline: Deadline,
-    ) -> Result<SetConfigResponse, ServiceError> {
-        let scope = ConfigScope {
-            cluster: self.cluster(request.cluster, deadline).await?,
-            node: any_node(request.node),
-        };
-        // Sorted by name, so that equal requests produce equal log entries.
-        let set: BTreeMap<_, _> = request.set.into_iter().collect();
-        if request.remove.iter().any(|name| set.contains_key(name)) {
-            return Err(ServiceError::Invalid("a setting is both set and removed"));
-        }
-        let set = set.into_iter().map(|(name, value)| (name, Some(value)));
-        let removed = request.remove.into_iter().map(|name| (name, None));
-        let command = Command::SetConfig(scheduler::ConfigChange {
-            scope,
-            expected: request.expected_version,
-            values: set.chain(removed).collect(),
-        });
-        let placed = self.propose_placement(&command, deadline).await?;
-        self.wait_for_placement(placed.revision, deadline).await?;
-        let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
-        Ok(SetConfigResponse {
+        self,
+        name: &ClusterName,
+        node: Option<NodeId>,
+        values: BTreeMap<String, Option<String>>,
+        expected: Option<u64>,
+    ) -> Result<Versioned<u64>> {
+        // Values may be secret, so only names are audited.
+        let names = wording::value(&values.keys().collect::<Vec<_>>());
+        let brokers = wording::nodes(node.map(|broker| broker.0).as_slice());
+        let changing = async {
+            let cluster = self.store.cluster(name).await?;
+            let scope = ConfigScope { cluster, node };
+            let command = Command::SetConfig(ConfigChange {
+                scope,
+                expected,
+                values: values.into_iter().collect(),
+            });
+            let revision = self.store.change(command).await?;
+            let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
             // A later change by another client must not be reported as this one's version.
-            version: self.placement().read(version).min(placed.revision),
-            revision: placed.revision,
-        })
-    }
-}
-
-/// Splits the serving brokers of a scope into those that have applied `version` and those that have not.
-fn rollout(
-    state: &State,
-    scope: ConfigScope,
-    version: u64,
-    contacts: &Contacts,
-) -> (Vec<u32>, Vec<u32>) {
-    let in_scope = state.nodes(scope.cluster).filter(|node| {
-        node.liveness == entity::Liveness::Serving
-            && scope.node.is_none_or(|named| named == node.id)
-    });
-    let (mut in_force, mut pending) = (Vec::new(), Vec::new());
-    for node in in_scope {
-        let key = NodeKey {
-            cluster: scope.cluster,
-            node: node.id,
+            Ok((
+                self.store.read_at(revision, version).await?.min(revision),
+                revision,
+            ))
         };
-        let contact = contacts.get(&(key, node.epoch));
-        let is_done = contact.is_some_and(|contact| contact.heartbeat.config_version >= version);
-        let list = if is_done { &mut in_force } else { &mut pending };
-        list.push(node.id.0);
+        let what = format!("change settings {names} for {brokers} of {name}");
+        audit_change(&what, changing).await
     }
-    (in_force, pending)
 }
 
-/// The clusters, without the counts that depend on leases.
-fn clusters(state: &State) -> Vec<Cluster> {
-    let mut groups: BTreeMap<ClusterId, u32> = BTreeMap::new();
-    let mut group_clusters: BTreeMap<GroupId, ClusterId> = BTreeMap::new();
-    for group in state.groups() {
-        *groups.entry(group.cluster).or_default() += 1;
-        group_clusters.insert(group.id, group.cluster);
+fn summarizer(state: &State) -> impl Fn(&Cluster) -> Summary {
+    let mut unhealthy: BTreeMap<GroupId, usize> = BTreeMap::new();
+    for shard in state.unhealthy_shards() {
+        *unhealthy.entry(shard.group).or_default() += 1;
     }
-    let mut unhealthy: BTreeMap<ClusterId, u32> = BTreeMap::new();
-    for cluster in state
-        .unhealthy_shards()
-        .filter_map(|id| group_clusters.get(&id.group))
-    {
-        *unhealthy.entry(*cluster).or_default() += 1;
-    }
-    let clusters = state.clusters().map(|cluster| {
-        let nodes = state.nodes(cluster.id).count();
-        Cluster {
-            name: Some(translate::cluster_name(cluster)),
-            id: cluster.id.0,
-            limits: Some(translate::limits(&cluster.limits)),
-            nodes: u32::try_from(nodes).unwrap_or(u32::MAX),
-            groups: groups.get(&cluster.id).copied().unwrap_or_default(),
-            shards_ailing: unhealthy.get(&cluster.id).copied().unwrap_or_default(),
-            uuid: state.cluster_uuid(cluster.id).to_owned(),
-            balance: translate::balance(state.balance(cluster.id)).into(),
-            ..Cluster::default()
+    move |cluster| {
+        let groups = || state.groups_by_name(cluster.id, "");
+        Summary {
+            cluster: cluster.clone(),
+            uuid: (state.cluster_identity(cluster.id)).map(|identity| identity.uuid.clone()),
+            balance: state.balance(cluster.id),
+            brokers: state.nodes(cluster.id).count(),
+            groups: groups().count(),
+            shards: groups().map(|group| state.shards(group.id).len()).sum(),
+            unhealthy: groups().filter_map(|group| unhealthy.get(&group.id)).sum(),
         }
-    });
-    clusters.collect()
+    }
 }

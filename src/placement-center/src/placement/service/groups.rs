@@ -1,169 +1,259 @@
-//! RPCs that create, read, update and delete shard groups.
+//! Shard groups, with their modes and rules.
 
-use super::PlacementService;
-use super::names::find_group;
-use super::translate;
+use super::leader::Leader;
+use super::names::{ClusterName, find_group};
+use super::store::Store;
+use super::{Page, Result, Versioned};
+use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
-use crate::raft::Deadline;
-use protocol::placement::v1::*;
-use scheduler::entity::{GroupId, GroupOptions, NodeId};
-use scheduler::{Command, GroupChange, NewGroup};
+use scheduler::entity::*;
+use scheduler::{Command, GroupChange, NewGroup, Rejection, ShardCounts, State};
+use serde::{Deserialize, Serialize};
+use state::placement::{Scan, count_shards};
+use std::fmt::Display;
+use utoipa::ToSchema;
 
-/// Default page size.
-const PAGE: usize = 1_000;
-const PAGE_MAX: usize = 10_000;
+/// Maximum attempts of a change that conflicts with concurrent changes.
+const ATTEMPTS_MAX: usize = 16;
 
-/// Validates a requested page size; 0 selects the default.
-pub(super) fn page(limit: u32) -> Result<usize, ServiceError> {
-    match usize::try_from(limit) {
-        Ok(0) => Ok(PAGE),
-        Ok(limit) if limit <= PAGE_MAX => Ok(limit),
-        _ => Err(ServiceError::Invalid("limit must be at most 10000")),
+/// A partial policy; omitted fields are unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = PolicyChange)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PolicyPatch {
+    #[schema(minimum = 1)]
+    pub(crate) replicas: Option<u8>,
+    #[schema(minimum = 1)]
+    pub(crate) min_isr: Option<u8>,
+    pub(crate) spread: Option<Domain>,
+    pub(crate) strictness: Option<Strictness>,
+    pub(crate) unclean: Option<Unclean>,
+    pub(crate) priority: Option<u8>,
+}
+
+impl PolicyPatch {
+    /// The policy of a new group. `min_isr` defaults to a majority of the replicas.
+    pub(crate) fn new_policy(&self, mode: GroupMode) -> Policy {
+        let replicas = self.replicas.unwrap_or(match mode {
+            GroupMode::Replicated => Policy::default().replicas,
+            GroupMode::Assignment => 1,
+        });
+        self.applied_to(&Policy {
+            replicas,
+            min_isr: replicas / 2 + 1,
+            ..Policy::default()
+        })
+    }
+
+    /// The patch that replaces a whole policy, with the defaults of a new group.
+    pub(crate) fn completed(self) -> PolicyPatch {
+        let policy = self.new_policy(GroupMode::Replicated);
+        PolicyPatch {
+            replicas: Some(policy.replicas),
+            min_isr: Some(policy.min_isr),
+            ..self
+        }
+    }
+
+    pub(crate) fn applied_to(&self, policy: &Policy) -> Policy {
+        Policy {
+            replicas: self.replicas.unwrap_or(policy.replicas),
+            min_isr: self.min_isr.unwrap_or(policy.min_isr),
+            spread: self.spread.unwrap_or(policy.spread),
+            strictness: self.strictness.unwrap_or(policy.strictness),
+            unclean: self.unclean.unwrap_or(policy.unclean),
+            priority: self.priority.unwrap_or(policy.priority),
+        }
     }
 }
 
-impl PlacementService {
-    pub(crate) async fn create_group(
-        &self,
-        request: CreateGroupRequest,
-        deadline: Deadline,
-    ) -> Result<CreateGroupResponse, ServiceError> {
-        self.create_group_with(request, GroupOptions::default(), deadline)
-            .await
-    }
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = NewGroup)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Creation {
+    pub(crate) name: String,
+    pub(crate) shards: u32,
+    pub(crate) policy: Option<PolicyPatch>,
+    /// Default: replicated. The policy of an assignment group has one replica.
+    pub(crate) mode: Option<GroupMode>,
+    pub(crate) rules: Option<Rules>,
+    /// The brokers of each shard, preferred leader first.
+    pub(crate) assignment: Option<Vec<Vec<NodeId>>>,
+    /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
+    /// with this id lacks, get leaders once the brokers have reported their logs.
+    pub(crate) recover_id: Option<GroupId>,
+}
 
-    pub(super) async fn create_group_with(
-        &self,
-        request: CreateGroupRequest,
-        options: GroupOptions,
-        deadline: Deadline,
-    ) -> Result<CreateGroupResponse, ServiceError> {
-        let policy = translate::policy_from(request.policy.as_ref())?;
-        let mode = options.mode;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let assignment = request
-            .assignment
-            .into_iter()
-            .map(|copies| copies.nodes.into_iter().map(NodeId).collect());
-        let assignment: Vec<Vec<NodeId>> = assignment.collect();
-        let group = NewGroup {
-            cluster,
-            name: request.name.clone(),
-            policy: policy.clone(),
-            shards: request.shards,
-            assignment: (!assignment.is_empty()).then_some(assignment),
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = GroupChange)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Update {
+    /// New number of shards; it cannot decrease.
+    pub(crate) shards: Option<u32>,
+    pub(crate) policy: Option<PolicyPatch>,
+    /// Precondition: values that the current policy must have.
+    pub(crate) expected: Option<PolicyPatch>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Groups<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+impl Groups<'_> {
+    pub(crate) async fn create(
+        self,
+        cluster: &ClusterName,
+        new: Creation,
+    ) -> Result<Versioned<(GroupId, Policy)>> {
+        let what = format!(
+            "create group {:?} of {} shards in {cluster}",
+            new.name, new.shards
+        );
+        let options = GroupOptions {
+            mode: new.mode.unwrap_or_default(),
+            rules: new.rules.unwrap_or_default(),
         };
-        let (id, revision) = self.add_group(group, options, None, deadline).await?;
-        Ok(CreateGroupResponse {
-            group: Some(Group {
-                name: request.name,
-                id: id.0,
-                policy: Some(translate::policy(&policy, mode)),
-                shards: request.shards,
-            }),
-            revision,
-        })
+        let policy = new.policy.unwrap_or_default().new_policy(options.mode);
+        let creating = async {
+            let group = NewGroup {
+                cluster: self.store.cluster(cluster).await?,
+                name: new.name,
+                policy: policy.clone(),
+                shards: new.shards,
+                assignment: new.assignment,
+            };
+            let command = match (new.recover_id, options == GroupOptions::default()) {
+                (None, true) => Command::CreateGroup(group),
+                (None, false) => {
+                    self.store.require_scheduling().await?;
+                    Command::CreateGroupWithOptions(group, options)
+                }
+                (Some(id), true) => {
+                    self.store.require_identities().await?;
+                    Command::RecoverGroup(id, group)
+                }
+                (Some(_), false) => {
+                    return Err(ServiceError::Invalid(
+                        "a group is recovered without a mode or rules; set its rules afterwards",
+                    ));
+                }
+            };
+            self.store.propose(command).await
+        };
+        let (id, revision) = audit_change(&what, creating).await?;
+        Ok(((id, policy), revision))
     }
 
-    pub(crate) async fn get_group(
-        &self,
-        request: GetGroupRequest,
-        deadline: Deadline,
-    ) -> Result<GetGroupResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        self.read_placement(deadline, |state| {
-            let group = find_group(state, cluster, &request.name)?;
-            Ok(GetGroupResponse {
-                group: Some(translate::group(state, group)),
-                revision: state.revision(),
-            })
-        })
-        .await?
+    pub(crate) async fn get<T>(
+        self,
+        cluster: &ClusterName,
+        name: &str,
+        view: impl FnOnce(&State, &Group) -> T,
+    ) -> Result<Versioned<T>> {
+        let read = |state: &State, cluster| Ok(view(state, find_group(state, cluster, name)?));
+        self.store.read_cluster(cluster, read).await
     }
 
-    pub(crate) async fn list_groups(
-        &self,
-        request: ListGroupsRequest,
-        deadline: Deadline,
-    ) -> Result<ListGroupsResponse, ServiceError> {
-        let limit = page(request.limit)?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        self.read_placement(deadline, |state| {
-            let following = state.groups_by_name(cluster, &request.after);
-            let mut groups: Vec<_> = following
-                .take(limit + 1)
-                .map(|group| translate::group(state, group))
-                .collect();
-            let more = groups.len() > limit;
-            groups.truncate(limit);
-            ListGroupsResponse {
-                groups,
-                more,
-                revision: state.revision(),
+    /// The groups whose names follow `after`.
+    pub(crate) async fn list<T>(
+        self,
+        cluster: &ClusterName,
+        after: &str,
+        limit: usize,
+        view: impl Fn(&State, &Group) -> T,
+    ) -> Result<Versioned<Page<T>>> {
+        let read = |state: &State, cluster| {
+            let groups = state.groups_by_name(cluster, after);
+            Ok(Page::of(groups.map(|group| view(state, group)), limit))
+        };
+        self.store.read_cluster(cluster, read).await
+    }
+
+    /// Returns a function that counts the shards of a cluster's group by availability.
+    pub(crate) async fn counter(
+        self,
+        cluster: &ClusterName,
+    ) -> Result<impl Fn(GroupId) -> ShardCounts> {
+        let (cluster, local) = (self.store.cluster(cluster).await?, self.store.local());
+        let expired = self.leader.expired_leases(cluster).await?;
+        let down = local.read(|state| expired.down(state));
+        Ok(move |group| count_shards(local, Scan::new(cluster, Some(group), None), &down))
+    }
+
+    /// Changes the given fields and preserves concurrent changes to the others. A `precondition` must accept the group
+    /// as it is when the change is applied. Returns the group afterwards.
+    pub(crate) async fn update<T, E: From<ServiceError> + Display>(
+        self,
+        cluster: &ClusterName,
+        name: &str,
+        update: Update,
+        precondition: Option<impl Fn(&State, &Group) -> std::result::Result<(), E>>,
+        view: impl FnOnce(&State, &Group) -> T,
+    ) -> std::result::Result<Versioned<Option<T>>, E> {
+        let decide = |state: &State, group: &Group| -> std::result::Result<_, E> {
+            precondition
+                .iter()
+                .try_for_each(|check| check(state, group))?;
+            let patched = |patch: &PolicyPatch| patch.applied_to(&group.policy);
+            if (update.expected.as_ref()).is_some_and(|patch| patched(patch) != group.policy) {
+                return Err(ServiceError::from(Rejection::StalePolicy).into());
             }
-        })
-        .await
-    }
-
-    pub(crate) async fn update_group(
-        &self,
-        request: UpdateGroupRequest,
-        deadline: Deadline,
-    ) -> Result<UpdateGroupResponse, ServiceError> {
-        let policy = match &request.policy {
-            None => None,
-            policy => Some(translate::policy_from(policy.as_ref())?),
-        };
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let id = self
-            .read_placement(deadline, |state| {
-                find_group(state, cluster, &request.name).map(|group| group.id)
+            let shards = u32::try_from(state.shards(group.id).len()).unwrap_or(u32::MAX);
+            Ok(GroupChange {
+                group: group.id,
+                expected: group.policy.clone(),
+                policy: update.policy.as_ref().map(patched),
+                shards: update.shards,
+                expected_shards: precondition.as_ref().map(|_| shards),
             })
-            .await??;
-        let shards = request.shards;
-        let placed = match &request.expected_policy {
-            None => {
-                let command = Command::UpdateGroup {
-                    group: id,
-                    policy,
-                    shards,
+        };
+        let updating = async {
+            for _ in 0..ATTEMPTS_MAX {
+                let change = self.get(cluster, name, decide).await?.0?;
+                let id = change.group;
+                let revision = match self.store.change(Command::ReviseGroup(change)).await {
+                    Err(ServiceError::Placement(Rejection::StalePolicy)) => continue,
+                    changed => changed?,
                 };
-                self.propose_placement(&command, deadline).await?
+                let read = |state: &State| Some(view(state, state.group(id)?));
+                return Ok((self.store.read_at(revision, read).await?, revision));
             }
-            expected => {
-                let change = GroupChange {
-                    group: id,
-                    expected: translate::policy_from(expected.as_ref())?,
-                    policy,
-                    shards,
-                    expected_shards: None,
-                };
-                self.revise_group(change, deadline).await?
-            }
+            Err(ServiceError::from(Rejection::StalePolicy).into())
         };
-        let revision = placed.revision;
-        self.wait_for_placement(revision, deadline).await?;
-        let group = self.placement().read(|state| {
-            let group = state.group(id)?;
-            Some(translate::group(state, group))
-        });
-        Ok(UpdateGroupResponse { group, revision })
+        let changes = serde_json::json!({ "shards": update.shards, "policy": update.policy });
+        let what = format!(
+            "change group {name:?} of {cluster}: {}",
+            wording::value(&changes)
+        );
+        audit_change(&what, updating).await
     }
 
-    pub(crate) async fn delete_group(
-        &self,
-        request: DeleteGroupRequest,
-        deadline: Deadline,
-    ) -> Result<DeleteGroupResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let group: GroupId = self
-            .read_placement(deadline, |state| {
-                find_group(state, cluster, &request.name).map(|group| group.id)
-            })
-            .await??;
-        let placed = self.remove_group(group, deadline).await?;
-        Ok(DeleteGroupResponse {
-            revision: placed.revision,
-        })
+    pub(crate) async fn set_rules(
+        self,
+        cluster: &ClusterName,
+        name: &str,
+        rules: Rules,
+    ) -> Result<u64> {
+        let what = format!(
+            "set the rules of group {name:?} of {cluster} to {}",
+            wording::value(&rules)
+        );
+        let changing = async {
+            let (group, _) = self.get(cluster, name, |_, group| group.id).await?;
+            self.store.require_scheduling().await?;
+            self.store.change(Command::SetRules(group, rules)).await
+        };
+        audit_change(&what, changing).await
+    }
+
+    pub(crate) async fn delete(self, cluster: &ClusterName, name: &str) -> Result<u64> {
+        let command = |state: &State, cluster| {
+            let group = find_group(state, cluster, name)?.id;
+            Ok(Command::DeleteGroup { group })
+        };
+        let what = format!("delete group {name:?} of {cluster}");
+        self.store.administer(what, cluster, command).await
     }
 }

@@ -1,234 +1,173 @@
-//! Load reports, load settings and queries about load, for gRPC and REST. The reports are kept by the Raft leader.
+//! Load reports, load settings and queries about load. The reports are kept by the Raft leader.
 
-use super::PlacementService;
-use super::load_messages::{effect, report_from, settings_from, summary};
-use super::planning::check_plan;
-use super::plans::simulation_from;
-use crate::error::ServiceError;
-use crate::placement::controller::load::{LoadRequest, LoadResponse, no_reports};
-use crate::placement::controller::{BrokerRequest, BrokerResponse};
-use crate::raft::Deadline;
-use protocol::placement::v1 as wire;
+use super::Result;
+use super::leader::Leader;
+use super::names::{ClusterName, SessionName};
+use super::store::Store;
+use crate::audit::{audit_change, wording};
+use crate::placement::controller::{
+    BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports,
+};
+use crate::raft::reply::{FromReply, replies, typed};
 use scheduler::entity::*;
-use scheduler::load::{HOTTEST_MAX, LoadExplanation, Summary};
+use scheduler::load::{LoadExplanation, Report, Summary};
 use scheduler::{Command, NewPlan, State, WhatIf};
-use state::placement::Placed;
 use std::time::Duration;
 
 /// Hottest shards in a summary, unless the request gives a number.
-pub(crate) const HOTTEST_DEFAULT: usize = 20;
+const HOTTEST_DEFAULT: usize = 20;
 /// How long an explanation waits for the Raft leader. It is useful without the load.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+replies! { BrokerResponse: LoadResponse { BrokerResponse::Load(response) => response? } }
+replies! { LoadResponse:
+    bool { LoadResponse::Report(is_recorded) => is_recorded }
+    Option<Summary> { LoadResponse::Summary(summary) => summary }
+    Option<LoadExplanation> { LoadResponse::Explain(explanation) => explanation }
+    (Option<NewPlan>, LoadEffect) { LoadResponse::Plan(plan, effect) => (plan, effect) }
+    LoadEffect { LoadResponse::Simulate(effect) => effect }
+    Option<NewPlan> { LoadResponse::WithinWatermarks(kept) => kept }
+}
+
 /// The load of a cluster with its replicated settings.
 pub(crate) struct LoadStatus {
+    pub(crate) cluster: ClusterId,
     pub(crate) load: ClusterLoad,
     pub(crate) summary: Summary,
 }
 
-impl PlacementService {
-    /// Sends a request to the Raft leader; `None` if the cluster has no load state. Only that state proves that the
-    /// leader understands the request.
-    async fn load_request(
-        &self,
-        cluster: ClusterId,
-        request: LoadRequest,
-        deadline: Deadline,
-    ) -> Result<Option<LoadResponse>, ServiceError> {
-        if self
-            .placement()
-            .read(|state| state.cluster_load(cluster).is_none())
-        {
-            return Ok(None);
+#[derive(Clone, Copy)]
+pub(crate) struct Load<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+impl Load<'_> {
+    /// Records a broker's report. Returns whether a full one is needed first, and the interval between reports.
+    pub(crate) async fn report(
+        self,
+        session: &SessionName,
+        report: Report,
+    ) -> Result<(bool, Millis)> {
+        let session = self.store.session(session).await?;
+        let cluster = session.node.cluster;
+        if !self.has_load_state(cluster) {
+            // The cluster's first report, and the only one that causes a log entry.
+            let revision = self
+                .store_settings(cluster, LoadSettingsChange::default())
+                .await?;
+            self.store.read_at(revision, |_| ()).await?;
         }
-        match self
-            .broker_request(&BrokerRequest::Load(request), deadline)
-            .await?
-        {
-            BrokerResponse::Load(response) => Ok(Some(response?)),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        let is_recorded = self
+            .ask(cluster, LoadRequest::Report(session, report))
+            .await?;
+        let settings = self
+            .store
+            .local()
+            .read(|state| state.load_settings(cluster));
+        Ok((is_recorded != Some(true), settings.report_interval_ms))
     }
 
-    pub(crate) async fn change_load_settings(
-        &self,
-        cluster: ClusterId,
+    pub(crate) async fn change_settings(
+        self,
+        cluster: &ClusterName,
         change: LoadSettingsChange,
-        deadline: Deadline,
-    ) -> Result<Placed, ServiceError> {
-        self.require_scheduling(deadline).await?;
-        self.propose_placement(&Command::SetLoadSettings(cluster, change), deadline)
+    ) -> Result<u64> {
+        let what = format!(
+            "change the load settings of {cluster}: {}",
+            wording::value(&change)
+        );
+        let changing = async {
+            self.store_settings(self.store.cluster(cluster).await?, change)
+                .await
+        };
+        audit_change(&what, changing).await
+    }
+
+    async fn store_settings(self, cluster: ClusterId, change: LoadSettingsChange) -> Result<u64> {
+        self.store.require_scheduling().await?;
+        self.store
+            .change(Command::SetLoadSettings(cluster, change))
             .await
     }
 
     /// The load of a cluster, with at most `hottest` shards.
-    pub(crate) async fn load_status(
-        &self,
-        cluster: ClusterId,
-        hottest: usize,
-        deadline: Deadline,
-    ) -> Result<LoadStatus, ServiceError> {
-        let read = |state: &State| state.cluster_load(cluster).copied();
-        let load = self.read_placement(deadline, read).await?;
-        let request = LoadRequest::Summary(cluster, hottest);
-        let summary = match self.load_request(cluster, request, deadline).await? {
-            Some(LoadResponse::Summary(Some(summary))) => summary,
-            _ => Summary {
-                waiting: Some("no broker has reported its load".to_owned()),
-                ..Summary::default()
-            },
-        };
-        let load = load.unwrap_or_default();
-        Ok(LoadStatus { load, summary })
-    }
-
-    /// The part that load plays in a shard's placement; `None` without reports or without a leader of the center.
-    pub(crate) async fn explain_load(
-        &self,
-        shard: ShardId,
-        deadline: Deadline,
-    ) -> Option<LoadExplanation> {
-        let cluster = self
-            .placement()
-            .read(|state| Some(state.group(shard.group)?.cluster))?;
-        let deadline = deadline.no_later_than(EXPLAIN_TIMEOUT);
-        match self
-            .load_request(cluster, LoadRequest::Explain(cluster, shard), deadline)
-            .await
-        {
-            Ok(Some(LoadResponse::Explain(explanation))) => {
-                explanation.filter(|it| !it.nodes.is_empty())
-            }
-            _ => None,
-        }
-    }
-
-    /// Computes a plan that balances the load, if one is worthwhile, and its effect.
-    pub(super) async fn plan_by_load(
-        &self,
-        cluster: ClusterId,
-        deadline: Deadline,
-    ) -> Result<(Option<NewPlan>, LoadEffect), ServiceError> {
-        match self
-            .load_request(cluster, LoadRequest::Plan(cluster), deadline)
-            .await?
-        {
-            Some(LoadResponse::Plan(plan, effect)) => Ok((plan, effect)),
-            _ => Err(no_reports().into()),
-        }
-    }
-
-    /// Drops the moves that would take their target above the low watermark; `None` if none remains.
-    pub(super) async fn within_watermarks(
-        &self,
-        plan: NewPlan,
-        deadline: Deadline,
-    ) -> Result<Option<NewPlan>, ServiceError> {
-        let request = LoadRequest::WithinWatermarks(plan.clone());
-        match self.load_request(plan.cluster, request, deadline).await? {
-            Some(LoadResponse::WithinWatermarks(kept)) => Ok(kept),
-            _ => Ok(Some(plan)),
-        }
+    pub(crate) async fn status<T>(
+        self,
+        cluster: &ClusterName,
+        hottest: Option<usize>,
+        view: impl FnOnce(&State, LoadStatus) -> T,
+    ) -> Result<T> {
+        let cluster = self.store.cluster(cluster).await?;
+        let request = LoadRequest::Summary(cluster, hottest.unwrap_or(HOTTEST_DEFAULT));
+        let summary: Option<Summary> = self.ask(cluster, request).await?.flatten();
+        let summary = summary.unwrap_or_else(|| Summary {
+            waiting: Some("no broker has reported its load".to_owned()),
+            ..Summary::default()
+        });
+        Ok(self.store.local().read(|state| {
+            let load = state.cluster_load(cluster).copied().unwrap_or_default();
+            view(
+                state,
+                LoadStatus {
+                    cluster,
+                    load,
+                    summary,
+                },
+            )
+        }))
     }
 
     /// Predicts the load after `events`.
     ///
     /// # Errors
     /// [`scheduler::Rejection::Waiting`] without fresh reports.
-    pub(crate) async fn simulate_by_load(
-        &self,
+    pub(crate) async fn simulate(
+        self,
+        cluster: &ClusterName,
+        (spread, events): (Domain, Vec<WhatIf>),
+    ) -> Result<LoadEffect> {
+        let cluster = self.store.cluster(cluster).await?;
+        let effect = self.ask(cluster, LoadRequest::Simulate(cluster, spread, events));
+        Ok(effect.await?.ok_or_else(no_reports)?)
+    }
+
+    /// The part that load plays in a shard's placement; `None` without reports or without a leader of the center.
+    pub(super) async fn explain(mut self, shard: ShardId) -> Option<LoadExplanation> {
+        let cluster = (self.store.local()).read(|state| Some(state.group(shard.group)?.cluster))?;
+        self.leader.deadline = self.leader.deadline.no_later_than(EXPLAIN_TIMEOUT);
+        let explaining = self.ask(cluster, LoadRequest::Explain(cluster, shard));
+        let explanation: Option<LoadExplanation> = explaining.await.ok()??;
+        explanation.filter(|explanation| !explanation.nodes.is_empty())
+    }
+
+    /// Computes a plan that balances the load, if one is worthwhile, and its effect.
+    pub(super) async fn plan(self, cluster: ClusterId) -> Result<(Option<NewPlan>, LoadEffect)> {
+        let planned = self.ask(cluster, LoadRequest::Plan(cluster)).await?;
+        Ok(planned.ok_or_else(no_reports)?)
+    }
+
+    /// Drops the moves that would take their target above the low watermark; `None` if none remains.
+    pub(super) async fn within_watermarks(self, plan: NewPlan) -> Result<Option<NewPlan>> {
+        let kept = self.ask(plan.cluster, LoadRequest::WithinWatermarks(plan.clone()));
+        Ok(kept.await?.unwrap_or(Some(plan)))
+    }
+
+    /// Asks the Raft leader; `None` if the cluster has no load state. Only that state proves that the leader understands
+    /// the request.
+    async fn ask<T: FromReply<LoadResponse>>(
+        self,
         cluster: ClusterId,
-        spread: Domain,
-        events: Vec<WhatIf>,
-        deadline: Deadline,
-    ) -> Result<LoadEffect, ServiceError> {
-        let request = LoadRequest::Simulate(cluster, spread, events);
-        match self.load_request(cluster, request, deadline).await? {
-            Some(LoadResponse::Simulate(effect)) => Ok(effect),
-            _ => Err(no_reports().into()),
+        request: LoadRequest,
+    ) -> Result<Option<T>> {
+        if !self.has_load_state(cluster) {
+            return Ok(None);
         }
+        let response: LoadResponse = self.leader.ask(BrokerRequest::Load(request)).await?;
+        typed(response).map(Some)
     }
 
-    pub(crate) async fn report_load(
-        &self,
-        request: wire::ReportLoadRequest,
-        deadline: Deadline,
-    ) -> Result<wire::ReportLoadResponse, ServiceError> {
-        let report = report_from(&request)?;
-        let session = self.session(request.session, deadline).await?;
-        let cluster = session.node.cluster;
-        if self
-            .placement()
-            .read(|state| state.cluster_load(cluster).is_none())
-        {
-            // The cluster's first report, and the only one that causes a log entry.
-            let stored =
-                self.change_load_settings(cluster, LoadSettingsChange::default(), deadline);
-            self.wait_for_placement(stored.await?.revision, deadline)
-                .await?;
-        }
-        let recorded = self.load_request(cluster, LoadRequest::Report(session, report), deadline);
-        let needs_full = recorded.await? != Some(LoadResponse::Report(true));
-        let settings = self.placement().read(|state| state.load_settings(cluster));
-        Ok(wire::ReportLoadResponse {
-            interval_ms: u32::try_from(settings.report_interval_ms).unwrap_or(u32::MAX),
-            needs_full,
-        })
-    }
-
-    pub(crate) async fn get_load(
-        &self,
-        request: wire::GetLoadRequest,
-        deadline: Deadline,
-    ) -> Result<wire::GetLoadResponse, ServiceError> {
-        let hottest = match request.limit as usize {
-            0 => HOTTEST_DEFAULT,
-            limit @ ..=HOTTEST_MAX => limit,
-            _ => return Err(ServiceError::Invalid("limit must be at most 1000")),
-        };
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        Ok(summary(self.load_status(cluster, hottest, deadline).await?))
-    }
-
-    pub(crate) async fn set_load_settings(
-        &self,
-        request: wire::SetLoadSettingsRequest,
-        deadline: Deadline,
-    ) -> Result<wire::SetLoadSettingsResponse, ServiceError> {
-        let settings = request
-            .settings
-            .ok_or(ServiceError::Invalid("settings are required"))?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let placed = self.change_load_settings(cluster, settings_from(settings), deadline);
-        let revision = placed.await?.revision;
-        Ok(wire::SetLoadSettingsResponse { revision })
-    }
-
-    pub(crate) async fn get_plan_load(
-        &self,
-        request: wire::GetPlanRequest,
-        deadline: Deadline,
-    ) -> Result<wire::LoadEffect, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let id = PlanId(request.id);
-        self.read_placement(deadline, |state| {
-            check_plan(state, cluster, id)?;
-            let by_count =
-                || ServiceError::NotFound(format!("plan {} does not balance load", id.0));
-            state.plan_load(id).map(effect).ok_or_else(by_count)
-        })
-        .await?
-    }
-
-    pub(crate) async fn simulate_load(
-        &self,
-        request: wire::SimulateRequest,
-        deadline: Deadline,
-    ) -> Result<wire::LoadEffect, ServiceError> {
-        let (spread, events) = simulation_from(request.spread, request.events)?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        self.raft.read_barrier(deadline).await?;
-        let simulated = self.simulate_by_load(cluster, spread, events, deadline);
-        Ok(effect(&simulated.await?))
+    fn has_load_state(self, cluster: ClusterId) -> bool {
+        (self.store.local()).read(|state| state.cluster_load(cluster).is_some())
     }
 }

@@ -1,138 +1,129 @@
-//! Access to the placement state for all APIs. Commands go through the leader like other writes; reads use this
-//! member's state.
+//! The placement services, on domain types. gRPC and REST convert their messages and call the same method, which looks
+//! up names, applies defaults and writes the audit log.
+//!
+//! A method that reads takes a `view`, which converts an entity while the state is locked, so nothing is copied twice.
 
-pub(crate) mod admin;
-pub(crate) mod audit;
-mod clusters;
-pub(crate) mod expired;
-mod groups;
-pub(crate) mod heartbeats;
-mod identity;
+pub(crate) mod brokers;
+pub(crate) mod clusters;
+pub(crate) mod groups;
+pub(crate) mod health;
+pub(crate) mod leader;
 pub(crate) mod load;
-mod load_messages;
+pub(crate) mod lookup;
 pub(crate) mod moves;
 pub(crate) mod names;
-mod nodes;
-mod operators;
-mod outcomes;
-mod owners;
-mod planning;
-mod plans;
-mod recovery;
-mod rules;
-mod shards;
-pub(crate) mod translate;
+pub(crate) mod planning;
+pub(crate) mod plans;
+pub(crate) mod recovery;
+pub(crate) mod registration;
+pub(crate) mod shard_problems;
+pub(crate) mod shards;
+pub(crate) mod store;
 
-use super::controller::Brokers;
+use super::controller::Controller;
 use crate::config::PlacementConfig;
 use crate::error::ServiceError;
 use crate::members::service::MembersService;
-use crate::raft::Deadline;
-use crate::raft::Raft;
-use scheduler::entity::ShardId;
-use scheduler::{Command, State};
-use state::machine::{self, Reply};
-use state::placement::{Placed, PlacementReader};
+use crate::raft::{Deadline, Raft};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// How long a response waits for a shard's new leader to take over.
-const HANDOVER_WAIT: Duration = Duration::from_secs(1);
+pub(crate) type Result<T> = std::result::Result<T, ServiceError>;
 
-/// Reads and changes the placement state.
-pub(crate) struct PlacementService {
+/// A result with the revision at which it was read or written.
+pub(crate) type Versioned<T> = (T, u64);
+
+/// Default weight of a broker.
+pub(crate) const WEIGHT: u32 = 100;
+
+/// What the services of one member are built on.
+pub(crate) struct Placement {
     pub(crate) raft: Arc<Raft>,
     pub(crate) members: Arc<MembersService>,
-    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) controller: Arc<Controller>,
     pub(crate) config: PlacementConfig,
     /// Allows one planner run at a time, since it occupies a whole core.
     pub(crate) planning: Arc<Semaphore>,
 }
 
-impl PlacementService {
-    /// The placement state as of the latest entry that this member has applied.
-    pub(crate) fn placement(&self) -> &PlacementReader {
-        &self.raft.published.placement
+impl Placement {
+    /// The services for a request that ends at `deadline`.
+    pub(crate) fn services(&self, deadline: Deadline) -> Services<'_> {
+        Services {
+            placement: self,
+            deadline,
+        }
     }
+}
 
-    /// The broker lease duration and heartbeat interval, in milliseconds.
-    pub(crate) fn heartbeat_times(&self) -> (u32, u32) {
-        let ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
-        (ms(self.config.lease), ms(self.config.heartbeat))
-    }
+/// Builds the services for one request. Each holds the parts that it uses.
+#[derive(Clone, Copy)]
+pub(crate) struct Services<'a> {
+    placement: &'a Placement,
+    deadline: Deadline,
+}
 
-    /// Proposes a placement command through the leader. On return it is committed, but this member may not have applied
-    /// it yet.
-    ///
-    /// # Errors
-    /// [`ServiceError::Placement`] if the command is rejected, which changes nothing;
-    /// otherwise as for [`Raft::write`].
-    pub(crate) async fn propose_placement(
-        &self,
-        command: &Command,
-        deadline: Deadline,
-    ) -> Result<Placed, ServiceError> {
-        let encoded = machine::encode_placement(command);
-        match self.raft.write(encoded, deadline).await? {
-            Reply::Placed(Placed {
-                reply: scheduler::Reply::Refused(refusal),
-                ..
-            }) => Err(refusal.into()),
-            Reply::Placed(placed) => Ok(placed),
-            _ => Err(ServiceError::unexpected_reply()),
+macro_rules! services {
+    ($($name:ident: $module:ident::$service:ident { $($part:ident),* })*) => {
+        impl<'a> Services<'a> {$(
+            pub(crate) fn $name(self) -> $module::$service<'a> {
+                $module::$service { $($part: self.$part()),* }
+            }
+        )*}
+    };
+}
+
+services! {
+    clusters: clusters::Clusters { store, leader }
+    brokers: brokers::Brokers { store, leader }
+    registration: registration::Registration { store, leader, clusters }
+    groups: groups::Groups { store, leader }
+    shards: shards::Shards { store, leader, load }
+    lookup: lookup::Lookup { store }
+    recovery: recovery::Recovery { store, leader }
+    moves: moves::Moves { store, load }
+    plans: plans::Plans { store }
+    planner: planning::Planner { store, load, planning }
+    load: load::Load { store, leader }
+    health: health::Health { store, leader }
+}
+
+impl<'a> Services<'a> {
+    pub(crate) fn store(self) -> store::Store<'a> {
+        store::Store {
+            raft: &self.placement.raft,
+            members: &self.placement.members,
+            deadline: self.deadline,
         }
     }
 
-    /// Proposes a command that changes a shard's leader, and waits up to a second for the handover: the old leader must
-    /// step down first.
-    ///
-    /// # Errors
-    /// As for [`PlacementService::propose_placement`].
-    pub(crate) async fn propose_leader_change(
-        &self,
-        id: ShardId,
-        command: &Command,
-        deadline: Deadline,
-    ) -> Result<Placed, ServiceError> {
-        let placed = self.propose_placement(command, deadline).await?;
-        let placement = self.placement();
-        let mut changes = placement.subscribe();
-        let is_handing_over = |state: &State| {
-            let shard = state.shard(id);
-            shard.is_some_and(|shard| shard.handover.is_some())
-        };
-        let handover = async {
-            placement.reached(placed.revision).await;
-            while placement.read(is_handing_over) && changes.changed().await.is_ok() {}
-        };
-        // On timeout, report the shard's current state.
-        let _ = deadline
-            .no_later_than(HANDOVER_WAIT)
-            .within(&self.raft.abort, handover)
-            .await;
-        Ok(placement.read(|state| match state.shard(id) {
-            Some(shard) if state.revision() >= placed.revision => Placed {
-                reply: scheduler::Reply::Shard {
-                    leader_epoch: shard.leader_epoch,
-                    shard_epoch: shard.shard_epoch,
-                },
-                revision: state.revision(),
-            },
-            _ => placed,
-        }))
+    pub(crate) fn leader(self) -> leader::Leader<'a> {
+        leader::Leader {
+            raft: &self.placement.raft,
+            controller: &self.placement.controller,
+            config: &self.placement.config,
+            deadline: self.deadline,
+        }
     }
 
-    /// Reads the placement state linearizably. See [`PlacementReader::read`] for the restrictions on `read`.
-    ///
-    /// # Errors
-    /// The read barrier does not complete in time.
-    pub(crate) async fn read_placement<T>(
-        &self,
-        deadline: Deadline,
-        read: impl FnOnce(&State) -> T,
-    ) -> Result<T, ServiceError> {
-        self.raft.read_barrier(deadline).await?;
-        Ok(self.placement().read(read))
+    fn planning(self) -> &'a Arc<Semaphore> {
+        &self.placement.planning
+    }
+}
+
+/// The beginning of a list.
+pub(crate) struct Page<T> {
+    pub(crate) items: Vec<T>,
+    /// Whether the list goes on.
+    pub(crate) more: bool,
+}
+
+impl<T> Page<T> {
+    pub(crate) fn of(items: impl IntoIterator<Item = T>, limit: usize) -> Page<T> {
+        let mut items = items.into_iter();
+        Page {
+            items: items.by_ref().take(limit).collect(),
+            more: items.next().is_some(),
+        }
     }
 }

@@ -1,88 +1,115 @@
-//! Manual replica moves.
+//! Manual replica moves, and operators: the multi-step changes of single shards.
 
-use super::PlacementService;
-use super::names::node_id;
-use crate::error::ServiceError;
-use crate::raft::Deadline;
-use protocol::placement::v1::{MoveReplicaRequest, MoveReplicaResponse};
-use scheduler::entity::{Kind, Move, NodeId, OperatorId, ShardId};
-use scheduler::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, Reply, State};
+use super::load::Load;
+use super::names::{ClusterName, ShardName, is_in_cluster, missing};
+use super::store::Store;
+use super::{Page, Result, Versioned};
+use crate::audit::audit_change;
+use scheduler::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
+use scheduler::{Command, Constraint, MoveRequest, NewPlan, Rejection, State};
 
-impl PlacementService {
-    pub(crate) async fn move_replica(
-        &self,
-        request: MoveReplicaRequest,
-        deadline: Deadline,
-    ) -> Result<MoveReplicaResponse, ServiceError> {
-        let (from, to) = (node_id(request.from)?, node_id(request.to)?);
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let shard = self.shard_named(cluster, &request.group, request.number, deadline);
-        let expected = request.expected_shard_epoch;
-        let started = self.start_replica_move(shard.await?, from, to, expected, deadline);
-        let (operator, revision) = started.await?;
-        Ok(MoveReplicaResponse {
-            operator: operator.0,
-            revision,
-        })
-    }
+#[derive(Clone, Copy)]
+pub(crate) struct Moves<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) load: Load<'a>,
+}
 
-    /// Starts an operator that moves a shard's replica between brokers, if the shard is still at the `expected` epoch.
-    ///
-    /// # Errors
-    /// The reason why the move is not possible; otherwise as for [`PlacementService::propose_placement`].
-    pub(crate) async fn start_replica_move(
-        &self,
-        shard: ShardId,
-        from: NodeId,
-        to: NodeId,
+impl Moves<'_> {
+    /// Starts an operator that moves a shard's replica between brokers, if the shard is at the `expected` epoch.
+    pub(crate) async fn start(
+        self,
+        name: &ShardName,
+        (from, to): (NodeId, NodeId),
         expected: Option<u64>,
-        deadline: Deadline,
-    ) -> Result<(OperatorId, u64), ServiceError> {
-        let current = |state: &State| state.shard(shard).map(|shard| shard.shard_epoch);
-        let expected = expected.or_else(|| self.placement().read(current));
-        self.check_room(shard, from, to, deadline).await?;
-        let request = MoveRequest {
-            shard,
-            expected: expected.ok_or(Rejection::Unknown(Missing::Shard(shard)))?,
-            kind: Kind::Manual,
-            from: Some(from),
-            to: Some(to),
-            plan: None,
+    ) -> Result<Versioned<OperatorId>> {
+        let starting = async {
+            let read = |state: &State, cluster| {
+                name.find(state)
+                    .map(|(id, shard)| (cluster, id, shard.shard_epoch))
+            };
+            let ((cluster, shard, epoch), _) = self.store.read_cluster(&name.cluster, read).await?;
+            let plan = NewPlan {
+                cluster,
+                base: 0,
+                moves: vec![Move::Replica { shard, from, to }],
+                lower_bound: 0,
+            };
+            if self.load.within_watermarks(plan).await?.is_none() {
+                let (node, constraint) = (to, Constraint::DiskFull);
+                return Err(Rejection::Node { node, constraint }.into());
+            }
+            let request = MoveRequest {
+                shard,
+                expected: expected.unwrap_or(epoch),
+                kind: Kind::Manual,
+                from: Some(from),
+                to: Some(to),
+                plan: None,
+            };
+            self.store.propose(Command::StartMove(request)).await
         };
-        let placed = self
-            .propose_placement(&Command::StartMove(request), deadline)
-            .await?;
-        match placed.reply {
-            Reply::Operator(operator) => Ok((operator, placed.revision)),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        audit_change(
+            &format!("move {name} from node {from} to node {to}"),
+            starting,
+        )
+        .await
     }
 
-    /// Refuses a move that would take its target above the low watermark. Only the Raft leader knows the sizes.
-    async fn check_room(
-        &self,
-        shard: ShardId,
-        from: NodeId,
-        to: NodeId,
-        deadline: Deadline,
-    ) -> Result<(), ServiceError> {
-        let cluster = self
-            .placement()
-            .read(|state| state.group(shard.group).map(|it| it.cluster));
-        let plan = NewPlan {
-            cluster: cluster.ok_or(Rejection::Unknown(Missing::Shard(shard)))?,
-            base: 0,
-            moves: vec![Move::Replica { shard, from, to }],
-            lower_bound: 0,
+    /// A cluster's operators that are older than `after`, newest first.
+    pub(crate) async fn list<T>(
+        self,
+        cluster: &ClusterName,
+        running_only: bool,
+        (after, limit): (Option<u64>, usize),
+        view: impl Fn(&State, &Operator) -> T,
+    ) -> Result<Versioned<Page<T>>> {
+        let read = |state: &State, cluster| {
+            let wanted = state.operators().rev().filter(|operator| {
+                after.is_none_or(|after| operator.id.0 < after)
+                    && (!running_only || operator.progress == Progress::Running)
+                    && is_in_cluster(state, operator.shard, cluster)
+            });
+            Ok(Page::of(
+                wanted.map(|operator| view(state, operator)),
+                limit,
+            ))
         };
-        let constraint = Constraint::DiskFull;
-        let kept = self.within_watermarks(plan, deadline).await?;
-        kept.map(drop).ok_or(
-            Rejection::Node {
-                node: to,
-                constraint,
+        self.store.read_cluster(cluster, read).await
+    }
+
+    pub(crate) async fn get<T>(
+        self,
+        cluster: &ClusterName,
+        id: OperatorId,
+        view: impl FnOnce(&State, &Operator) -> T,
+    ) -> Result<T> {
+        let read = |state: &State, cluster| {
+            let found = (state.operator(id))
+                .filter(|operator| is_in_cluster(state, operator.shard, cluster));
+            Ok(view(
+                state,
+                found.ok_or_else(|| missing(format_args!("operator {}", id.0)))?,
+            ))
+        };
+        Ok(self.store.read_cluster(cluster, read).await?.0)
+    }
+
+    /// Cancels an operator, which must belong to `cluster` if that is given.
+    pub(crate) async fn cancel(
+        self,
+        cluster: Option<&ClusterName>,
+        operator: OperatorId,
+        reason: String,
+    ) -> Result<u64> {
+        let cancelling = async {
+            if let Some(cluster) = cluster {
+                self.get(cluster, operator, |_, _| ()).await?;
             }
-            .into(),
-        )
+            self.store
+                .change(Command::CancelOperator { operator, reason })
+                .await
+        };
+        let of = cluster.map_or(String::new(), |cluster| format!(" of {cluster}"));
+        audit_change(&format!("cancel operator {}{of}", operator.0), cancelling).await
     }
 }

@@ -1,99 +1,168 @@
-//! Resolves the names in requests to ids.
+//! The names by which requests refer to clusters, brokers, groups and shards. They display as in the audit log.
 
-use super::PlacementService;
+use super::Result;
 use crate::error::ServiceError;
-use crate::raft::Deadline;
-use protocol::placement::v1::{ClusterName, Session as WireSession};
-use scheduler::entity::{ClusterId, Group, NodeId, NodeKey};
-use scheduler::{Session, State};
+use scheduler::State;
+use scheduler::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
+use std::fmt;
 
 /// Maximum length of a cluster kind, in bytes.
 const KIND_BYTES_MAX: usize = 64;
 
-/// Validates a required cluster name.
-pub(crate) fn named(cluster: Option<ClusterName>) -> Result<ClusterName, ServiceError> {
-    let cluster = cluster.ok_or(ServiceError::Invalid("cluster is required"))?;
+#[derive(Clone, Debug)]
+pub(crate) enum ClusterName {
+    Full {
+        kind: String,
+        name: String,
+    },
+    /// As people write it: `kind:name`, or the name alone if that is unambiguous.
+    Text(String),
+}
+
+impl ClusterName {
+    /// Validates a kind and a name.
+    pub(crate) fn full(kind: String, name: String) -> Result<ClusterName> {
+        check_cluster(&kind, &name)?;
+        Ok(ClusterName::Full { kind, name })
+    }
+
+    pub(super) fn find<'a>(&self, state: &'a State) -> Result<&'a Cluster> {
+        let text = match self {
+            ClusterName::Text(text) => text,
+            ClusterName::Full { kind, name } => {
+                let found = state.cluster_named(kind, name);
+                return found.ok_or_else(|| missing(format_args!("cluster {kind}/{name}")));
+            }
+        };
+        let with_kind = text.split_once(':');
+        if let Some(cluster) = with_kind.and_then(|(kind, name)| state.cluster_named(kind, name)) {
+            return Ok(cluster);
+        }
+        let mut same = state.clusters().filter(|cluster| cluster.name == *text);
+        match (same.next(), same.next()) {
+            (Some(cluster), None) => Ok(cluster),
+            (None, _) => Err(missing(self)),
+            (Some(one), Some(other)) => Err(ServiceError::Unclear {
+                message: format!("several clusters are named {text:?}"),
+                hint: format!("write {:?} or {:?}", full_name(one), full_name(other)),
+            }),
+        }
+    }
+}
+
+impl fmt::Display for ClusterName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (ClusterName::Full { name, .. } | ClusterName::Text(name)) = self;
+        write!(f, "cluster {name:?}")
+    }
+}
+
+pub(super) fn check_cluster(kind: &str, name: &str) -> Result<()> {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let length = cluster.kind.len();
-    if !(1..=KIND_BYTES_MAX).contains(&length) || !cluster.kind.bytes().all(plain) {
+    if !(1..=KIND_BYTES_MAX).contains(&kind.len()) || !kind.bytes().all(plain) {
         return Err(ServiceError::Invalid(
             "cluster kind must be 1 to 64 characters of a-z, 0-9 and -",
         ));
     }
-    if cluster.name.is_empty() {
+    if name.is_empty() {
         return Err(ServiceError::Invalid("cluster name is required"));
     }
-    Ok(cluster)
+    Ok(())
 }
 
-/// The name of a cluster, for the audit log.
-pub(crate) fn cluster(name: &Option<ClusterName>) -> &str {
-    name.as_ref().map_or("", |name| &name.name)
+/// A broker's registration.
+pub(crate) struct SessionName {
+    pub(crate) cluster: ClusterName,
+    pub(crate) broker: NodeId,
+    pub(crate) epoch: NodeEpoch,
 }
 
-/// Validates a required broker id.
-pub(crate) fn node_id(node: u32) -> Result<NodeId, ServiceError> {
-    match node {
-        0 => Err(ServiceError::Invalid("node ids start at 1")),
-        node => Ok(NodeId(node)),
+pub(crate) struct ShardName {
+    pub(crate) cluster: ClusterName,
+    pub(crate) group: String,
+    pub(crate) number: u32,
+}
+
+impl ShardName {
+    pub(super) fn find<'a>(&self, state: &'a State) -> Result<(ShardId, &'a Shard)> {
+        let (name, number) = (&self.group, self.number);
+        let group = find_group(state, self.cluster.find(state)?.id, name)?.id;
+        let id = ShardId { group, number };
+        let unknown = || ServiceError::NotFound(format!("group {name:?} has no shard {number}"));
+        Ok((id, state.shard(id).ok_or_else(unknown)?))
     }
 }
 
-/// Converts an optional broker id; 0 is `None`.
-pub(crate) fn any_node(node: u32) -> Option<NodeId> {
-    (node != 0).then_some(NodeId(node))
+impl fmt::Display for ShardName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "shard {}/{} of {}",
+            self.group, self.number, self.cluster
+        )
+    }
 }
 
-/// Looks up a group by name.
-pub(crate) fn find_group<'a>(
+pub(super) fn find_group<'a>(
     state: &'a State,
     cluster: ClusterId,
     name: &str,
-) -> Result<&'a Group, ServiceError> {
+) -> Result<&'a Group> {
     let group = state.group_named(cluster, name);
-    group.ok_or_else(|| ServiceError::NotFound(format!("there is no group {name:?}")))
+    group.ok_or_else(|| missing(format_args!("group {name:?}")))
 }
 
-impl PlacementService {
-    /// Looks up a cluster id by kind and name. Ids are never reused, so a read barrier is needed only if this member
-    /// does not know the cluster.
-    ///
-    /// # Errors
-    /// The cluster does not exist, or the read barrier does not complete in time.
-    pub(crate) async fn cluster_id(
-        &self,
-        kind: &str,
-        name: &str,
-        deadline: Deadline,
-    ) -> Result<ClusterId, ServiceError> {
-        let find = |state: &State| state.cluster_named(kind, name).map(|cluster| cluster.id);
-        if let Some(id) = self.placement().read(find) {
-            return Ok(id);
+pub(super) fn is_in_cluster(state: &State, shard: ShardId, cluster: ClusterId) -> bool {
+    (state.group(shard.group)).is_some_and(|group| group.cluster == cluster)
+}
+
+/// Validates a broker id.
+pub(crate) fn broker_id(broker: u32) -> Result<NodeId> {
+    any_broker(broker).ok_or(ServiceError::Invalid("node ids start at 1"))
+}
+
+/// Converts an optional broker id; 0 is `None`.
+pub(crate) fn any_broker(broker: u32) -> Option<NodeId> {
+    (broker != 0).then_some(NodeId(broker))
+}
+
+/// A cluster's full name: `kind:name`.
+pub(crate) fn full_name(cluster: &Cluster) -> String {
+    format!("{}:{}", cluster.kind, cluster.name)
+}
+
+/// A shard's name: `group/number`. The group may have been deleted.
+pub(crate) fn shard_name(state: &State, id: ShardId) -> String {
+    let group = state.group(id.group).map(|group| group.name.as_str());
+    format!("{}/{}", group.unwrap_or("(deleted)"), id.number)
+}
+
+pub(crate) fn missing(what: impl fmt::Display) -> ServiceError {
+    ServiceError::NotFound(format!("there is no {what}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use scheduler::Command;
+
+    #[test]
+    fn kind_is_required_only_for_ambiguous_names() {
+        let mut state = State::default();
+        for (index, (kind, name)) in (1..).zip([("mqtt", "main"), ("log", "main"), ("log", "x")]) {
+            let (kind, name) = (kind.to_owned(), name.to_owned());
+            state.apply(index, 0, Command::CreateCluster { name, kind });
         }
-        let found = self.read_placement(deadline, find).await?;
-        found.ok_or_else(|| ServiceError::NotFound(format!("there is no cluster {kind}/{name}")))
-    }
-
-    pub(crate) async fn cluster(
-        &self,
-        cluster: Option<ClusterName>,
-        deadline: Deadline,
-    ) -> Result<ClusterId, ServiceError> {
-        let ClusterName { kind, name } = named(cluster)?;
-        self.cluster_id(&kind, &name, deadline).await
-    }
-
-    pub(crate) async fn session(
-        &self,
-        session: Option<WireSession>,
-        deadline: Deadline,
-    ) -> Result<Session, ServiceError> {
-        let session = session.ok_or(ServiceError::Invalid("session is required"))?;
-        let node = node_id(session.node)?;
-        let cluster = self.cluster(session.cluster, deadline).await?;
-        Ok(Session {
-            node: NodeKey { cluster, node },
-            epoch: session.epoch,
-        })
+        let found = |name: &str| {
+            let found = ClusterName::Text(name.to_owned()).find(&state);
+            (found.map(|cluster| cluster.id.0)).map_err(|error| error.info().error_code)
+        };
+        assert_eq!(found("mqtt:main"), Ok(1));
+        assert_eq!(found("log:main"), Ok(2));
+        assert_eq!(found("x"), Ok(3));
+        assert_eq!(found("main"), Err("bad_request"));
+        for unknown in ["", ":", "mqtt:x", "mqtt"] {
+            assert_eq!(found(unknown), Err("not_found"));
+        }
     }
 }

@@ -1,223 +1,89 @@
-//! RPCs for plans, simulations and shard explanations.
+//! Stored plans: sets of moves that are reviewed before they run.
 
-use super::PlacementService;
-use super::admin::Decision;
-use super::outcomes::{outcome, plan};
-use super::planning::check_plan;
-use super::translate::{domain_from, shard};
+use super::names::ClusterName;
+use super::store::Store;
+use super::{Page, Result, Versioned};
+use crate::audit::audit_change;
 use crate::error::ServiceError;
-use crate::raft::Deadline;
-use protocol::placement::v1::*;
-use scheduler::entity::{Domain as Spread, PlanId};
-use scheduler::planner::FailoverLoad;
-use scheduler::{Missing, Rejection, WhatIf as Event};
+use scheduler::entity::{ClusterId, Plan, PlanId};
+use scheduler::{Command, Missing, Rejection, State};
 
-/// Maximum events per simulation.
-const EVENTS_MAX: usize = 1_000;
-/// Default weight of a simulated new broker.
-const WEIGHT: u32 = 100;
+#[derive(Clone, Copy)]
+pub(crate) struct Plans<'a> {
+    pub(super) store: Store<'a>,
+}
 
-impl PlacementService {
-    pub(crate) async fn make_plan(
-        &self,
-        request: MakePlanRequest,
-        deadline: Deadline,
-    ) -> Result<MakePlanResponse, ServiceError> {
-        let spread = domain_from(request.spread)?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let made = self.plan(cluster, spread, deadline).await?;
-        let stored = match made.id {
-            Some(id) => {
-                self.wait_for_placement(made.revision, deadline).await?;
-                let stored = self
-                    .placement()
-                    .read(|state| Some(plan(state.plan(id)?, false)));
-                Some(stored.ok_or_else(|| ServiceError::internal("the plan was not stored"))?)
-            }
-            None => None,
-        };
-        Ok(MakePlanResponse {
-            plan: stored,
-            outcome: Some(outcome(&made.outline, &made.plan)),
-            revision: made.revision,
-            left: scheduler::omitted_moves(&made.plan) as u64,
-        })
-    }
-
-    pub(crate) async fn list_plans(
-        &self,
-        request: ListPlansRequest,
-        deadline: Deadline,
-    ) -> Result<ListPlansResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        self.read_placement(deadline, |state| {
-            let plans = state.plans().rev().filter(|plan| plan.cluster == cluster);
-            ListPlansResponse {
-                plans: plans.map(|known| plan(known, false)).collect(),
-                revision: state.revision(),
-            }
-        })
-        .await
-    }
-
-    pub(crate) async fn get_plan(
-        &self,
-        request: GetPlanRequest,
-        deadline: Deadline,
-    ) -> Result<GetPlanResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let id = PlanId(request.id);
-        self.read_placement(deadline, |state| {
-            check_plan(state, cluster, id)?;
-            Ok(GetPlanResponse {
-                plan: state.plan(id).map(|known| plan(known, true)),
-                revision: state.revision(),
-            })
-        })
-        .await?
-    }
-
-    pub(crate) async fn approve_plan(
-        &self,
-        request: ApprovePlanRequest,
-        deadline: Deadline,
-    ) -> Result<ApprovePlanResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let decided = self.decide_plan(cluster, PlanId(request.id), Decision::Approve, deadline);
-        Ok(ApprovePlanResponse {
-            revision: decided.await?,
-        })
-    }
-
-    pub(crate) async fn cancel_plan(
-        &self,
-        request: CancelPlanRequest,
-        deadline: Deadline,
-    ) -> Result<CancelPlanResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let decided = self.decide_plan(cluster, PlanId(request.id), Decision::Cancel, deadline);
-        Ok(CancelPlanResponse {
-            revision: decided.await?,
-        })
-    }
-
-    pub(crate) async fn revert(
-        &self,
-        request: RevertPlanRequest,
-        deadline: Deadline,
-    ) -> Result<RevertPlanResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let reverting = self.revert_plan(cluster, PlanId(request.id), deadline);
-        let (id, revision) = reverting.await?;
-        self.wait_for_placement(revision, deadline).await?;
-        let stored = self
-            .placement()
-            .read(|state| Some(plan(state.plan(id)?, false)));
-        Ok(RevertPlanResponse {
-            plan: Some(stored.ok_or_else(|| ServiceError::internal("the plan was not stored"))?),
-            revision,
-        })
-    }
-
-    pub(crate) async fn simulate(
-        &self,
-        request: SimulateRequest,
-        deadline: Deadline,
-    ) -> Result<SimulateResponse, ServiceError> {
-        let (spread, events) = simulation_from(request.spread, request.events)?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let simulation = self
-            .simulate_events(cluster, spread, events, deadline)
-            .await?;
-        let forecast = &simulation.forecast;
-        let known = simulation.outline.nodes.iter().map(|node| node.0);
-        let loads = forecast.loads.iter();
-        let nodes = loads.zip(known.chain(std::iter::repeat(0)));
-        let FailoverLoad {
-            lost,
-            survivor,
-            leaders,
-            thousandths,
-            leaderless,
-        } = forecast.failover_load;
-        Ok(SimulateResponse {
-            nodes: nodes
-                .map(|(load, node)| NodeForecast {
-                    node,
-                    replicas: load.replicas,
-                    leaders: load.leaders,
-                })
-                .collect(),
-            outcome: Some(outcome(&simulation.outline, &forecast.plan)),
-            lost,
-            survivor,
-            survivor_leaders: leaders,
-            survivor_permille: thousandths,
-            leaderless,
-            revision: self.placement().revision(),
-        })
-    }
-
-    pub(crate) async fn explain_shard(
-        &self,
-        request: ExplainShardRequest,
-        deadline: Deadline,
-    ) -> Result<ExplainShardResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let id = self.shard_named(cluster, &request.group, request.number, deadline);
-        let id = id.await?;
-        let load = self.explain_load(id, deadline).await;
-        self.read_placement(deadline, |state| {
-            let known = state.explain(id).zip(state.shard(id));
-            let (mut explanation, found) = known.ok_or(Rejection::Unknown(Missing::Shard(id)))?;
-            load.iter().for_each(|load| explanation.add_load(load));
-            let nodes = explanation.nodes.into_iter().map(|reason| NodeReason {
-                node: reason.node.0,
-                has_copy: reason.replica.is_some(),
-                reason: reason.text,
-                replicas: reason.replicas,
-                leaders: reason.leaders,
+impl Plans<'_> {
+    /// A cluster's plans that are older than `after`, newest first.
+    pub(crate) async fn list<T>(
+        self,
+        cluster: &ClusterName,
+        (after, limit): (Option<u64>, usize),
+        view: impl Fn(&State, &Plan) -> T,
+    ) -> Result<Versioned<Page<T>>> {
+        let read = |state: &State, cluster| {
+            let plans = state.plans().rev();
+            let plans = plans.filter(|plan| {
+                plan.cluster == cluster && after.is_none_or(|after| plan.id.0 < after)
             });
-            let (operator, waits_for) = explanation.operator.unzip();
-            let waits_for = waits_for.flatten().map(|refusal| refusal.to_string());
-            Ok(ExplainShardResponse {
-                shard: Some(shard(id, found)),
-                nodes: nodes.collect(),
-                operator: operator.map_or(0, |operator| operator.0),
-                waits_for: waits_for.unwrap_or_default(),
-                limit: explanation.limit.unwrap_or_default(),
-                revision: state.revision(),
-            })
-        })
-        .await?
+            Ok(Page::of(plans.map(|plan| view(state, plan)), limit))
+        };
+        self.store.read_cluster(cluster, read).await
+    }
+
+    pub(crate) async fn get<T>(
+        self,
+        cluster: &ClusterName,
+        id: PlanId,
+        view: impl FnOnce(&State, &Plan) -> T,
+    ) -> Result<Versioned<T>> {
+        let read = |state: &State, cluster| Ok(view(state, find(state, cluster, id)?));
+        self.store.read_cluster(cluster, read).await
+    }
+
+    pub(crate) async fn approve(self, cluster: &ClusterName, plan: PlanId) -> Result<u64> {
+        self.decide("approve", cluster, plan, Command::ApprovePlan { plan })
+            .await
+    }
+
+    pub(crate) async fn cancel(self, cluster: &ClusterName, plan: PlanId) -> Result<u64> {
+        self.decide("cancel", cluster, plan, Command::CancelPlan { plan })
+            .await
+    }
+
+    async fn decide(
+        self,
+        verb: &str,
+        cluster: &ClusterName,
+        id: PlanId,
+        command: Command,
+    ) -> Result<u64> {
+        let what = format!("{verb} plan {} of {cluster}", id.0);
+        let command = |state: &State, cluster| find(state, cluster, id).map(|_| command);
+        self.store.administer(what, cluster, command).await
+    }
+
+    /// Computes the reverse of a finished plan, and stores it for approval.
+    pub(crate) async fn revert(self, cluster: &ClusterName, id: PlanId) -> Result<Versioned<Plan>> {
+        let reverting = async {
+            let (reverse, _) = self.get(cluster, id, |state, _| state.revert(id)).await?;
+            store_plan(self.store, Command::StorePlan(reverse?)).await
+        };
+        audit_change(&format!("revert plan {} of {cluster}", id.0), reverting).await
     }
 }
 
-/// Validates the failure domain and the events of a simulation.
-pub(super) fn simulation_from(
-    spread: i32,
-    events: Vec<WhatIf>,
-) -> Result<(Spread, Vec<Event>), ServiceError> {
-    let spread = domain_from(spread)?;
-    if events.len() > EVENTS_MAX {
-        return Err(ServiceError::Invalid(
-            "a simulation has at most 1000 events",
-        ));
-    }
-    let events = events.into_iter().map(event);
-    Ok((spread, events.collect::<Result<_, _>>()?))
+/// Proposes a command that stores a plan, and returns the plan.
+pub(super) async fn store_plan(store: Store<'_>, command: Command) -> Result<Versioned<Plan>> {
+    let (id, revision) = store.propose(command).await?;
+    let stored = store
+        .read_at(revision, |state| state.plan(id).cloned())
+        .await?;
+    let lost = || ServiceError::internal("the plan was not stored");
+    Ok((stored.ok_or_else(lost)?, revision))
 }
 
-fn event(event: WhatIf) -> Result<Event, ServiceError> {
-    let event = event
-        .event
-        .ok_or(ServiceError::Invalid("an event is empty"))?;
-    Ok(match event {
-        what_if::Event::LoseNode(node) => Event::LoseNode(super::names::node_id(node)?),
-        what_if::Event::LoseDomain(label) => Event::LoseDomain(label),
-        what_if::Event::AddNode(NewNode { label, weight }) => Event::AddNode {
-            label,
-            weight: if weight == 0 { WEIGHT } else { weight },
-        },
-    })
+fn find(state: &State, cluster: ClusterId, id: PlanId) -> Result<&Plan> {
+    let plan = state.plan(id).filter(|plan| plan.cluster == cluster);
+    Ok(plan.ok_or(Rejection::Unknown(Missing::Plan(id)))?)
 }

@@ -1,128 +1,215 @@
-//! Recovery of shards that have lost all in-sync replicas: log end reports and unclean elections.
+//! Recovery of shards that have lost all in-sync replicas: reports of logs, and unclean elections.
 
-use super::PlacementService;
-use super::names::node_id;
-use super::translate;
+use super::leader::Leader;
+use super::names::{ClusterName, SessionName, ShardName, is_in_cluster, missing, shard_name};
+use super::shards::{Selection, shard_at};
+use super::store::Store;
+use super::{Page, Result, Versioned};
+use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
-use crate::placement::controller::log_ends::LogEnd;
-use crate::placement::controller::{BrokerRequest, BrokerResponse};
-use crate::raft::Deadline;
-use protocol::placement::v1::*;
-use scheduler::entity::ShardId;
-use scheduler::{Command, LogReport, Recovery, Rejection};
+use crate::placement::controller::BrokerRequest;
+use futures::{StreamExt, TryStreamExt, stream};
+use scheduler::controller::LogEnd;
+use scheduler::entity::{NodeEpoch, NodeId, NodeKey, Shard, ShardId};
+use scheduler::{Command, LogReport, Rejection, State, StrayAction};
 
 /// Maximum logs per report.
-pub(super) const LOGS_MAX: usize = 1_000;
+const LOGS_MAX: usize = 1_000;
+/// Shards that are previewed or recovered at once.
+pub(crate) const CONCURRENCY: usize = 64;
 
-impl PlacementService {
+/// A request for an unclean election.
+pub(crate) struct Election {
+    /// Empty means all replicas, with the log ends that they have reported.
+    pub(crate) candidates: Vec<Candidate>,
+    /// The required shard epoch.
+    pub(crate) expected: Option<u64>,
+    /// See [`scheduler::Recovery`].
+    pub(crate) waited: bool,
+    pub(crate) approved: bool,
+}
+
+/// A replica and its log end.
+pub(crate) struct Candidate {
+    pub(crate) broker: NodeId,
+    /// `None` means the broker's current epoch.
+    pub(crate) epoch: Option<NodeEpoch>,
+    pub(crate) last_epoch: u64,
+    pub(crate) end: u64,
+}
+
+impl Election {
+    /// Builds the command. `reported` holds the log ends that the brokers reported.
+    pub(crate) fn command(
+        &self,
+        state: &State,
+        name: &ShardName,
+        reported: Vec<LogReport>,
+    ) -> Result<Command> {
+        let (cluster, (id, shard)) = (name.cluster.find(state)?.id, name.find(state)?);
+        let mut reports = reported;
+        for candidate in &self.candidates {
+            let node = candidate.broker;
+            let current = state
+                .node(NodeKey { cluster, node })
+                .map(|broker| broker.epoch);
+            reports.push(LogReport {
+                node,
+                node_epoch: (candidate.epoch.or(current))
+                    .ok_or_else(|| missing(format_args!("node {node}")))?,
+                last_epoch: candidate.last_epoch,
+                end: candidate.end,
+            });
+        }
+        if reports.is_empty() && shard.leader.is_none() && !state.options(id.group).is_assignment()
+        {
+            return Err(ServiceError::Unclear {
+                message: "no broker has reported its log end".to_owned(),
+                hint: "start a broker that has a replica, or name the replica to elect".to_owned(),
+            });
+        }
+        Ok(Command::ApproveUnclean(scheduler::Recovery {
+            shard: id,
+            expected: self.expected.unwrap_or(shard.shard_epoch),
+            reports,
+            waited: self.waited,
+            approved: self.approved,
+        }))
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Recovery<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+impl Recovery<'_> {
+    /// Records where a broker's replicas of leaderless shards end.
     pub(crate) async fn report_log_ends(
-        &self,
-        request: ReportLogEndsRequest,
-        deadline: Deadline,
-    ) -> Result<ReportLogEndsResponse, ServiceError> {
-        if request.logs.len() > LOGS_MAX {
-            return Err(ServiceError::Invalid("a report has at most 1000 logs"));
-        }
-        let logs = request.logs.into_iter().map(|log| {
-            Ok(LogEnd {
-                shard: translate::shard_id_from(log.shard)?,
-                leader_epoch: log.leader_epoch,
-                last_epoch: log.last_epoch,
-                end: log.end,
-            })
-        });
-        let logs = logs.collect::<Result<_, ServiceError>>()?;
-        let session = self.session(request.node, deadline).await?;
-        let broker_query = BrokerRequest::ReportLogEnds(session, logs);
-        match self.broker_request(&broker_query, deadline).await? {
-            BrokerResponse::Reported => Ok(ReportLogEndsResponse {}),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
+        self,
+        session: &SessionName,
+        logs: Vec<LogEnd>,
+    ) -> Result<()> {
+        check_size(&logs)?;
+        let session = self.store.session(session).await?;
+        self.leader
+            .ask(BrokerRequest::ReportLogEnds(session, logs))
+            .await
     }
 
-    /// Gets the log ends reported for a leaderless shard from the Raft leader.
-    pub(crate) async fn log_ends(
-        &self,
-        shard: ShardId,
-        deadline: Deadline,
-    ) -> Result<Vec<LogReport>, ServiceError> {
-        let broker_query = BrokerRequest::LogEnds(shard);
-        match self.broker_request(&broker_query, deadline).await? {
-            BrokerResponse::LogEnds(ends) => Ok(ends),
-            _ => Err(ServiceError::unexpected_reply()),
+    /// Takes the replicas that a broker stores without being assigned them, and returns those that it may delete.
+    pub(crate) async fn report_strays(
+        self,
+        session: &SessionName,
+        cluster_uuid: &str,
+        logs: &[LogEnd],
+    ) -> Result<Vec<ShardId>> {
+        check_size(logs)?;
+        let session = self.store.session(session).await?;
+        let (mut removed, mut shards) = (Vec::new(), Vec::new());
+        let classify = |state: &State| {
+            // A broker that registered before its cluster had a UUID is known by its epoch.
+            if state.node(session.node).map(|broker| broker.epoch) != Some(session.epoch) {
+                return Err(ServiceError::NotFound(
+                    "this registration has ended".to_owned(),
+                ));
+            }
+            let known = state.cluster_uuid(session.node.cluster);
+            if !cluster_uuid.is_empty() && cluster_uuid != known {
+                let text =
+                    format!("the broker belongs to cluster {cluster_uuid:?}, not to {known:?}");
+                return Err(Rejection::IdentityMismatch(text).into());
+            }
+            for log in logs {
+                match state.classify_stray(
+                    session.node,
+                    log.shard,
+                    log.leader_epoch.max(log.last_epoch),
+                ) {
+                    StrayAction::Removed => removed.push(log.shard),
+                    StrayAction::Candidate if log.end > 0 => shards.push(log.shard),
+                    StrayAction::Candidate | StrayAction::Keep => {}
+                }
+            }
+            Ok(())
+        };
+        self.store.read(classify).await?;
+        if !shards.is_empty() {
+            // Only a cluster with an identity has unverified shards.
+            self.store
+                .change(Command::ClaimReplicas { session, shards })
+                .await?;
         }
+        Ok(removed)
     }
 
-    /// Like [`PlacementService::log_ends`], but requires a report from every live replica.
+    /// The selected shards that have no leader, with their reported log ends. Also returns the name of the last one if
+    /// more follow.
+    pub(crate) async fn preview<T>(
+        self,
+        cluster: &ClusterName,
+        selection: &Selection,
+        limit: usize,
+        view: impl Fn(&State, ShardId, &[LogReport]) -> Option<T>,
+    ) -> Result<(Vec<T>, Option<String>)> {
+        let read = |state: &State, cluster| {
+            let (group, after) = selection.range(state, cluster)?;
+            let leaderless = state.leaderless().filter(|id| {
+                is_in_cluster(state, *id, cluster)
+                    && Some(*id) > after
+                    && group.is_none_or(|group| group == id.group)
+            });
+            let Page { items, more } = Page::of(leaderless, limit);
+            let last = items
+                .last()
+                .filter(|_| more)
+                .map(|id| shard_name(state, *id));
+            Ok((items, last))
+        };
+        let ((leaderless, last), _) = self.store.read_cluster(cluster, read).await?;
+        let logs = stream::iter(leaderless.clone()).map(|id| self.leader.log_ends(id));
+        let logs: Vec<_> = logs.buffered(CONCURRENCY).try_collect().await?;
+        let views = (leaderless.into_iter().zip(logs))
+            .filter_map(|(id, logs)| self.store.local().read(|state| view(state, id, &logs)));
+        Ok((views.collect(), last))
+    }
+
+    /// Elects a leader outside the ISR, and returns the shard afterwards.
     ///
     /// # Errors
-    /// [`Rejection::ReportMissing`] while a live replica has not reported: it may have the longest log.
-    pub(crate) async fn all_log_ends(
-        &self,
-        shard: ShardId,
-        deadline: Deadline,
-    ) -> Result<Vec<LogReport>, ServiceError> {
-        let ends = self.log_ends(shard, deadline).await?;
-        let missing = self
-            .placement()
-            .read(|state| state.unreported_replica(shard, &ends));
-        match missing {
-            Some(node) => Err(Rejection::ReportMissing(node).into()),
-            None => Ok(ends),
-        }
+    /// Without candidates, [`Rejection::ReportMissing`] while a live replica has not reported: it may have the longest
+    /// log.
+    pub(crate) async fn elect(
+        self,
+        name: &ShardName,
+        election: Election,
+    ) -> Result<Versioned<(ShardId, Shard)>> {
+        let electing = async {
+            let (id, local) = (self.store.shard(name).await?, self.store.local());
+            let mut reported = Vec::new();
+            if election.candidates.is_empty() {
+                reported = self.leader.log_ends(id).await?;
+                if let Some(broker) = local.read(|state| state.unreported_replica(id, &reported)) {
+                    return Err(Rejection::ReportMissing(broker).into());
+                }
+            }
+            let command = local.read(|state| election.command(state, name, reported))?;
+            shard_at(self.store, id, self.store.change(command).await?).await
+        };
+        let brokers: Vec<u32> = election.candidates.iter().map(|log| log.broker.0).collect();
+        let copy = match brokers[..] {
+            [] => "the copy that goes furthest".to_owned(),
+            _ => format!("a copy on {}", wording::nodes(&brokers)),
+        };
+        let what = format!("accept the loss of records of {name} and go on with {copy}");
+        audit_change(&what, electing).await
     }
+}
 
-    pub(crate) async fn recover_shard(
-        &self,
-        request: RecoverShardRequest,
-        deadline: Deadline,
-    ) -> Result<RecoverShardResponse, ServiceError> {
-        let provided = request.ends.iter().map(|end| {
-            let node = end
-                .node
-                .ok_or(ServiceError::Invalid("a log end must name its node"))?;
-            Ok(LogReport {
-                node: node_id(node.node)?,
-                node_epoch: node.epoch,
-                last_epoch: end.last_epoch,
-                end: end.end,
-            })
-        });
-        let provided = provided.collect::<Result<Vec<_>, ServiceError>>()?;
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let shard = self
-            .shard_named(cluster, &request.group, request.number, deadline)
-            .await?;
-        let reports = match provided.is_empty() {
-            true => self.all_log_ends(shard, deadline).await?,
-            false => provided,
-        };
-        let recovery = Recovery {
-            shard,
-            expected: request.expected_shard_epoch,
-            reports,
-            waited: request.waited,
-            approved: request.approved,
-        };
-        let revision = self.elect_unclean(recovery, deadline).await?.revision;
-        let shard = self.shard_at(shard, revision, deadline).await?;
-        Ok(RecoverShardResponse { shard, revision })
+fn check_size(logs: &[LogEnd]) -> Result<()> {
+    if logs.len() > LOGS_MAX {
+        return Err(ServiceError::Invalid("a report has at most 1000 logs"));
     }
-
-    pub(crate) async fn report_recovered(
-        &self,
-        request: ReportRecoveredRequest,
-        deadline: Deadline,
-    ) -> Result<ReportRecoveredResponse, ServiceError> {
-        let command = Command::Recovered {
-            leader: self.session(request.leader, deadline).await?,
-            shard: translate::shard_id_from(request.shard)?,
-            leader_epoch: request.leader_epoch,
-        };
-        let (shard_epoch, revision) = self.report(&command, deadline).await?;
-        Ok(ReportRecoveredResponse {
-            shard_epoch,
-            revision,
-        })
-    }
+    Ok(())
 }

@@ -1,223 +1,209 @@
-//! RPCs that locate shards, accept their leaders' reports and transfer their leadership.
+//! Reads and explains shards, accepts their leaders' reports and transfers their leadership.
 
-use super::PlacementService;
-use super::groups::page;
-use super::names::{any_node, find_group, node_id};
-use super::translate;
-use crate::error::ServiceError;
-use crate::raft::Deadline;
-use protocol::placement::v1::*;
-use scheduler::entity::{self, ClusterId, NodeKey};
-use scheduler::planner::shard_of;
-use scheduler::{Command, IsrReport, ReplicaReport, Reply, State};
+use super::leader::{ExpiredLeases, Leader};
+use super::load::Load;
+use super::names::{ClusterName, SessionName, ShardName, find_group};
+use super::shard_problems::{ProblemChecker, ShardProblem};
+use super::store::Store;
+use super::{Page, Result, Versioned};
+use crate::audit::audit_change;
+use scheduler::entity::{ClusterId, GroupId, NodeId, Shard, ShardId};
+use scheduler::load::LoadExplanation;
+use scheduler::{Command, Explanation, LogReport, Missing, Rejection, Session, State};
 use state::placement::Scan;
+use std::time::Duration;
 
-impl PlacementService {
-    pub(crate) async fn get_shard(
-        &self,
-        request: GetShardRequest,
-        deadline: Deadline,
-    ) -> Result<GetShardResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        self.read_placement(deadline, |state| {
-            let (id, shard) = find_shard(state, cluster, &request.group, request.number)?;
-            Ok(GetShardResponse {
-                shard: Some(translate::shard(id, shard)),
-                revision: state.revision(),
-            })
-        })
-        .await?
-    }
+/// How long a response waits for a shard's new leader to take over.
+const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
-    pub(crate) async fn list_shards(
-        &self,
-        request: ListShardsRequest,
-        deadline: Deadline,
-    ) -> Result<ListShardsResponse, ServiceError> {
-        let limit = page(request.limit)?;
-        let node = any_node(request.node);
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let group = self
-            .read_placement(deadline, |state| match request.group.as_str() {
-                "" => Ok(None),
-                name => find_group(state, cluster, name).map(|group| Some(group.id)),
-            })
-            .await??;
-        let after = request
-            .after
-            .map(|after| translate::shard_id_from(Some(after)))
-            .transpose()?;
-        let mut scan = Scan::new(cluster, group, after);
-        let mut shards = Vec::new();
-        // Report the revision of the first step. Later changes may be included; a watch from that revision repeats
-        // them.
-        let mut revision = None;
-        loop {
-            let wanted = limit + 1 - shards.len();
-            let more = self.placement().read(|state| {
-                revision.get_or_insert(state.revision());
-                scan.step(state, wanted, |id, shard| {
-                    let is_wanted = node.is_none_or(|node| shard.slot(node).is_some())
-                        && (!request.ailing || state.is_unhealthy(id));
-                    if is_wanted {
-                        shards.push(translate::shard(id, shard));
-                    }
-                    is_wanted
-                })
-            });
-            if !more || shards.len() > limit {
-                break;
-            }
-            // Lets other tasks run, and cancels the scan if the client is gone.
-            tokio::task::yield_now().await;
-        }
-        let more = shards.len() > limit;
-        shards.truncate(limit);
-        Ok(ListShardsResponse {
-            shards,
-            more,
-            revision: revision.unwrap_or_default(),
-        })
-    }
+/// The shards of a list.
+#[derive(Default)]
+pub(crate) struct Selection {
+    pub(crate) group: Option<String>,
+    pub(crate) after: Option<Cursor>,
+    /// Only shards with a replica on this broker.
+    pub(crate) broker: Option<NodeId>,
+    pub(crate) problem: Option<ShardProblem>,
+}
 
-    pub(crate) async fn locate_key(
-        &self,
-        request: LocateKeyRequest,
-        deadline: Deadline,
-    ) -> Result<LocateKeyResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        self.read_placement(deadline, |state| {
-            let group = find_group(state, cluster, &request.group)?;
-            let count = u32::try_from(state.shards(group.id).len()).unwrap_or(u32::MAX);
-            let number = shard_of(&request.key, count).unwrap_or_default();
-            let (id, shard) = find_shard(state, cluster, &request.group, number)?;
-            let leader = shard.acting_leader().and_then(|leader| {
-                let node = leader.node;
-                state.node(NodeKey { cluster, node })
-            });
-            Ok(LocateKeyResponse {
-                shard: Some(translate::shard(id, shard)),
-                leader: leader.map(translate::node),
-                revision: state.revision(),
-            })
-        })
-        .await?
-    }
+/// The shard after which a list continues.
+pub(crate) enum Cursor {
+    Id(ShardId),
+    Name(String, u32),
+}
 
-    pub(crate) async fn report_isr(
+impl Selection {
+    /// The ids of `group` and `after`.
+    pub(super) fn range(
         &self,
-        request: ReportIsrRequest,
-        deadline: Deadline,
-    ) -> Result<ReportIsrResponse, ServiceError> {
-        let members = request.isr.iter();
-        let isr = members.map(|member| Ok((node_id(member.node)?, member.epoch)));
-        let command = Command::ReportIsr(IsrReport {
-            isr: isr.collect::<Result<_, ServiceError>>()?,
-            leader: self.session(request.leader, deadline).await?,
-            shard: translate::shard_id_from(request.shard)?,
-            leader_epoch: request.leader_epoch,
-            shard_epoch: request.shard_epoch,
-        });
-        let (shard_epoch, revision) = self.report(&command, deadline).await?;
-        Ok(ReportIsrResponse {
-            shard_epoch,
-            revision,
-        })
-    }
-
-    pub(crate) async fn report_replica(
-        &self,
-        request: ReportReplicaRequest,
-        deadline: Deadline,
-    ) -> Result<ReportReplicaResponse, ServiceError> {
-        let replica = request
-            .replica
-            .ok_or(ServiceError::Invalid("replica is required"))?;
-        let command = Command::ReportReplica(ReplicaReport {
-            leader: self.session(request.leader, deadline).await?,
-            shard: translate::shard_id_from(request.shard)?,
-            leader_epoch: request.leader_epoch,
-            replica: node_id(replica.node)?,
-            replica_epoch: replica.epoch,
-        });
-        let (shard_epoch, revision) = self.report(&command, deadline).await?;
-        Ok(ReportReplicaResponse {
-            shard_epoch,
-            revision,
-        })
-    }
-
-    /// Proposes a shard report. Returns the new shard epoch and the revision.
-    pub(super) async fn report(
-        &self,
-        command: &Command,
-        deadline: Deadline,
-    ) -> Result<(u64, u64), ServiceError> {
-        let placed = self.propose_placement(command, deadline).await?;
-        match placed.reply {
-            Reply::Shard { shard_epoch, .. } => Ok((shard_epoch, placed.revision)),
-            _ => Err(ServiceError::unexpected_reply()),
-        }
-    }
-
-    pub(crate) async fn transfer_leader(
-        &self,
-        request: TransferLeaderRequest,
-        deadline: Deadline,
-    ) -> Result<TransferLeaderResponse, ServiceError> {
-        let cluster = self.cluster(request.cluster, deadline).await?;
-        let shard = self
-            .shard_named(cluster, &request.group, request.number, deadline)
-            .await?;
-        let (to, expected) = (any_node(request.to), request.expected_shard_epoch);
-        let revision = self
-            .move_leader(shard, to, expected, deadline)
-            .await?
-            .revision;
-        let shard = self.shard_at(shard, revision, deadline).await?;
-        Ok(TransferLeaderResponse { shard, revision })
-    }
-
-    pub(super) async fn shard_named(
-        &self,
+        state: &State,
         cluster: ClusterId,
-        group: &str,
-        number: u32,
-        deadline: Deadline,
-    ) -> Result<entity::ShardId, ServiceError> {
-        self.read_placement(deadline, |state| {
-            find_shard(state, cluster, group, number).map(|(id, _)| id)
-        })
-        .await?
-    }
-
-    /// Returns a shard once this member has applied `revision`.
-    pub(super) async fn shard_at(
-        &self,
-        id: entity::ShardId,
-        revision: u64,
-        deadline: Deadline,
-    ) -> Result<Option<Shard>, ServiceError> {
-        self.wait_for_placement(revision, deadline).await?;
-        Ok(self
-            .placement()
-            .read(|state| Some(translate::shard(id, state.shard(id)?))))
+    ) -> Result<(Option<GroupId>, Option<ShardId>)> {
+        let id = |name: &String| {
+            Ok::<_, crate::error::ServiceError>(find_group(state, cluster, name)?.id)
+        };
+        let after = match &self.after {
+            None => None,
+            Some(Cursor::Id(shard)) => Some(*shard),
+            Some(Cursor::Name(group, number)) => Some(ShardId {
+                group: id(group)?,
+                number: *number,
+            }),
+        };
+        Ok((self.group.as_ref().map(id).transpose()?, after))
     }
 }
 
-fn find_shard<'a>(
-    state: &'a State,
-    cluster: ClusterId,
-    group: &str,
-    number: u32,
-) -> Result<(entity::ShardId, &'a entity::Shard), ServiceError> {
-    let found = find_group(state, cluster, group)?;
-    let id = entity::ShardId {
-        group: found.id,
-        number,
-    };
-    let shard = state.shard(id);
-    let shard = shard
-        .ok_or_else(|| ServiceError::NotFound(format!("group {group:?} has no shard {number}")))?;
-    Ok((id, shard))
+/// Why a shard is where it is.
+pub(crate) struct Explained<T> {
+    pub(crate) shard: T,
+    pub(crate) explanation: Explanation,
+    /// `None` without load reports.
+    pub(crate) load: Option<LoadExplanation>,
+    /// The log ends that were reported, while the shard has no leader.
+    pub(crate) logs: Vec<LogReport>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Shards<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+    pub(super) load: Load<'a>,
+}
+
+impl Shards<'_> {
+    pub(crate) async fn get<T>(
+        self,
+        name: &ShardName,
+        view: impl FnOnce(&State, ShardId, &Shard) -> T,
+    ) -> Result<Versioned<T>> {
+        let read = |state: &State| name.find(state).map(|(id, shard)| view(state, id, shard));
+        self.store.read(read).await
+    }
+
+    /// The revision is that of the list's beginning. Later changes may be included; a watch from there repeats them.
+    pub(crate) async fn list<T>(
+        self,
+        cluster: &ClusterName,
+        selection: &Selection,
+        limit: usize,
+        view: impl Fn(&State, ShardId, &Shard) -> T,
+    ) -> Result<Versioned<Page<T>>> {
+        let range = |state: &State, cluster| Ok((cluster, selection.range(state, cluster)?));
+        let ((cluster, (group, after)), revision) = self.store.read_cluster(cluster, range).await?;
+        let expired = match selection.problem {
+            None | Some(ShardProblem::Unhealthy) => ExpiredLeases::new(cluster, []),
+            Some(_) => self.leader.expired_leases(cluster).await?,
+        };
+        let down = self.store.local().read(|state| expired.down(state));
+        let (mut scan, mut shards) = (Scan::new(cluster, group, after), Vec::new());
+        let mut step = |state: &State| {
+            let mut checker = ProblemChecker::new(state, &down);
+            let has_more = scan.step(state, limit + 1 - shards.len(), |id, shard| {
+                let is_wanted = (selection.broker)
+                    .is_none_or(|broker| shard.slot(broker).is_some())
+                    && (selection.problem).is_none_or(|problem| checker.has(id, shard, problem));
+                shards.extend(is_wanted.then(|| view(state, id, shard)));
+                is_wanted
+            });
+            has_more && shards.len() <= limit
+        };
+        while self.store.local().read(&mut step) {
+            // Lets other tasks run, and ends the scan if the client is gone.
+            tokio::task::yield_now().await;
+        }
+        Ok((Page::of(shards, limit), revision))
+    }
+
+    pub(crate) async fn explain<T>(
+        self,
+        name: &ShardName,
+        view: impl FnOnce(&State, ShardId, &Shard) -> T,
+    ) -> Result<Versioned<Explained<T>>> {
+        let id = self.store.shard(name).await?;
+        let load = self.load.explain(id).await;
+        let read = |state: &State| {
+            let shard = view(state, id, state.shard(id)?);
+            Some((
+                shard,
+                state.explain(id)?,
+                state.shard(id)?.leader,
+                state.revision(),
+            ))
+        };
+        let found = self.store.local().read(read);
+        let (shard, mut explanation, leader, revision) =
+            found.ok_or(Rejection::Unknown(Missing::Shard(id)))?;
+        load.iter().for_each(|load| explanation.add_load(load));
+        let logs = match leader {
+            // Log ends need the center's leader; the rest is useful without them.
+            None => self.leader.log_ends(id).await.unwrap_or_default(),
+            Some(_) => Vec::new(),
+        };
+        let explained = Explained {
+            shard,
+            explanation,
+            load,
+            logs,
+        };
+        Ok((explained, revision))
+    }
+
+    /// Proposes a report of a shard's leader. Returns the new shard epoch.
+    pub(crate) async fn report(
+        self,
+        leader: &SessionName,
+        report: impl FnOnce(Session) -> Command,
+    ) -> Result<Versioned<u64>> {
+        let command = report(self.store.session(leader).await?);
+        self.store.propose(command).await
+    }
+
+    /// Makes `to`, or else the preferred broker, the shard's leader, if the shard is at the `expected` epoch. Waits up
+    /// to a second for the old leader to step down, and returns the shard as it is then.
+    pub(crate) async fn transfer_leader(
+        self,
+        name: &ShardName,
+        to: Option<NodeId>,
+        expected: Option<u64>,
+    ) -> Result<Versioned<(ShardId, Shard)>> {
+        let (store, local) = (self.store, self.store.local());
+        let transferring = async {
+            let shard = store.shard(name).await?;
+            let revision = store
+                .change(Command::TransferLeader {
+                    shard,
+                    to,
+                    expected,
+                })
+                .await?;
+            let mut changes = local.subscribe();
+            let is_pending =
+                |state: &State| (state.shard(shard)).is_some_and(|shard| shard.handover.is_some());
+            let handover = async {
+                local.reached(revision).await;
+                while local.read(is_pending) && changes.changed().await.is_ok() {}
+            };
+            let soon = store.deadline.no_later_than(HANDOVER_WAIT);
+            let _ = soon.within(&store.raft.abort, handover).await;
+            shard_at(store, shard, revision).await
+        };
+        let target = to.map_or("its preferred node".to_owned(), |to| format!("node {to}"));
+        audit_change(
+            &format!("transfer leadership of {name} to {target}"),
+            transferring,
+        )
+        .await
+    }
+}
+
+/// A shard once this member has applied `revision`.
+pub(super) async fn shard_at(
+    store: Store<'_>,
+    id: ShardId,
+    revision: u64,
+) -> Result<Versioned<(ShardId, Shard)>> {
+    let read = |state: &State| Some(((id, state.shard(id)?.clone()), state.revision()));
+    let found = store.read_at(revision, read).await?;
+    Ok(found.ok_or(Rejection::Unknown(Missing::Shard(id)))?)
 }

@@ -61,7 +61,7 @@ async fn shards_fail_over_when_a_broker_stops_heartbeating() {
         rig.fixture
             .services
             .placement
-            .brokers
+            .controller
             .counters
             .fenced
             .load(std::sync::atomic::Ordering::Relaxed)

@@ -1,26 +1,26 @@
 //! `placement.v1.CoordinationService`: claims, service discovery, counters, broadcasts and rolling restarts.
 
+mod calls;
+mod translate;
 mod watch;
 
-use super::service::RegistryService;
-use super::service::audit;
 use super::service::claims::WAIT_MAX;
-use super::service::filter::Filter;
-use crate::audit::Line;
+use crate::placement::grpc::translate::cluster_from;
+use crate::placement::service::Placement;
 use crate::raft::Deadline;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::native::native_service;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::Streamed;
-use protocol::placement::v1::coordination_service_server::CoordinationService as Service;
+use protocol::placement::v1::coordination_service_server::CoordinationService;
 use protocol::placement::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 native_service! {
-    impl Service for Grpc<RegistryService> {
+    impl CoordinationService for Grpc<Placement> {
         type WatchRegistryStream = Streamed<WatchRegistryResponse>;
 
         async fn acquire(
@@ -32,15 +32,7 @@ native_service! {
             let longest = self.raft.limits.request_timeout + wait;
             let deadline = Deadline::of_request(request.metadata(), longest);
             let (call, request) = Call::native(&self.frontend, Rpc::Acquire, request)?;
-            let line = audit::acquire(&request).map(|text| Line::begin(&text));
-            let acquired = self.service.acquire(request, deadline).await;
-            match (line, &acquired) {
-                // A failed attempt changed nothing.
-                (Some(line), Ok(handle)) if !handle.acquired => line.discard(),
-                (Some(line), acquired) => line.end(acquired.as_ref()),
-                (None, _) => {}
-            }
-            call.finish_native(acquired)
+            call.finish_native(calls::acquire(self.service.services(deadline), request).await)
         }
 
         async fn watch_registry(
@@ -48,21 +40,16 @@ native_service! {
             request: Request<WatchRegistryRequest>,
         ) -> Result<Response<Streamed<WatchRegistryResponse>>, Status> {
             let (call, request) = Call::native(&self.frontend, Rpc::WatchRegistry, request)?;
-            let service = Arc::clone(&self.service);
+            let store = self.service.services(call.deadline()).store();
             let ready = async {
-                let cluster = service
-                    .placement
-                    .cluster(request.cluster, call.deadline())
-                    .await?;
-                let filter = Filter::new(request.filter)?;
-                // After the barrier, this member has every revision that the client can have seen.
-                service.raft.read_barrier(call.deadline()).await?;
-                Ok((cluster, filter))
+                // After this linearizable read, the member has every revision that the client can have seen.
+                let cluster = store.cluster(&cluster_from(request.cluster)?).await?;
+                Ok((cluster, translate::filter_from(request.filter)?))
             };
             match ready.await {
                 Ok((cluster, filter)) => {
-                    let after = request.after_revision;
-                    Ok(watch::watch(Arc::clone(&service), call, cluster, filter, after))
+                    let registry = Arc::clone(&self.raft.published.registry);
+                    Ok(watch::watch(registry, call, cluster, filter, request.after_revision))
                 }
                 Err(failure) => call.finish_native(Err(failure)),
             }
@@ -70,17 +57,15 @@ native_service! {
     }
 
     unary {
-        Release: release(ReleaseRequest) -> ReleaseResponse, audit::release;
-        RegisterInstance: register_instance(RegisterInstanceRequest) -> RegisterInstanceResponse,
-            audit::register_instance;
-        UnregisterInstance: unregister_instance(UnregisterInstanceRequest) -> UnregisterInstanceResponse,
-            audit::unregister_instance;
-        SetService: set_service(SetServiceRequest) -> SetServiceResponse, audit::set_service;
-        AddCounter: add_counter(AddCounterRequest) -> AddCounterResponse;
-        Publish: publish(PublishRequest) -> PublishResponse, audit::publish;
-        Acknowledge: acknowledge(AcknowledgeRequest) -> AcknowledgeResponse;
-        StartRestart: start_restart(StartRestartRequest) -> StartRestartResponse, audit::start_restart;
-        StopRestart: stop_restart(StopRestartRequest) -> StopRestartResponse, audit::stop_restart;
-        ListRegistry: list_registry(ListRegistryRequest) -> ListRegistryResponse;
+        Release: calls::release(ReleaseRequest) -> ReleaseResponse;
+        RegisterInstance: calls::register_instance(RegisterInstanceRequest) -> RegisterInstanceResponse;
+        UnregisterInstance: calls::unregister_instance(UnregisterInstanceRequest) -> UnregisterInstanceResponse;
+        SetService: calls::set_service(SetServiceRequest) -> SetServiceResponse;
+        AddCounter: calls::add_counter(AddCounterRequest) -> AddCounterResponse;
+        Publish: calls::publish(PublishRequest) -> PublishResponse;
+        Acknowledge: calls::acknowledge(AcknowledgeRequest) -> AcknowledgeResponse;
+        StartRestart: calls::start_restart(StartRestartRequest) -> StartRestartResponse;
+        StopRestart: calls::stop_restart(StopRestartRequest) -> StopRestartResponse;
+        ListRegistry: calls::list_registry(ListRegistryRequest) -> ListRegistryResponse;
     }
 }

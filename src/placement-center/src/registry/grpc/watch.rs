@@ -3,15 +3,14 @@
 //! A watcher pulls changes whenever its connection can send, so a slow one delays no others. One that falls too far
 //! behind gets a new snapshot.
 
-use crate::registry::service::RegistryService;
+use super::translate;
 use crate::registry::service::filter::Filter;
-use crate::registry::service::translate;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Source, feed};
 use crate::server::grpc::streaming::Streamed;
 use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::entity::ClusterId;
-use state::registry::{Follower, Part, Payload};
+use state::registry::{Follower, Part, Payload, RegistryReader};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -22,7 +21,7 @@ const MESSAGE_BYTES: usize = 256 * 1024;
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
 
 struct Watcher {
-    service: Arc<RegistryService>,
+    registry: Arc<RegistryReader>,
     revisions: watch::Receiver<u64>,
     filter: Filter,
     follower: Follower,
@@ -30,15 +29,15 @@ struct Watcher {
 
 /// Opens a stream of the matching changes after revision `after`.
 pub(super) fn watch(
-    service: Arc<RegistryService>,
+    registry: Arc<RegistryReader>,
     call: Call,
     cluster: ClusterId,
     filter: Filter,
     after: u64,
 ) -> tonic::Response<Streamed<WatchRegistryResponse>> {
     let watcher = Watcher {
-        revisions: service.coordination().subscribe(),
-        service: Arc::clone(&service),
+        revisions: registry.subscribe(),
+        registry,
         filter,
         follower: Follower::new(cluster, after, MESSAGE_BYTES),
     };
@@ -52,8 +51,7 @@ impl Source for Watcher {
         let (known, mut has_paused) = (self.follower.known(), false);
         loop {
             self.revisions.mark_unchanged();
-            let coordination = self.service.coordination();
-            if let Some(part) = self.follower.next(coordination, &self.filter) {
+            if let Some(part) = self.follower.next(&self.registry, &self.filter) {
                 return Some(message(part));
             }
             if self.follower.known() == known {

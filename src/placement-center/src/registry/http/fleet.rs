@@ -1,18 +1,14 @@
 //! Routes that concern all brokers of a cluster: broadcasts and rolling restarts.
 
-use super::Shared;
-use crate::audit::wording;
-use crate::placement::http::audited;
-use crate::placement::http::names::{Named, named};
+use super::registry;
+use crate::placement::http::Shared;
+use crate::placement::http::names::{Named, cluster, in_cluster};
 use crate::server::http::ApiError;
-use crate::server::http::decode::Query;
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::StatusCode;
-use protocol::placement::v1::*;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -87,25 +83,15 @@ async fn publish(
     name: Named<String>,
     request: Request,
 ) -> Result<(StatusCode, Json<Started>), ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let cluster = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let message: Message = json_body::parse(&body, HINT_PUBLISH)?;
-    // The payload may be secret, so it is not audited.
-    let what = format!("publish {:?} to cluster {cluster:?}", message.subject);
-    let request = PublishRequest {
-        cluster: Some(shared.cluster_name(&cluster).await?),
-        subject: message.subject,
-        payload: message.payload,
-        timeout_ms: message.timeout_ms,
-    };
-    let service = &shared.service;
-    let started = audited(&what, service.publish(request, shared.deadline())).await?;
-    let response = Started {
-        id: started.id,
-        revision: started.revision,
-    };
-    Ok((StatusCode::CREATED, Json(response)))
+    let cluster = cluster(name)?;
+    let body: Message = shared.body(request, HINT_PUBLISH).await?;
+    let publishing = (registry(&shared).fleet()).publish(
+        &cluster,
+        (body.subject, body.payload),
+        body.timeout_ms,
+    );
+    let (id, revision) = publishing.await?;
+    Ok((StatusCode::CREATED, Json(Started { id, revision })))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -123,29 +109,12 @@ async fn start(
     name: Named<String>,
     request: Request,
 ) -> Result<(StatusCode, Json<Started>), ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let cluster = named(name)?;
-    let body = json_body::read_optional(request, &shared.limits).await?;
-    let body = body.map(|body| json_body::parse::<Start>(&body, HINT_START));
-    let Start {
-        nodes,
-        node_timeout_ms,
-    } = body.transpose()?.unwrap_or_default();
-    let which = wording::nodes(&nodes);
-    let what = format!("restart {which} of cluster {cluster:?}, one after the other");
-    let request = StartRestartRequest {
-        cluster: Some(shared.cluster_name(&cluster).await?),
-        nodes,
-        node_timeout_ms,
-    };
-    let service = &shared.service;
-    let starting = service.start_restart(request, shared.deadline());
-    let started = audited(&what, starting).await?;
-    let response = Started {
-        id: started.id,
-        revision: started.revision,
-    };
-    Ok((StatusCode::CREATED, Json(response)))
+    let cluster = cluster(name)?;
+    let body: Start = shared.optional_body(request, HINT_START).await?;
+    let starting =
+        (registry(&shared).fleet()).start_restart(&cluster, &body.nodes, body.node_timeout_ms);
+    let (id, revision) = starting.await?;
+    Ok((StatusCode::CREATED, Json(Started { id, revision })))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -160,19 +129,8 @@ async fn stop(
     name: Named<(String, u64)>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let (cluster, id) = named(name)?;
-    let body = json_body::read_optional(request, &shared.limits).await?;
-    let body = body.map(|body| json_body::parse::<Stop>(&body, HINT_STOP));
-    let Stop { reason } = body.transpose()?.unwrap_or_default();
-    let what = format!("stop restart {id} of cluster {cluster:?}");
-    let request = StopRestartRequest {
-        cluster: Some(shared.cluster_name(&cluster).await?),
-        id,
-        reason,
-    };
-    let service = &shared.service;
-    let stopping = service.stop_restart(request, shared.deadline());
-    let stopped = audited(&what, stopping).await?;
-    Ok(Changed::at(stopped.revision))
+    let (cluster, id) = in_cluster(name)?;
+    let Stop { reason } = shared.optional_body(request, HINT_STOP).await?;
+    let fleet = registry(&shared).fleet();
+    Ok(Changed::at(fleet.stop_restart(&cluster, id, reason).await?))
 }

@@ -6,12 +6,12 @@ mod fleet;
 mod services;
 mod view;
 
-use super::service::RegistryService;
+use super::service::Registry;
+use super::service::filter::{Filter, Kind, name_of};
 use crate::error::ServiceError;
-use crate::placement::http::names::{Named, missing, named};
-use crate::placement::http::next_page;
+use crate::placement::http::names::{Named, cluster, in_cluster};
+use crate::placement::http::{Shared, next_page};
 use crate::server::http::ApiError;
-use crate::server::http::Http;
 use crate::server::http::condition::etag;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::reference::{Api, Parameter, RouteDoc, Values, about};
@@ -19,37 +19,48 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use http::Uri;
-use protocol::placement::v1::*;
+use registry::entity::{Entry, Purpose};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use view::EntryView;
 
-/// Each listable kind with its path segment and its singular name.
-const LISTS: [(Kind, &str, &str); 7] = [
-    (Kind::Name, "names", "name"),
-    (Kind::Lock, "locks", "lock"),
-    (Kind::Election, "elections", "election"),
-    (Kind::Service, "services", "service"),
-    (Kind::Counter, "counters", "counter"),
-    (Kind::Broadcast, "broadcasts", "broadcast"),
-    (Kind::Restart, "restarts", "restart"),
+/// The kinds that can be listed.
+const LISTS: [Kind; 7] = [
+    Kind::Claim(Purpose::Name),
+    Kind::Claim(Purpose::Lock),
+    Kind::Claim(Purpose::Election),
+    Kind::Service,
+    Kind::Counter,
+    Kind::Broadcast,
+    Kind::Restart,
+];
+/// Their path segments.
+const PATHS: [&str; LISTS.len()] = [
+    "names",
+    "locks",
+    "elections",
+    "services",
+    "counters",
+    "broadcasts",
+    "restarts",
 ];
 
 const PREFIX: Parameter = Parameter::new("prefix", Values::Text, "Only names with this prefix.");
 
-/// The state of the handlers.
-type Shared = Http<RegistryService>;
+fn registry(shared: &Shared) -> Registry<'_> {
+    Registry::for_operators(shared.services())
+}
 
 pub(crate) fn routes() -> Api<Shared> {
     let begin = Api::section("coordination");
-    let lists = LISTS.into_iter().fold(begin, |api, (kind, path, word)| {
+    let lists = (LISTS.into_iter().zip(PATHS)).fold(begin, |api, (kind, path)| {
         let list = move |shared, name, uri| list(shared, name, uri, kind, path);
         let one = move |shared, name, uri| one(shared, name, uri, kind);
         let lists = about(
             format!("list_{path}"),
             format!("Lists the {path} of a cluster."),
         );
-        let ones = about(format!("get_{word}"), format!("Shows one {word}."));
+        let ones = about(format!("get_{kind}"), format!("Shows one {kind}."));
         api.get(
             &format!("/v1/clusters/{{cluster}}/{path}"),
             list,
@@ -78,47 +89,6 @@ fn with_schema(kind: Kind, about: RouteDoc, list: Option<&'static str>) -> Route
     }
 }
 
-impl Shared {
-    async fn cluster_name(&self, name: &str) -> Result<ClusterName, ApiError> {
-        let placement = Http::new(&self.limits, &self.raft, &self.service.placement);
-        placement.cluster_name(name).await
-    }
-
-    async fn registry(
-        &self,
-        cluster: ClusterName,
-        filter: Filter,
-        limit: usize,
-        after: Option<EntryId>,
-    ) -> Result<ListRegistryResponse, ApiError> {
-        let request = ListRegistryRequest {
-            cluster: Some(cluster),
-            filter: Some(filter),
-            limit: u32::try_from(limit).unwrap_or(u32::MAX),
-            after,
-        };
-        let service = &self.service;
-        Ok(service.list_registry(request, self.deadline()).await?)
-    }
-
-    /// The entry with the given kind and name.
-    async fn entry(&self, cluster: ClusterName, kind: Kind, name: &str) -> Result<Entry, ApiError> {
-        let filter = Filter {
-            kinds: vec![kind.into()],
-            name: name.to_owned(),
-            ..Filter::default()
-        };
-        let found = self.registry(cluster, filter, 1, None).await?;
-        let entry = found
-            .entries
-            .into_iter()
-            .next()
-            .filter(|_| !name.is_empty());
-        let what = kind.as_str_name().to_lowercase();
-        entry.ok_or_else(|| missing(format!("there is no {what} {name:?}")))
-    }
-}
-
 /// A page of entries, in a field named after their kind.
 #[derive(Debug, Serialize)]
 struct Page {
@@ -136,30 +106,27 @@ async fn list(
     path: &'static str,
 ) -> Result<Json<Page>, ApiError> {
     let query = Query::parse(&uri, &[PREFIX, LIMIT, AFTER])?;
-    let cluster = shared.cluster_name(&named(name)?).await?;
     let filter = Filter {
-        kinds: vec![kind.into()],
+        kinds: [kind].into(),
         name: query.text(PREFIX).unwrap_or_default(),
-        prefix: true,
-        node: 0,
+        is_prefix: true,
+        broker: None,
     };
-    let after = query.text(AFTER).map(|name| EntryId {
-        kind: kind.into(),
-        name,
-        instance: String::new(),
-    });
-    let page = shared
-        .registry(cluster, filter, query.limit()?, after)
+    let after = query
+        .text(AFTER)
+        .map(|name| kind.key(&name, ""))
+        .transpose()?;
+    let (cluster, limit) = (cluster(name)?, query.limit()?);
+    let (page, revision) = registry(&shared)
+        .list(&cluster, &filter, after, limit)
         .await?;
-    let next = page
-        .last
-        .filter(|_| page.more)
-        .map(|last| next_page(&uri, &last.name));
-    let entries = page.entries.into_iter().filter_map(EntryView::of);
+    let next = (page.last.filter(|_| page.more)).map(|last| next_page(&uri, &name_of(&last)));
+    let entries =
+        (page.entries.iter()).filter_map(|(place, entry)| EntryView::of(&place.key, entry));
     Ok(Json(Page {
         entries: BTreeMap::from([(path, entries.collect())]),
         next,
-        revision: page.revision,
+        revision,
     }))
 }
 
@@ -170,15 +137,14 @@ async fn one(
     kind: Kind,
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
-    let (cluster, name) = named(name)?;
-    let cluster = shared.cluster_name(&cluster).await?;
-    let found = shared.entry(cluster, kind, &name).await?;
+    let (cluster, name): (_, String) = in_cluster(name)?;
+    let (key, entry) = registry(&shared).get(&cluster, kind, &name).await?;
     // The token as ETag lets a client release the claim of this holder only.
-    let tag = match &found.entry {
-        Some(entry::Entry::Claim(claim)) => Some(etag(claim.token)),
+    let tag = match &*entry {
+        Entry::Claim(claim) => Some(etag(claim.token)),
         _ => None,
     };
-    let view = EntryView::of(found)
+    let view = EntryView::of(&key, &entry)
         .ok_or_else(|| ServiceError::internal("the registry entry has no JSON form"))?;
     Ok((tag, Json(view)))
 }

@@ -1,22 +1,23 @@
 //! Routes for services: their health checks and instances.
 
-use super::Shared;
+use super::registry;
 use super::view::{EntryView, InstanceView, OwnerView};
-use crate::placement::http::audited;
-use crate::placement::http::names::{Named, named};
+use crate::placement::http::Shared;
+use crate::placement::http::names::{Named, in_cluster, named};
 use crate::placement::http::next_page;
+use crate::placement::service::names::ClusterName;
+use crate::registry::service::discovery;
 use crate::server::http::ApiError;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Request, State};
 use http::Uri;
-use protocol::placement::v1::*;
+use registry::Registration;
+use registry::entity::{Check, Incarnation, Key, Probe, Process};
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 const HINT_SET: &str = "send {\"check\": {\"http\": \"/health\", \"interval_ms\": 5000}, \"protect_percent\": 30}; a \
@@ -113,23 +114,20 @@ struct Nothing {}
 
 impl CheckBody {
     fn into_check(self) -> Result<Check, ApiError> {
-        let status = self.status;
         let probe = match (self.tcp, self.http, self.grpc) {
-            (Some(Nothing {}), None, None) => check::Check::Tcp(check::Tcp {}),
-            (None, Some(path), None) => check::Check::Http(check::Http { path, status }),
-            (None, None, Some(service)) => check::Check::Grpc(check::Grpc { service }),
+            (Some(Nothing {}), None, None) => Probe::Tcp,
+            (None, Some(path), None) => discovery::http_probe(path, self.status)?,
+            (None, None, Some(service)) => Probe::Grpc { service },
             _ => {
                 let message = "a check is one of tcp, http and grpc";
                 return Err(ApiError::bad_request(message, HINT_SET));
             }
         };
-        Ok(Check {
-            check: Some(probe),
-            interval_ms: self.interval_ms,
-            timeout_ms: self.timeout_ms,
-            unhealthy_after: self.unhealthy_after,
-            healthy_after: self.healthy_after,
-        })
+        let (times, thresholds) = (
+            (self.interval_ms, self.timeout_ms),
+            (self.unhealthy_after, self.healthy_after),
+        );
+        Ok(discovery::check(probe, times, thresholds)?)
     }
 }
 
@@ -146,23 +144,12 @@ async fn set(
     name: Named<(String, String)>,
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
-    let (cluster, name) = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let Setting {
-        check,
-        protect_percent,
-    } = json_body::parse(&body, HINT_SET)?;
-    let what = format!("set the checks of service {name:?} of cluster {cluster:?}");
-    let request = SetServiceRequest {
-        cluster: Some(shared.cluster_name(&cluster).await?),
-        name,
-        check: check.map(CheckBody::into_check).transpose()?,
-        protect_percent,
-    };
-    let service = &shared.service;
-    let set = audited(&what, service.set_service(request, shared.deadline())).await?;
-    Ok(Changed::at(set.revision))
+    let (cluster, name) = in_cluster(name)?;
+    let body: Setting = shared.body(request, HINT_SET).await?;
+    let check = body.check.map(CheckBody::into_check).transpose()?;
+    let setting =
+        (registry(&shared).discovery()).configure(&cluster, name, check, body.protect_percent);
+    Ok(Changed::at(setting.await?))
 }
 
 async fn instances(
@@ -171,42 +158,21 @@ async fn instances(
     uri: Uri,
 ) -> Result<Json<Instances>, ApiError> {
     let query = Query::parse(&uri, &[USABLE, LIMIT, AFTER])?;
-    let (limit, usable) = (query.limit()?, query.flag(USABLE)?);
-    let (cluster, service) = named(name)?;
-    let cluster = shared.cluster_name(&cluster).await?;
-    let known = match shared
-        .entry(cluster.clone(), Kind::Service, &service)
-        .await?
-        .entry
-    {
-        Some(entry::Entry::Service(known)) => known,
-        _ => Service::default(),
-    };
-    let after = query.text(AFTER).map(|instance| EntryId {
-        kind: Kind::Instance.into(),
-        name: service.clone(),
-        instance,
-    });
-    let filter = Filter {
-        kinds: vec![Kind::Instance.into()],
-        name: service,
-        ..Filter::default()
-    };
-    let page = shared.registry(cluster, filter, limit, after).await?;
-    let next = page.last.filter(|_| page.more);
-    let next = next.map(|last| next_page(&uri, &last.instance));
-    let is_wanted = |entry: &Entry| match &entry.entry {
-        Some(entry::Entry::Instance(instance)) => {
-            !usable || known.protecting || instance.health() == Health::Healthy
-        }
-        _ => false,
-    };
-    let wanted = page.entries.into_iter().filter(is_wanted);
+    let (range, usable) = ((query.text(AFTER), query.limit()?), query.flag(USABLE)?);
+    let ((cluster, service), discovery) = (in_cluster(name)?, registry(&shared).discovery());
+    let ((page, protecting), revision) = discovery
+        .instances(&cluster, service, usable, range)
+        .await?;
+    let entries = page.entries.iter();
     Ok(Json(Instances {
-        instances: wanted.filter_map(EntryView::of).collect(),
-        protecting: known.protecting,
-        next,
-        revision: page.revision,
+        instances: (entries.filter_map(|(place, entry)| EntryView::of(&place.key, entry)))
+            .collect(),
+        protecting,
+        next: match page.last {
+            Some(Key::Instance(_, id)) if page.more => Some(next_page(&uri, &id)),
+            _ => None,
+        },
+        revision,
     }))
 }
 
@@ -217,7 +183,7 @@ struct InstanceBody {
     owner: Option<OwnerView>,
     address: String,
     weight: u32,
-    metadata: HashMap<String, String>,
+    metadata: BTreeMap<String, String>,
     process_id: u32,
     started_ms: u64,
     /// Identifies one run of the process: 32 hexadecimal digits, chosen at random at its start.
@@ -229,48 +195,37 @@ async fn register(
     name: Named<(String, String, String)>,
     request: Request,
 ) -> Result<Json<Registered>, ApiError> {
-    Query::parse(request.uri(), &[])?;
     let (cluster, service, id) = named(name)?;
-    let body = json_body::read(request, &shared.limits).await?;
-    let body: InstanceBody = json_body::parse(&body, HINT_REGISTER)?;
-    let what = format!("register instance {id:?} of service {service:?} of cluster {cluster:?}");
-    let instance = Instance {
+    let body: InstanceBody = shared.body(request, HINT_REGISTER).await?;
+    let owner = body.owner.map(OwnerView::into_owner).transpose()?;
+    let incarnation = body.incarnation.as_deref().map_or(Ok(0), incarnation)?;
+    let (cluster, weight) = (ClusterName::Text(cluster), discovery::weight(body.weight)?);
+    let describe = |cluster, service, id| Registration {
+        cluster,
         service,
         id,
-        owner: body.owner.map(OwnerView::into_owner).transpose()?,
+        owner,
         address: body.address,
-        weight: body.weight,
+        weight,
         metadata: body.metadata,
-        process_id: body.process_id,
-        started_ms: body.started_ms,
-        incarnation: incarnation(body.incarnation.as_deref())?,
-        ..Instance::default()
-    };
-    let request = RegisterInstanceRequest {
-        cluster: Some(shared.cluster_name(&cluster).await?),
-        instance: Some(instance),
+        process: Process {
+            id: body.process_id,
+            started: body.started_ms,
+        },
         gather: 0,
+        incarnation,
     };
-    let service = &shared.service;
-    let registering = service.register_instance(request, shared.deadline());
-    let registered = audited(&what, registering).await?;
-    Ok(Json(Registered {
-        epoch: registered.epoch,
-        revision: registered.revision,
-    }))
+    let registering = (registry(&shared).discovery()).register(&cluster, (service, id), describe);
+    let (epoch, revision) = registering.await?;
+    Ok(Json(Registered { epoch, revision }))
 }
 
-/// Parses an incarnation; empty if none is given.
-fn incarnation(text: Option<&str>) -> Result<Bytes, ApiError> {
-    let Some(text) = text else {
-        return Ok(Bytes::new());
-    };
+fn incarnation(text: &str) -> Result<Incarnation, ApiError> {
     let is_hex = text.len() == 32 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     let known = u128::from_str_radix(text, 16).ok().filter(|_| is_hex);
-    let wrong = || ApiError::bad_request("an incarnation has 32 hexadecimal digits", HINT_REGISTER);
-    Ok(Bytes::copy_from_slice(
-        &known.ok_or_else(wrong)?.to_be_bytes(),
-    ))
+    known.ok_or_else(|| {
+        ApiError::bad_request("an incarnation has 32 hexadecimal digits", HINT_REGISTER)
+    })
 }
 
 async fn unregister(
@@ -280,15 +235,7 @@ async fn unregister(
 ) -> Result<Json<Changed>, ApiError> {
     let epoch = Query::parse(&uri, &[EPOCH])?.number(EPOCH)?;
     let (cluster, service, id) = named(name)?;
-    let what = format!("take instance {id:?} out of service {service:?} of cluster {cluster:?}");
-    let request = UnregisterInstanceRequest {
-        cluster: Some(shared.cluster_name(&cluster).await?),
-        service,
-        id,
-        epoch: epoch.unwrap_or_default(),
-    };
-    let service = &shared.service;
-    let unregistering = service.unregister_instance(request, shared.deadline());
-    let done = audited(&what, unregistering).await?;
-    Ok(Changed::at(done.revision))
+    let (cluster, epoch) = (ClusterName::Text(cluster), epoch.unwrap_or_default());
+    let removing = (registry(&shared).discovery()).unregister(&cluster, (service, id), epoch);
+    Ok(Changed::at(removing.await?))
 }

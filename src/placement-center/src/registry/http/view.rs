@@ -1,8 +1,9 @@
-//! Registry entries as JSON. Fields have their proto names; unset proto values become null.
+//! Registry entries as JSON. Fields are named as in `placement.v1`; what is unset there is null here.
 
 use crate::lease::http as leases;
+use crate::placement::service::names::broker_id;
 use crate::server::http::ApiError;
-use protocol::placement::v1::{self as wire, Health, Owner, entry, owner, receipt};
+use registry::entity::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -23,21 +24,20 @@ pub(super) enum OwnerView {
 }
 
 impl OwnerView {
-    fn of(owner: Owner) -> Option<OwnerView> {
-        Some(match owner.owner? {
-            owner::Owner::Node(wire::NodeOwner { node, epoch }) => OwnerView::Node { node, epoch },
-            owner::Owner::Lease(lease) => OwnerView::Lease {
+    fn of(owner: Owner) -> OwnerView {
+        match owner {
+            Owner::Node(NodeId(node), epoch) => OwnerView::Node { node, epoch },
+            Owner::Lease(lease) => OwnerView::Lease {
                 lease: leases::shown(lease),
             },
-        })
+        }
     }
 
     pub(super) fn into_owner(self) -> Result<Owner, ApiError> {
-        let owner = match self {
-            OwnerView::Node { node, epoch } => owner::Owner::Node(wire::NodeOwner { node, epoch }),
-            OwnerView::Lease { lease } => owner::Owner::Lease(leases::parsed(&lease)?),
-        };
-        Ok(Owner { owner: Some(owner) })
+        Ok(match self {
+            OwnerView::Node { node, epoch } => Owner::Node(broker_id(node)?, epoch),
+            OwnerView::Lease { lease } => Owner::Lease(leases::parsed(&lease)?),
+        })
     }
 }
 
@@ -45,7 +45,6 @@ impl OwnerView {
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(super) enum EntryView {
-    Presence(PresenceView),
     Claim(ClaimView),
     Service(ServiceView),
     Instance(Box<InstanceView>),
@@ -55,48 +54,35 @@ pub(super) enum EntryView {
 }
 
 impl EntryView {
-    pub(super) fn of(entry: wire::Entry) -> Option<EntryView> {
-        Some(match entry.entry? {
-            entry::Entry::Node(node) => EntryView::Presence(PresenceView::of(&node)),
-            entry::Entry::Claim(claim) => EntryView::Claim(ClaimView::of(claim)),
-            entry::Entry::Service(service) => EntryView::Service(ServiceView::of(service)),
-            entry::Entry::Instance(instance) => {
-                EntryView::Instance(Box::new(InstanceView::of(instance)))
+    /// `None` for the presence of a broker, which no route shows.
+    pub(super) fn of(key: &Key, entry: &Entry) -> Option<EntryView> {
+        Some(match (key.clone(), entry) {
+            (Key::Claim(_, name), Entry::Claim(claim)) => {
+                EntryView::Claim(ClaimView::of(name, claim))
             }
-            entry::Entry::Counter(wire::Counter { name, value }) => {
+            (Key::Service(name), Entry::Service(service)) => {
+                EntryView::Service(ServiceView::of(name, service))
+            }
+            (Key::Instance(service, id), Entry::Instance(instance)) => {
+                EntryView::Instance(InstanceView::of(service, id, instance.clone()).into())
+            }
+            (Key::Counter(name), &Entry::Counter(value)) => {
                 EntryView::Counter(CounterView { name, value })
             }
-            entry::Entry::Broadcast(broadcast) => {
-                EntryView::Broadcast(BroadcastView::of(broadcast))
+            (Key::Broadcast(id), Entry::Broadcast(broadcast)) => {
+                EntryView::Broadcast(BroadcastView::of(id, broadcast))
             }
-            entry::Entry::Restart(restart) => EntryView::Restart(RestartView::of(restart)),
+            (Key::Restart(id), Entry::Restart(restart)) => {
+                EntryView::Restart(RestartView::of(id, restart))
+            }
+            _ => return None,
         })
     }
 }
 
-/// Maps the proto's zero, which means unset, to `None`.
+/// Maps zero, which means unset, to `None`.
 fn non_zero(number: u64) -> Option<u64> {
     (number != 0).then_some(number)
-}
-
-/// A broker's presence in the registry.
-#[derive(Debug, Serialize)]
-pub(super) struct PresenceView {
-    node: u32,
-    epoch: u64,
-    up: bool,
-    hidden: bool,
-}
-
-impl PresenceView {
-    fn of(node: &wire::Presence) -> PresenceView {
-        PresenceView {
-            node: node.node,
-            epoch: node.epoch,
-            up: node.up,
-            hidden: node.hidden,
-        }
-    }
 }
 
 /// Distinguishes processes that use the same address.
@@ -112,19 +98,18 @@ struct IdentityView {
 }
 
 impl IdentityView {
-    fn of(identity: wire::Identity) -> IdentityView {
+    fn of(identity: &Identity) -> IdentityView {
         IdentityView {
-            address: identity.address,
-            process_id: non_zero(identity.process_id.into()),
-            started_ms: non_zero(identity.started_ms),
-            incarnation: incarnation(&identity.incarnation),
+            address: identity.address.clone(),
+            process_id: non_zero(identity.process.id.into()),
+            started_ms: non_zero(identity.process.started),
+            incarnation: incarnation(identity.incarnation),
         }
     }
 }
 
-fn incarnation(bytes: &[u8]) -> Option<String> {
-    let hex = bytes.iter().map(|byte| format!("{byte:02x}"));
-    (!bytes.is_empty()).then(|| hex.collect())
+fn incarnation(incarnation: Incarnation) -> Option<String> {
+    (incarnation != 0).then(|| format!("{incarnation:032x}"))
 }
 
 /// A holder of, or waiter for, a name, lock or election.
@@ -141,12 +126,12 @@ struct HolderView {
 }
 
 impl HolderView {
-    fn of(holder: wire::Holder) -> HolderView {
+    fn of(holder: &Holder) -> HolderView {
         HolderView {
-            owner: holder.owner.and_then(OwnerView::of),
-            id: holder.id,
-            value: holder.value,
-            identity: holder.identity.map(IdentityView::of),
+            owner: Some(OwnerView::of(holder.owner)),
+            id: holder.id.clone(),
+            value: holder.value.clone(),
+            identity: (holder.identity.is_reported()).then(|| IdentityView::of(&holder.identity)),
         }
     }
 }
@@ -166,13 +151,17 @@ pub(super) struct ClaimView {
 }
 
 impl ClaimView {
-    pub(super) fn of(claim: wire::Claim) -> ClaimView {
+    pub(super) fn of(name: String, claim: &Claim) -> ClaimView {
         ClaimView {
-            name: claim.name,
-            holder: claim.holder.map(HolderView::of),
+            name,
+            holder: Some(HolderView::of(&claim.holder)),
             token: claim.token,
-            until_ms: non_zero(claim.until_ms),
-            waiting: claim.waiting.into_iter().map(HolderView::of).collect(),
+            until_ms: claim.until,
+            waiting: (claim
+                .waiting
+                .iter()
+                .map(|waiter| HolderView::of(&waiter.holder)))
+            .collect(),
         }
     }
 }
@@ -206,22 +195,22 @@ struct CheckView {
 }
 
 impl CheckView {
-    fn of(check: wire::Check) -> CheckView {
-        let probe = check.check.map(|probe| match probe {
-            wire::check::Check::Tcp(_) => ProbeView::Tcp("tcp"),
-            wire::check::Check::Http(wire::check::Http { path, status }) => {
-                ProbeView::Http { http: path, status }
-            }
-            wire::check::Check::Grpc(wire::check::Grpc { service }) => {
-                ProbeView::Grpc { grpc: service }
-            }
-        });
+    fn of(check: Check) -> CheckView {
+        // These values arrived as `u32`, so they fit.
+        let ms = |time: Millis| u32::try_from(time).unwrap_or(u32::MAX);
         CheckView {
-            probe,
-            interval_ms: check.interval_ms,
-            timeout_ms: check.timeout_ms,
-            unhealthy_after: check.unhealthy_after,
-            healthy_after: check.healthy_after,
+            probe: Some(match check.probe {
+                Probe::Tcp => ProbeView::Tcp("tcp"),
+                Probe::Http { path, status } => ProbeView::Http {
+                    http: path,
+                    status: status.into(),
+                },
+                Probe::Grpc { service } => ProbeView::Grpc { grpc: service },
+            }),
+            interval_ms: ms(check.interval),
+            timeout_ms: ms(check.timeout),
+            unhealthy_after: check.unhealthy_after.into(),
+            healthy_after: check.healthy_after.into(),
         }
     }
 }
@@ -243,14 +232,14 @@ pub(super) struct ServiceView {
 }
 
 impl ServiceView {
-    fn of(service: wire::Service) -> ServiceView {
+    fn of(name: String, service: &Service) -> ServiceView {
         ServiceView {
-            name: service.name,
-            check: service.check.map(CheckView::of),
-            protect_percent: service.protect_percent,
+            name,
+            check: service.check.clone().map(CheckView::of),
+            protect_percent: service.protect.into(),
             instances: service.instances,
             healthy: service.healthy,
-            protecting: service.protecting,
+            protecting: service.is_protecting(),
             gathered: non_zero(service.gathered),
         }
     }
@@ -281,22 +270,21 @@ pub(super) struct InstanceView {
 }
 
 impl InstanceView {
-    fn of(instance: wire::Instance) -> InstanceView {
-        let health: Health = instance.health();
+    fn of(service: String, id: String, instance: Instance) -> InstanceView {
         InstanceView {
-            service: instance.service,
-            id: instance.id,
+            service,
+            id,
             epoch: instance.epoch,
-            owner: instance.owner.and_then(OwnerView::of),
+            owner: instance.owner.map(OwnerView::of),
             address: instance.address,
-            weight: instance.weight,
-            metadata: instance.metadata.into_iter().collect(),
-            process_id: non_zero(instance.process_id.into()),
-            started_ms: non_zero(instance.started_ms),
-            incarnation: incarnation(&instance.incarnation),
-            health: health.as_str_name().to_lowercase(),
+            weight: instance.weight.into(),
+            metadata: instance.metadata,
+            process_id: non_zero(instance.process.id.into()),
+            started_ms: non_zero(instance.process.started),
+            incarnation: incarnation(instance.incarnation),
+            health: format!("{:?}", instance.health).to_lowercase(),
             seen: instance.seen,
-            since_ms: instance.since_ms,
+            since_ms: instance.since,
         }
     }
 }
@@ -336,30 +324,26 @@ struct FailureView {
 }
 
 impl BroadcastView {
-    fn of(broadcast: wire::Broadcast) -> BroadcastView {
-        let nodes = |state: receipt::State| {
-            let receipts = broadcast.receipts.iter();
-            let those = receipts.filter(move |receipt| receipt.state() == state);
-            those.map(|receipt| receipt.node).collect()
-        };
-        let (applied, pending) = (
-            nodes(receipt::State::Applied),
-            nodes(receipt::State::Pending),
-        );
-        let receipts = broadcast.receipts.into_iter();
-        let failed = receipts.filter(|receipt| receipt.state() == receipt::State::Failed);
+    fn of(id: u64, broadcast: &Broadcast) -> BroadcastView {
+        let (mut applied, mut pending, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+        for receipt in &broadcast.receipts {
+            let node = receipt.node.0;
+            match receipt.ack.clone() {
+                None => pending.push(node),
+                Some(Ack::Applied) => applied.push(node),
+                Some(Ack::Failed(error)) => failed.push(FailureView { node, error }),
+            }
+        }
         BroadcastView {
-            id: broadcast.id,
-            subject: broadcast.subject,
-            payload: broadcast.payload,
-            published_ms: broadcast.published_ms,
-            until_ms: broadcast.until_ms,
+            id,
+            subject: broadcast.subject.clone(),
+            payload: broadcast.payload.clone(),
+            published_ms: broadcast.published,
+            until_ms: broadcast.until,
             closed: broadcast.closed,
             applied,
             pending,
-            failed: failed
-                .map(|wire::Receipt { node, error, .. }| FailureView { node, error })
-                .collect(),
+            failed,
         }
     }
 }
@@ -383,16 +367,22 @@ pub(super) struct RestartView {
 }
 
 impl RestartView {
-    fn of(restart: wire::Restart) -> RestartView {
+    fn of(id: u64, restart: &Restart) -> RestartView {
+        let (state, reason, turn) = match &restart.state {
+            RestartState::Running { node, since, .. } => ("running", None, Some((node.0, *since))),
+            RestartState::Done => ("done", None, None),
+            RestartState::Stopped(reason) => ("stopped", Some(reason.clone()), None),
+        };
+        let ids = |brokers: &[NodeId]| brokers.iter().map(|broker| broker.0).collect();
         RestartView {
-            id: restart.id,
-            state: restart.state().as_str_name().to_lowercase(),
-            reason: Some(restart.reason).filter(|reason| !reason.is_empty()),
-            node: non_zero(restart.node.into()),
-            since_ms: non_zero(restart.since_ms),
-            done: restart.done,
-            waiting: restart.waiting,
-            node_timeout_ms: restart.node_timeout_ms,
+            id,
+            state: state.to_owned(),
+            reason: reason.filter(|reason| !reason.is_empty()),
+            node: turn.map(|(broker, _)| broker.into()),
+            since_ms: turn.and_then(|(_, since)| non_zero(since)),
+            done: ids(&restart.done),
+            waiting: ids(&restart.waiting),
+            node_timeout_ms: restart.timeout,
         }
     }
 }

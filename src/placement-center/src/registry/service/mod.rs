@@ -1,51 +1,133 @@
-//! Registry operations shared by gRPC and REST.
+//! The registry services, on domain types. gRPC and REST convert their messages and call the same method, which looks
+//! up names, applies defaults and writes the audit log.
 
-pub(crate) mod audit;
-mod calls;
 pub(crate) mod claims;
+pub(crate) mod discovery;
 pub(crate) mod filter;
-pub(crate) mod translate;
+pub(crate) mod fleet;
 
+use crate::audit::audit_change;
 use crate::error::ServiceError;
-use crate::placement::service::PlacementService;
-use crate::raft::Deadline;
-use crate::raft::Raft;
-use registry::Command;
-use state::machine::{self, Reply};
+use crate::placement::service::names::{ClusterName, missing};
+use crate::placement::service::store::Store;
+use crate::placement::service::{Result, Services, Versioned};
+use crate::raft::reply::{FromReply, replies, typed};
+use filter::{Filter, Kind, Page};
+use registry::entity::{Claim, ClusterId, Entry, EntryKey, Key};
+use registry::{Command, Reply};
+use state::machine;
 use state::registry::{RegistryReader, RegistryReply};
 use std::sync::Arc;
 
-/// Reads and changes the registry.
-pub(crate) struct RegistryService {
-    pub(crate) raft: Arc<Raft>,
-    pub(crate) placement: Arc<PlacementService>,
+replies! { Reply:
+    () { _ => () }
+    (bool, Claim) { Reply::Claim { acquired, claim } => (acquired, claim) }
+    bool { Reply::Released(released) => released }
+    u64 { Reply::Registered(id) | Reply::Created(id) => id }
+    i64 { Reply::Counter(value) => value }
 }
 
-impl RegistryService {
-    /// The registry as of the newest entry that this member has applied.
-    pub(crate) fn coordination(&self) -> &RegistryReader {
-        &self.raft.published.registry
+/// One request's access to the registry.
+#[derive(Clone, Copy)]
+pub(crate) struct Registry<'a> {
+    store: Store<'a>,
+    /// Whether locks, elections and counters are audited too. Programs change them too often for that.
+    audits_all: bool,
+}
+
+impl<'a> Registry<'a> {
+    pub(crate) fn for_programs(services: Services<'a>) -> Registry<'a> {
+        let (store, audits_all) = (services.store(), false);
+        Registry { store, audits_all }
     }
 
-    /// Proposes a registry command through the leader. On return it is committed, but this member may not have applied
-    /// it yet.
+    pub(crate) fn for_operators(services: Services<'a>) -> Registry<'a> {
+        let (store, audits_all) = (services.store(), true);
+        Registry { store, audits_all }
+    }
+
+    pub(crate) fn claims(self) -> claims::Claims<'a> {
+        claims::Claims { registry: self }
+    }
+
+    pub(crate) fn discovery(self) -> discovery::Discovery<'a> {
+        discovery::Discovery { registry: self }
+    }
+
+    pub(crate) fn fleet(self) -> fleet::Fleet<'a> {
+        fleet::Fleet { registry: self }
+    }
+
+    /// Up to `limit` matching entries after the key `after`.
+    pub(crate) async fn list(
+        self,
+        cluster: &ClusterName,
+        filter: &Filter,
+        after: Option<Key>,
+        limit: usize,
+    ) -> Result<Versioned<Page>> {
+        let cluster = self.store.cluster(cluster).await?;
+        Ok((self.local())
+            .read(|state| (filter.page(state, cluster, after, limit), state.revision())))
+    }
+
+    /// The entry of this kind and name.
+    pub(crate) async fn get(
+        self,
+        cluster: &ClusterName,
+        kind: Kind,
+        name: &str,
+    ) -> Result<(Key, Arc<Entry>)> {
+        let cluster = self.store.cluster(cluster).await?;
+        let found = kind.key(name, "").ok().and_then(|key| {
+            let place = EntryKey { cluster, key };
+            let entry = self.local().read(|state| state.get(&place).cloned());
+            Some((place.key, entry?))
+        });
+        found.ok_or_else(|| missing(format_args!("{kind} {name:?}")))
+    }
+
+    /// The registry as of the newest entry that this member has applied.
+    fn local(self) -> &'a RegistryReader {
+        &self.store.raft.published.registry
+    }
+
+    /// Proposes a command whose reply is a `T`. On return it is committed, but this member may not have applied it yet.
     ///
     /// # Errors
-    /// [`ServiceError::Registry`] if the registry rejects the command, which changes nothing; otherwise as for
-    /// [`Raft::write`].
-    pub(crate) async fn propose_registry(
-        &self,
-        command: &Command,
-        deadline: Deadline,
-    ) -> Result<RegistryReply, ServiceError> {
-        let encoded = machine::encode_registry(command);
-        match self.raft.write(encoded, deadline).await? {
-            Reply::RegistryReply(RegistryReply {
-                reply: registry::Reply::Refused(refusal),
-                ..
-            }) => Err(ServiceError::Registry(refusal)),
-            Reply::RegistryReply(applied) => Ok(applied),
-            _ => Err(ServiceError::unexpected_reply()),
+    /// [`ServiceError::Registry`] if the command is rejected, which changes nothing; otherwise as for any write.
+    async fn propose<T: FromReply<Reply>>(self, command: Command) -> Result<Versioned<T>> {
+        let (raft, encoded) = (self.store.raft, machine::encode_registry(&command));
+        let RegistryReply { reply, revision } = raft.propose(encoded, self.store.deadline).await?;
+        match reply {
+            Reply::Refused(rejection) => Err(ServiceError::Registry(rejection)),
+            reply => Ok((typed(reply)?, revision)),
         }
+    }
+
+    /// Proposes a command for a cluster, and audits it as `what` if that is given.
+    async fn change<T: FromReply<Reply>>(
+        self,
+        what: Option<String>,
+        cluster: &ClusterName,
+        command: impl FnOnce(ClusterId) -> Command,
+    ) -> Result<Versioned<T>> {
+        let changing = async {
+            self.propose(command(self.store.known_cluster(cluster).await?))
+                .await
+        };
+        match what {
+            Some(what) => audit_change(&what, changing).await,
+            None => changing.await,
+        }
+    }
+}
+
+/// `given`, unless it is 0.
+fn or_default<T: Default + PartialEq>(given: T, default: T) -> T {
+    if given == T::default() {
+        default
+    } else {
+        given
     }
 }

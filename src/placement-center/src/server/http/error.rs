@@ -89,11 +89,11 @@ impl ApiError {
         self
     }
 
-    /// For a conditional request: turns a stale epoch into 412.
-    pub(crate) fn of_conditional(self) -> ApiError {
-        match self.code {
-            "stale_epoch" => condition::changed(),
-            _ => self,
+    /// Converts the failure of a request with an optional `If-Match` version, which turns a stale epoch into 412.
+    pub(crate) fn conditional(version: Option<u64>) -> impl Fn(ServiceError) -> ApiError {
+        move |failure| match ApiError::from(failure) {
+            error if version.is_some() && error.code == "stale_epoch" => condition::changed(),
+            error => error,
         }
     }
 
@@ -185,6 +185,9 @@ impl From<AdminError> for ApiError {
 
 impl From<ServiceError> for ApiError {
     fn from(failure: ServiceError) -> ApiError {
+        if let ServiceError::Unclear { message, hint } = failure {
+            return ApiError::bad_request(message, hint);
+        }
         let row = failure.info();
         ApiError {
             status: row.status,

@@ -5,6 +5,7 @@ use super::timer::Timer;
 use crate::error::{Outcome, ServiceError};
 use crate::kv::native::translate;
 use crate::raft::Raft;
+use crate::raft::reply::typed;
 use crate::raft::{PendingWrite, permitted};
 use protocol::placement::v1 as pb;
 use protocol::placement::v1::operation_result::Result as Answer;
@@ -144,8 +145,8 @@ impl Queue {
 fn write_result(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) -> OperationResult {
     let reply = reply.map_err(ServiceError::from).and_then(permitted);
     let outcome = reply.and_then(|reply| match kind {
-        WriteKind::Set => translate::set_response(reply).map(Answer::Set),
-        WriteKind::Delete => translate::delete_response(reply).map(Answer::Delete),
+        WriteKind::Set => typed(reply).map(Answer::Set),
+        WriteKind::Delete => typed(reply).map(Answer::Delete),
     });
     result(outcome)
 }

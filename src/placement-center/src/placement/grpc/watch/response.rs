@@ -133,7 +133,7 @@ fn delimited(field: u32, bytes: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::service::translate;
+    use crate::placement::grpc::translate;
     use proptest::prelude::*;
     use proptest::sample::select;
     use scheduler::entity::GroupId;

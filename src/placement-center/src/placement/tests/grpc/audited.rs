@@ -109,7 +109,7 @@ async fn administrative_changes_are_audited() {
     bounded(change_plans(&mut client)).await;
     for words in [
         "set the limits of cluster \"audited\"",
-        "change node 7 of cluster \"audited\": weight 300, labels (rack \"a\"), drain: there is no cluster",
+        "weight 300 for node 7 of cluster \"audited\": there is no cluster",
         "change settings \"other\", \"password\" for node 7 of cluster \"audited\"",
         "make the balance of cluster \"audited\" \"manual\"",
         "transfer leadership of shard orders/3 of cluster \"audited\" to node 2",

@@ -127,7 +127,7 @@ async fn later_incarnation_replaces_the_earlier_one_in_the_queue() {
         });
         let mut client = rig.coordination().await;
         waiting.spawn(async move { (run, client.acquire(request).await) });
-        let known = rig.fixture.services.registry.coordination();
+        let known = &rig.fixture.services.placement.raft.published.registry;
         until(|| known.read(|state| waits(state, u128::from_be_bytes([run; 16])))).await;
     }
     let release = ReleaseRequest {

@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 impl Rig {
     /// Waits until an instance has this health.
     async fn becomes(&self, health: Health) {
-        let registry = self.fixture.services.registry.coordination();
+        let registry = &self.fixture.services.placement.raft.published.registry;
         let is_so =
             |entry: &Entry| matches!(entry, Entry::Instance(known) if known.health == health);
         until(|| registry.read(|state| state.entries().any(|(_, entry)| is_so(entry)))).await;

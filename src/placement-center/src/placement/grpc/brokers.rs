@@ -1,0 +1,142 @@
+//! The RPCs that register, list, update, shut down and remove brokers.
+
+use super::translate::{self, caps_from, cluster_from, labels_from};
+use crate::error::ServiceError;
+use crate::placement::service::brokers::{BrokerChange, BrokerInfo};
+use crate::placement::service::names::broker_id;
+use crate::placement::service::{Result, Services, WEIGHT};
+use protocol::placement::v1::*;
+use scheduler::Registration;
+use scheduler::entity::{IdentityClaim, Run};
+
+pub(super) async fn register_node(
+    services: Services<'_>,
+    request: RegisterNodeRequest,
+    user: String,
+) -> Result<RegisterNodeResponse> {
+    let broker = broker_id(request.node)?;
+    let incarnation = request.incarnation[..].try_into().map(u128::from_be_bytes);
+    let incarnation =
+        incarnation.map_err(|_| ServiceError::Invalid("incarnation must be 16 bytes"))?;
+    let cluster = translate::cluster_parts(request.cluster)?;
+    let describe = |node| Registration {
+        node,
+        incarnation,
+        alias: request.alias,
+        addresses: request.addresses,
+        labels: labels_from(request.labels.unwrap_or_default()),
+        weight: match request.weight {
+            0 => WEIGHT,
+            weight => weight,
+        },
+        caps: caps_from(request.caps.unwrap_or_default()),
+        clean_shutdown_of: Some(request.clean_shutdown_of).filter(|epoch| *epoch != 0),
+        run: Run {
+            process_id: request.process_id,
+            started: request.started_ms,
+            hidden: request.hidden,
+            labels: None,
+        },
+    };
+    let claim = claim(request.directory, user);
+    let registering = (services.registration()).register(cluster, broker, claim, describe);
+    let (registered, times) = (registering.await?, services.leader().lease_times());
+    Ok(RegisterNodeResponse {
+        epoch: registered.epoch,
+        state: translate::liveness(registered.liveness).into(),
+        revision: registered.epoch,
+        lease_ms: times.lease,
+        heartbeat_ms: times.heartbeat,
+        drift_ms: times.drift,
+        cluster_uuid: registered.cluster_uuid,
+    })
+}
+
+/// Builds a broker's identity claim; `None` if it has neither a data directory nor a login.
+fn claim(directory: Option<DataDirectory>, user: String) -> Option<IdentityClaim> {
+    if directory.is_none() && user.is_empty() {
+        return None;
+    }
+    let directory = directory.unwrap_or_default();
+    Some(IdentityClaim {
+        directory: directory.id,
+        cluster_uuid: directory.cluster_uuid,
+        last_epoch: directory.last_epoch,
+        has_replicas: directory.has_replicas,
+        durable: directory.durable,
+        adopt: directory.adopt,
+        user,
+    })
+}
+
+pub(super) async fn request_shutdown(
+    services: Services<'_>,
+    request: RequestShutdownRequest,
+) -> Result<RequestShutdownResponse> {
+    let session = translate::session_from(request.session)?;
+    let shutdown = services.registration().request_shutdown(&session).await?;
+    Ok(RequestShutdownResponse {
+        may_stop: shutdown.may_stop,
+        offline_shards: translate::narrow(shutdown.offline_shards),
+        leaders_left: shutdown.dependents.leaders,
+        in_sync_left: shutdown.dependents.in_sync,
+    })
+}
+
+pub(super) async fn unregister_node(
+    services: Services<'_>,
+    request: UnregisterNodeRequest,
+) -> Result<UnregisterNodeResponse> {
+    let (broker, cluster) = (broker_id(request.node)?, cluster_from(request.cluster)?);
+    let force = request.force;
+    let removal = [BrokerChange::Remove { force }];
+    let revision = services.brokers().change(&cluster, broker, removal).await?;
+    Ok(UnregisterNodeResponse { revision })
+}
+
+pub(super) async fn list_nodes(
+    services: Services<'_>,
+    request: ListNodesRequest,
+) -> Result<ListNodesResponse> {
+    let cluster = cluster_from(request.cluster)?;
+    let view = |info: BrokerInfo<'_>| {
+        let mut entry = Node {
+            replicas: info.counts.replicas,
+            leaders: info.counts.leaders,
+            lease_expired: info.is_expired,
+            fencing_frozen: info.is_frozen,
+            ..translate::node(info.broker)
+        };
+        if let Some(contact) = info.contact {
+            translate::add_contact(&mut entry, contact);
+        }
+        entry
+    };
+    let (nodes, revision) = services.brokers().list(&cluster, None, view).await?;
+    Ok(ListNodesResponse { nodes, revision })
+}
+
+pub(super) async fn update_node(
+    services: Services<'_>,
+    request: UpdateNodeRequest,
+) -> Result<UpdateNodeResponse> {
+    let broker = broker_id(request.node)?;
+    let (labels, caps) = (request.labels.map(labels_from), request.caps.map(caps_from));
+    let is_described = request.weight.is_some() || labels.is_some() || caps.is_some();
+    // Changes that can be rejected come first, so that a rejection changes nothing.
+    let changes = [
+        is_described.then_some(BrokerChange::Describe(request.weight, labels, caps)),
+        request.maintenance_ms.map(BrokerChange::Maintenance),
+        request.cordoned.map(BrokerChange::Cordon),
+        request.draining.map(BrokerChange::Drain),
+    ];
+    let changes: Vec<_> = changes.into_iter().flatten().collect();
+    if request.maintenance_ms.is_some() && changes.len() > 1 {
+        return Err(ServiceError::Invalid(
+            "maintenance cannot be combined with other changes",
+        ));
+    }
+    let cluster = cluster_from(request.cluster)?;
+    let revision = services.brokers().change(&cluster, broker, changes).await?;
+    Ok(UpdateNodeResponse { revision })
+}

@@ -1,0 +1,148 @@
+//! The RPCs for shard groups and their rules.
+
+use super::translate::{self, cluster_from, policy_from};
+use crate::error::ServiceError;
+use crate::placement::service::groups::{Creation, Update};
+use crate::placement::service::{Result, Services};
+use protocol::placement::v1::*;
+use scheduler::State;
+use scheduler::entity::{self, NodeId};
+
+pub(super) async fn create_group(
+    services: Services<'_>,
+    request: CreateGroupRequest,
+) -> Result<CreateGroupResponse> {
+    let request = CreateGroupWithRulesRequest {
+        group: Some(request),
+        ..Default::default()
+    };
+    create_group_with_rules(services, request).await
+}
+
+pub(super) async fn create_group_with_rules(
+    services: Services<'_>,
+    request: CreateGroupWithRulesRequest,
+) -> Result<CreateGroupResponse> {
+    let group = (request.group).ok_or(ServiceError::Invalid("group is required"))?;
+    let mode = match GroupMode::try_from(request.mode) {
+        Ok(GroupMode::Replicated) => entity::GroupMode::Replicated,
+        Ok(GroupMode::Assignment) => entity::GroupMode::Assignment,
+        Err(_) => return Err(ServiceError::Invalid("unknown group mode")),
+    };
+    let assignment = (group.assignment.into_iter())
+        .map(|replicas| replicas.nodes.into_iter().map(NodeId).collect());
+    let creation = Creation {
+        name: group.name.clone(),
+        shards: group.shards,
+        policy: Some(policy_from(group.policy.unwrap_or_default())?),
+        mode: Some(mode),
+        rules: Some(rules_from(request.rules)),
+        assignment: (assignment.len() > 0).then(|| assignment.collect()),
+        recover_id: None,
+    };
+    let cluster = cluster_from(group.cluster)?;
+    let ((id, policy), revision) = services.groups().create(&cluster, creation).await?;
+    let group = Some(Group {
+        name: group.name,
+        id: id.0,
+        policy: Some(translate::policy(&policy, mode)),
+        shards: group.shards,
+    });
+    Ok(CreateGroupResponse { group, revision })
+}
+
+pub(super) async fn get_group(
+    services: Services<'_>,
+    request: GetGroupRequest,
+) -> Result<GetGroupResponse> {
+    let cluster = cluster_from(request.cluster)?;
+    let view = |state: &State, group: &_| Some(translate::group(state, group));
+    let (group, revision) = services.groups().get(&cluster, &request.name, view).await?;
+    Ok(GetGroupResponse { group, revision })
+}
+
+pub(super) async fn list_groups(
+    services: Services<'_>,
+    request: ListGroupsRequest,
+) -> Result<ListGroupsResponse> {
+    let limit = translate::limit_from(request.limit)?;
+    let cluster = cluster_from(request.cluster)?;
+    let listing = (services.groups()).list(&cluster, &request.after, limit, translate::group);
+    let (page, revision) = listing.await?;
+    Ok(ListGroupsResponse {
+        groups: page.items,
+        more: page.more,
+        revision,
+    })
+}
+
+pub(super) async fn update_group(
+    services: Services<'_>,
+    request: UpdateGroupRequest,
+) -> Result<UpdateGroupResponse> {
+    let whole = |policy| policy_from(policy).map(|patch| patch.completed());
+    let update = Update {
+        shards: request.shards,
+        policy: request.policy.map(whole).transpose()?,
+        expected: request.expected_policy.map(whole).transpose()?,
+    };
+    let (cluster, name) = (cluster_from(request.cluster)?, request.name);
+    let precondition: Option<fn(&State, &entity::Group) -> Result<()>> = None;
+    let updating =
+        (services.groups()).update(&cluster, &name, update, precondition, translate::group);
+    let (group, revision) = updating.await?;
+    Ok(UpdateGroupResponse { group, revision })
+}
+
+pub(super) async fn delete_group(
+    services: Services<'_>,
+    request: DeleteGroupRequest,
+) -> Result<DeleteGroupResponse> {
+    let cluster = cluster_from(request.cluster)?;
+    let revision = services.groups().delete(&cluster, &request.name).await?;
+    Ok(DeleteGroupResponse { revision })
+}
+
+pub(super) async fn get_rules(
+    services: Services<'_>,
+    request: GetRulesRequest,
+) -> Result<GetRulesResponse> {
+    let cluster = cluster_from(request.cluster)?;
+    let view = |state: &State, group: &entity::Group| state.options(group.id).clone();
+    let (options, revision) = services
+        .groups()
+        .get(&cluster, &request.group, view)
+        .await?;
+    let mode = match options.mode {
+        entity::GroupMode::Replicated => GroupMode::Replicated,
+        entity::GroupMode::Assignment => GroupMode::Assignment,
+    };
+    Ok(GetRulesResponse {
+        mode: mode.into(),
+        rules: Some(Rules {
+            require: options.rules.require,
+            forbid: options.rules.forbid,
+            leader_zones: options.rules.leader_zones,
+        }),
+        revision,
+    })
+}
+
+pub(super) async fn set_rules(
+    services: Services<'_>,
+    request: SetRulesRequest,
+) -> Result<SetRulesResponse> {
+    let (cluster, name) = (cluster_from(request.cluster)?, request.group);
+    let rules = rules_from(request.rules);
+    let revision = services.groups().set_rules(&cluster, &name, rules).await?;
+    Ok(SetRulesResponse { revision })
+}
+
+fn rules_from(rules: Option<Rules>) -> entity::Rules {
+    let rules = rules.unwrap_or_default();
+    entity::Rules {
+        require: rules.require,
+        forbid: rules.forbid,
+        leader_zones: rules.leader_zones,
+    }
+}

@@ -1,0 +1,206 @@
+//! Lists and changes brokers, for administrators.
+
+use super::leader::{ExpiredLeases, Leader};
+use super::names::{ClusterName, missing};
+use super::store::Store;
+use super::{Result, Versioned};
+use crate::audit::wording;
+use crate::error::{Outcome, ServiceError};
+use scheduler::controller::liveness::LastHeartbeat;
+use scheduler::entity::*;
+use scheduler::{Command, Description, NodeLoad, State};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// `state` of a broker, refined by its lease and by how it stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum BrokerStatus {
+    /// Has registered and does not serve yet.
+    Registered,
+    /// Holds a valid lease.
+    Serving,
+    /// Serves, and is being drained.
+    Draining,
+    /// Serves, and has asked to shut down.
+    Stopping,
+    /// Has shut down on purpose.
+    Stopped,
+    /// Its lease has expired, and it is not fenced yet.
+    Unresponsive,
+    /// Has crashed or is unreachable.
+    Fenced,
+    /// Was removed, and still has replicas to be replaced.
+    Removed,
+}
+
+impl BrokerStatus {
+    pub(super) fn of(broker: &Node, expired: &ExpiredLeases) -> BrokerStatus {
+        let is_expired = expired.is_expired(broker);
+        match broker.liveness {
+            Liveness::Removed => BrokerStatus::Removed,
+            Liveness::Registered => BrokerStatus::Registered,
+            Liveness::Fenced if broker.stopping => BrokerStatus::Stopped,
+            Liveness::Fenced => BrokerStatus::Fenced,
+            Liveness::Serving if broker.stopping && is_expired => BrokerStatus::Stopped,
+            Liveness::Serving if broker.stopping => BrokerStatus::Stopping,
+            Liveness::Serving if is_expired => BrokerStatus::Unresponsive,
+            Liveness::Serving if broker.draining => BrokerStatus::Draining,
+            Liveness::Serving => BrokerStatus::Serving,
+        }
+    }
+}
+
+/// A broker with what the state and the Raft leader know about it.
+pub(crate) struct BrokerInfo<'a> {
+    pub(crate) broker: &'a Node,
+    pub(crate) identity: Option<&'a NodeIdentity>,
+    pub(crate) counts: NodeLoad,
+    pub(crate) contact: Option<&'a LastHeartbeat>,
+    pub(crate) status: BrokerStatus,
+    /// See [`ExpiredLeases::is_expired`].
+    pub(crate) is_expired: bool,
+    /// See [`ExpiredLeases::is_frozen`].
+    pub(crate) is_frozen: bool,
+}
+
+/// A change of one broker.
+pub(crate) enum BrokerChange {
+    /// Replaces the weight, labels and caps that are given.
+    Describe(Option<u32>, Option<Labels>, Option<Caps>),
+    Cordon(bool),
+    Drain(bool),
+    /// Starts maintenance for this long; 0 ends it.
+    Maintenance(Millis),
+    Remove {
+        force: bool,
+    },
+}
+
+impl BrokerChange {
+    /// The words before the broker in the audit log.
+    fn wording(&self) -> String {
+        match self {
+            BrokerChange::Describe(weight, labels, caps) => {
+                let fields =
+                    serde_json::json!({ "weight": weight, "labels": labels, "caps": caps });
+                return format!("set {} for", wording::value(&fields));
+            }
+            BrokerChange::Cordon(true) => "cordon",
+            BrokerChange::Cordon(false) => "uncordon",
+            BrokerChange::Drain(true) => "drain",
+            BrokerChange::Drain(false) => "undrain",
+            BrokerChange::Maintenance(0) => "end the maintenance of",
+            BrokerChange::Maintenance(time) => {
+                return format!("{} minutes of maintenance for", time.div_ceil(60_000));
+            }
+            BrokerChange::Remove { force: true } => "remove by force",
+            BrokerChange::Remove { force: false } => "remove",
+        }
+        .to_owned()
+    }
+
+    fn command(self, node: NodeKey, now: Millis) -> Command {
+        match self {
+            BrokerChange::Describe(weight, labels, caps) => Command::DescribeNode(Description {
+                node,
+                weight,
+                labels,
+                caps,
+            }),
+            BrokerChange::Cordon(on) => Command::Cordon { node, on },
+            BrokerChange::Drain(on) => Command::Drain { node, on },
+            BrokerChange::Maintenance(time) => Command::Maintenance {
+                node,
+                until: (time > 0).then(|| now.saturating_add(time)),
+            },
+            BrokerChange::Remove { force } => Command::Unregister { node, force },
+        }
+    }
+}
+
+pub(crate) struct Brokers<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+impl Brokers<'_> {
+    /// The brokers of a cluster, or `only` one of them, which must exist.
+    pub(crate) async fn list<T>(
+        self,
+        cluster: &ClusterName,
+        only: Option<NodeId>,
+        view: impl Fn(BrokerInfo<'_>) -> T,
+    ) -> Result<Versioned<Vec<T>>> {
+        let cluster = self.store.cluster(cluster).await?;
+        let contacts = self.leader.contacts(cluster).await?;
+        let expired = self.leader.expired_leases(cluster).await?;
+        self.store.local().read(|state| {
+            let brokers = state.nodes(cluster);
+            let brokers = brokers.filter(|broker| only.is_none_or(|id| id == broker.id));
+            let views = brokers.map(|broker| {
+                let node = broker.id;
+                view(BrokerInfo {
+                    broker,
+                    identity: state.node_identity(NodeKey { cluster, node }),
+                    counts: state.node_load(NodeKey { cluster, node }),
+                    contact: contacts.of(broker),
+                    status: BrokerStatus::of(broker, &expired),
+                    is_expired: expired.is_expired(broker),
+                    is_frozen: expired.is_frozen(broker),
+                })
+            });
+            match (views.collect::<Vec<_>>(), only) {
+                (views, Some(id)) if views.is_empty() => Err(missing(format_args!("node {id}"))),
+                (views, _) => Ok((views, state.revision())),
+            }
+        })
+    }
+
+    /// Makes the changes in order, and returns the revision of the last.
+    pub(crate) async fn change(
+        self,
+        cluster: &ClusterName,
+        node: NodeId,
+        changes: impl IntoIterator<Item = BrokerChange>,
+    ) -> Result<u64> {
+        let (mut revision, now) = (None, self.store.raft.handle.time_ms());
+        for change in changes {
+            let what = format!("{} node {node} of {cluster}", change.wording());
+            let command = |_: &State, cluster| Ok(change.command(NodeKey { cluster, node }, now));
+            revision = match self.store.administer(what, cluster, command).await {
+                Err(failure) if revision.is_some() => return Err(after_partial_update(failure)),
+                changed => Some(changed?),
+            };
+        }
+        revision.ok_or(ServiceError::Invalid("the request changes nothing"))
+    }
+}
+
+/// Converts an error after a partial update, which must not be reported as "not applied".
+fn after_partial_update(failure: ServiceError) -> ServiceError {
+    match failure.info().outcome {
+        Outcome::NotApplied => ServiceError::TimedOut(Outcome::Unknown),
+        Outcome::Unknown | Outcome::Applied => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partial_update_reports_an_unknown_outcome() {
+        let missing = ServiceError::NotFound("there is no node 1".to_owned());
+        for failure in [
+            ServiceError::NoLeader,
+            missing,
+            ServiceError::internal("a test"),
+        ] {
+            assert_eq!(
+                after_partial_update(failure).info().outcome,
+                Outcome::Unknown
+            );
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! What only the Raft leader knows: leases, heartbeats and log ends. The leader may be this member.
+
+use super::Result;
+use crate::config::PlacementConfig;
+use crate::error::ServiceError;
+use crate::placement::controller::{BrokerRequest, BrokerResponse, Controller};
+use crate::raft::peers::BROKERS;
+use crate::raft::reply::{FromReply, replies, typed};
+use crate::raft::{Deadline, Raft, not_applied};
+use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, ShardId};
+use scheduler::{DownNodes, LogReport, Rejection, State};
+use state::placement::{decode_peer_message, encode_peer_message};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Retry interval while there is no leader. A leader change ends it early.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+replies! { BrokerResponse:
+    () { BrokerResponse::Reported => () }
+    Vec<Option<HeartbeatAck>> { BrokerResponse::Heartbeats(acks) => acks }
+    Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
+    Vec<LogReport> { BrokerResponse::LogEnds(logs) => logs }
+}
+
+/// The times of a broker's lease, in milliseconds.
+pub(crate) struct LeaseTimes {
+    pub(crate) lease: u32,
+    pub(crate) heartbeat: u32,
+    /// The margin that brokers subtract from their lease: [`PlacementConfig::drift`], capped to leave time for the next
+    /// heartbeat. The center always waits out the full drift.
+    pub(crate) drift: u32,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Leader<'a> {
+    pub(super) raft: &'a Raft,
+    pub(super) controller: &'a Controller,
+    pub(super) config: &'a PlacementConfig,
+    pub(super) deadline: Deadline,
+}
+
+impl Leader<'_> {
+    pub(crate) fn lease_times(self) -> LeaseTimes {
+        let ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        LeaseTimes {
+            lease: ms(self.config.lease),
+            heartbeat: ms(self.config.heartbeat),
+            drift: ms(self.config.drift.min(self.config.lease / 4)),
+        }
+    }
+
+    /// Renews a broker's lease.
+    ///
+    /// # Errors
+    /// [`Rejection::StaleNodeEpoch`] or [`ServiceError::NotFound`] if the session has ended; else as for reads.
+    pub(crate) async fn renew_lease(self, heartbeat: Heartbeat) -> Result<HeartbeatAck> {
+        let acks: Vec<Option<_>> = self.ask(BrokerRequest::Heartbeats(vec![heartbeat])).await?;
+        let unanswered = || ServiceError::internal("the leader acknowledged no heartbeat");
+        acks.first().ok_or_else(unanswered)?.ok_or_else(|| {
+            let (key, placement) = (heartbeat.session.node, &self.raft.published.placement);
+            let node = key.node;
+            // The local state may lag the leader's; it only selects the error.
+            match placement.read(|state| Some(state.node(key)?.epoch)) {
+                Some(current) => Rejection::StaleNodeEpoch { node, current }.into(),
+                None => ServiceError::NotFound(format!("node {node} is not registered")),
+            }
+        })
+    }
+
+    pub(super) async fn contacts(self, cluster: ClusterId) -> Result<Contacts> {
+        let contacts: Vec<LastHeartbeat> = self.ask(BrokerRequest::Contacts(cluster)).await?;
+        let contacts = contacts.into_iter().map(|contact| {
+            let session = contact.heartbeat.session;
+            ((session.node.node, session.epoch), contact)
+        });
+        Ok(Contacts(contacts.collect()))
+    }
+
+    pub(super) async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
+        let request = BrokerRequest::ExpiredLeases(cluster);
+        let query = async || match self.ask_once(&request).await {
+            Ok(Some(BrokerResponse::ExpiredLeases(expired))) => {
+                Some(ExpiredLeases::new(cluster, expired))
+            }
+            _ => None,
+        };
+        if let Some(expired) = query().await {
+            return Ok(expired);
+        }
+        // This waits for a leader. If the retry below still fails, the leader runs version 0.1.0: estimate instead.
+        let contacts = self.contacts(cluster).await?.0.into_values();
+        let overdue =
+            contacts.filter(|contact| contact.silent_ms >= self.lease_times().lease.into());
+        let overdue = overdue.map(|contact| ExpiredLease {
+            session: contact.heartbeat.session,
+            frozen: false,
+        });
+        let estimate = ExpiredLeases::new(cluster, overdue);
+        Ok(query().await.unwrap_or(estimate))
+    }
+
+    /// The log ends reported for a leaderless shard.
+    pub(super) async fn log_ends(self, shard: ShardId) -> Result<Vec<LogReport>> {
+        self.ask(BrokerRequest::LogEnds(shard)).await
+    }
+
+    /// Sends a request whose response is a `T`, retrying across leader changes.
+    pub(super) async fn ask<T: FromReply<BrokerResponse>>(
+        self,
+        request: BrokerRequest,
+    ) -> Result<T> {
+        let leader_deadline = self.deadline.no_later_than(self.raft.leader_wait);
+        loop {
+            if let Some(response) = self.ask_once(&request).await? {
+                return typed(response);
+            }
+            let next_leader = timeout(RETRY_PAUSE, self.raft.handle.leader_changed());
+            let waited = leader_deadline.within(&self.raft.abort, next_leader).await;
+            let _ = waited.map_err(|_| ServiceError::NoLeader)?;
+        }
+    }
+
+    /// `None` if there is no leader or it fails.
+    async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
+        let asking = async {
+            let leader = self.raft.handle.status().leader?;
+            if leader == self.raft.identity.node_id {
+                return self.controller.handle_request(request).await;
+            }
+            let response =
+                (self.raft.peers).request(leader, BROKERS, &encode_peer_message(request));
+            decode_peer_message(&response.await.ok()?.ok()?)
+        };
+        let response = self.deadline.within(&self.raft.abort, asking).await;
+        response.map_err(not_applied)
+    }
+}
+
+/// The last heartbeats of a cluster's brokers.
+pub(super) struct Contacts(BTreeMap<(NodeId, NodeEpoch), LastHeartbeat>);
+
+impl Contacts {
+    pub(super) fn of(&self, broker: &Node) -> Option<&LastHeartbeat> {
+        self.0.get(&(broker.id, broker.epoch))
+    }
+}
+
+/// The brokers of one cluster whose lease has expired and that are not fenced yet.
+#[derive(Debug)]
+pub(crate) struct ExpiredLeases {
+    cluster: ClusterId,
+    /// Per expired session, whether the fence rate limit is holding back its fencing.
+    expired: BTreeMap<(NodeId, NodeEpoch), bool>,
+}
+
+impl ExpiredLeases {
+    pub(crate) fn new(
+        cluster: ClusterId,
+        leases: impl IntoIterator<Item = ExpiredLease>,
+    ) -> ExpiredLeases {
+        let entry = |ExpiredLease { session, frozen }| ((session.node.node, session.epoch), frozen);
+        let expired = leases.into_iter().map(entry).collect();
+        ExpiredLeases { cluster, expired }
+    }
+
+    /// Whether the lease of a broker has expired and it is not fenced yet.
+    pub(crate) fn is_expired(&self, broker: &Node) -> bool {
+        broker.liveness == Liveness::Serving
+            && self.expired.contains_key(&(broker.id, broker.epoch))
+    }
+
+    /// Whether the broker's lease has expired but `fence_percent` keeps it from being fenced.
+    pub(crate) fn is_frozen(&self, broker: &Node) -> bool {
+        self.is_expired(broker) && self.expired.get(&(broker.id, broker.epoch)) == Some(&true)
+    }
+
+    pub(crate) fn down(&self, state: &State) -> DownNodes {
+        DownNodes::of(state, self.cluster, |broker| self.is_expired(broker))
+    }
+}

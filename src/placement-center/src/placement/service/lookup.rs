@@ -1,0 +1,147 @@
+//! Finds the shard of a key, and the owners of keys without shards. Owners are computed per request and never stored:
+//! they are not a lease.
+
+use super::names::{ClusterName, find_group, missing};
+use super::store::Store;
+use super::{Result, Versioned};
+use crate::error::ServiceError;
+use bytes::Bytes;
+use scheduler::State;
+use scheduler::entity::{Node, NodeId, NodeKey, Shard, ShardId};
+use scheduler::planner::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of, shard_of};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Limits on the keys of a request. Each key is scored against every broker.
+const KEYS_MAX: usize = 100;
+const KEY_BYTES_MAX: usize = 4096;
+
+/// Partitions assigned between yields: a few milliseconds of work with a thousand brokers.
+const PARTITIONS_PER_YIELD: usize = 256;
+
+pub(crate) struct OwnerQuery {
+    pub(crate) keys: Vec<Bytes>,
+    /// Owners per key; 0 means 1.
+    pub(crate) owners: u32,
+    /// If not 0, the keys are hashed into this many partitions with one owner each.
+    pub(crate) partitions: u32,
+}
+
+pub(crate) struct KeyOwners {
+    /// In order of preference.
+    pub(crate) brokers: Vec<NodeId>,
+    pub(crate) partition: u32,
+}
+
+pub(crate) struct Lookup<'a> {
+    pub(super) store: Store<'a>,
+}
+
+impl Lookup<'_> {
+    /// The shard of `key` in a group, and the broker that acts as its leader.
+    pub(crate) async fn locate<T>(
+        self,
+        cluster: &ClusterName,
+        group: &str,
+        key: &[u8],
+        view: impl FnOnce(ShardId, &Shard, Option<&Node>) -> T,
+    ) -> Result<Versioned<T>> {
+        let read = |state: &State, cluster| {
+            let group = find_group(state, cluster, group)?.id;
+            let count = u32::try_from(state.shards(group).len()).unwrap_or(u32::MAX);
+            let number = shard_of(key, count).unwrap_or_default();
+            let id = ShardId { group, number };
+            let shard = state
+                .shard(id)
+                .ok_or_else(|| missing(format_args!("shard {id}")))?;
+            let leader = shard.acting_leader().map(|leader| leader.node);
+            Ok(view(
+                id,
+                shard,
+                leader.and_then(|node| state.node(NodeKey { cluster, node })),
+            ))
+        };
+        self.store.read_cluster(cluster, read).await
+    }
+
+    /// The owners of each key, and the brokers among them.
+    pub(crate) async fn owners(
+        self,
+        cluster: &ClusterName,
+        query: &OwnerQuery,
+    ) -> Result<Versioned<(Vec<KeyOwners>, BTreeMap<NodeId, Node>)>> {
+        check(query)?;
+        let read = |state: &State, cluster| Ok((cluster, state.owners(cluster)));
+        let ((cluster, candidates), revision) = self.store.read_cluster(cluster, read).await?;
+        let owners = match query.partitions {
+            0 => key_owners(&candidates, query).await,
+            _ => partition_owners(&candidates, query).await,
+        };
+        let named: BTreeSet<_> = owners.iter().flat_map(|key| key.brokers.clone()).collect();
+        let brokers = self.store.local().read(|state| {
+            let broker = |node| Some((node, state.node(NodeKey { cluster, node })?.clone()));
+            named.into_iter().filter_map(broker).collect()
+        });
+        Ok(((owners, brokers), revision))
+    }
+}
+
+fn check(query: &OwnerQuery) -> Result<()> {
+    let is_long = |key: &Bytes| key.len() > KEY_BYTES_MAX;
+    let reason = if !(1..=KEYS_MAX).contains(&query.keys.len()) {
+        "a request must have 1 to 100 keys"
+    } else if query.keys.iter().any(is_long) {
+        "a key has at most 4096 bytes"
+    } else if query.owners > OWNERS_MAX {
+        "a key has at most 16 owners"
+    } else if query.partitions > PARTS_MAX {
+        "there are at most 4096 partitions"
+    } else if query.partitions > 0 && query.owners > 1 {
+        "a partition has one owner"
+    } else {
+        return Ok(());
+    };
+    Err(ServiceError::Invalid(reason))
+}
+
+async fn key_owners(candidates: &[Owner], query: &OwnerQuery) -> Vec<KeyOwners> {
+    let count = usize::try_from(query.owners.max(1)).unwrap_or(usize::MAX);
+    let mut owners = Vec::with_capacity(query.keys.len());
+    for key in &query.keys {
+        let best = owners_of(key, candidates, count).into_iter();
+        owners.push(KeyOwners {
+            brokers: best.map(|at| NodeId(candidates[at].id)).collect(),
+            partition: 0,
+        });
+        // Lets other tasks run, and cancels the work if the client is gone.
+        tokio::task::yield_now().await;
+    }
+    owners
+}
+
+/// A partition's owner depends only on the partitions before it, so later ones are not computed.
+async fn partition_owners(candidates: &[Owner], query: &OwnerQuery) -> Vec<KeyOwners> {
+    let partition = |key: &Bytes| shard_of(key, query.partitions).unwrap_or_default();
+    let wanted: Vec<u32> = query.keys.iter().map(partition).collect();
+    let needed = wanted.iter().max().map_or(0, |last| *last as usize + 1);
+    let mut parts = Parts::new(query.partitions, candidates).take(needed);
+    let mut assigned = Vec::with_capacity(needed);
+    loop {
+        let before = assigned.len();
+        assigned.extend(parts.by_ref().take(PARTITIONS_PER_YIELD));
+        if assigned.len() == before {
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    let owners = wanted.into_iter().map(|partition| {
+        let owner = assigned.get(partition as usize);
+        KeyOwners {
+            brokers: owner
+                .into_iter()
+                .map(|at| NodeId(candidates[*at].id))
+                .collect(),
+            partition,
+        }
+    });
+    owners.collect()
+}

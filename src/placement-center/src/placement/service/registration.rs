@@ -1,0 +1,151 @@
+//! A broker's registration: its beginning, its identity, and its orderly end.
+
+use super::Result;
+use super::clusters::Clusters;
+use super::leader::Leader;
+use super::names::{ClusterName, SessionName, is_in_cluster};
+use super::store::{Dependents, Store};
+use crate::error::ServiceError;
+use scheduler::entity::{ClusterId, IdentityClaim, Liveness, NodeEpoch, NodeId, NodeKey};
+use scheduler::{Command, Rejection, Session, State};
+use std::time::Duration;
+
+/// How long a shutdown request waits for the other brokers to apply the handover. The broker retries after that.
+const PROPAGATION_WAIT: Duration = Duration::from_secs(2);
+/// How often their progress is polled.
+const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(crate) struct Registered {
+    pub(crate) epoch: NodeEpoch,
+    pub(crate) liveness: Liveness,
+    /// Empty until every member supports identities.
+    pub(crate) cluster_uuid: String,
+}
+
+pub(crate) struct Shutdown {
+    pub(crate) may_stop: bool,
+    pub(crate) dependents: Dependents,
+    /// The shards with a replica on the broker that have no leader.
+    pub(crate) offline_shards: usize,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Registration<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+    pub(super) clusters: Clusters<'a>,
+}
+
+impl Registration<'_> {
+    /// Registers the broker that `describe` describes, and creates its cluster if necessary. `claim` is what it knows of
+    /// its data directory and login.
+    pub(crate) async fn register(
+        self,
+        (kind, name): (String, String),
+        node: NodeId,
+        claim: Option<IdentityClaim>,
+        describe: impl FnOnce(NodeKey) -> scheduler::Registration,
+    ) -> Result<Registered> {
+        let full_name = ClusterName::full(kind.clone(), name.clone())?;
+        let found = match &claim {
+            Some(_) => self.store.cluster(&full_name).await,
+            None => self.store.known_cluster(&full_name).await,
+        };
+        let found = match found {
+            Err(ServiceError::NotFound(_)) => None,
+            found => Some(found?),
+        };
+        // A broker whose data belongs elsewhere is refused before its registration can create a cluster.
+        if let Some(claim) = &claim {
+            if let Some(cluster) = found.filter(|_| !claim.cluster_uuid.is_empty()) {
+                // So that a rejection can name the UUID to adopt.
+                self.clusters.ensure_uuid(cluster).await?;
+            }
+            (self.store.local()).read(|state| state.check_claim(&kind, &name, node, claim))?;
+        }
+        let cluster: ClusterId = match found {
+            Some(cluster) => cluster,
+            None => match self
+                .store
+                .propose(Command::CreateCluster { name, kind })
+                .await
+            {
+                // Another broker created it first.
+                Err(ServiceError::Placement(Rejection::NameTaken(_))) => {
+                    self.store.cluster(&full_name).await?
+                }
+                created => created?.0,
+            },
+        };
+        let cluster_uuid = if found.is_none() || claim.is_some() {
+            self.clusters.ensure_uuid(cluster).await?
+        } else {
+            (self.store.local()).read(|state| state.cluster_uuid(cluster).to_owned())
+        };
+        let registration = describe(NodeKey { cluster, node });
+        let command = match claim.filter(|_| !cluster_uuid.is_empty()) {
+            Some(claim) => Command::RegisterIdentified(claim.into(), registration),
+            None => Command::RegisterNode(registration),
+        };
+        let ((epoch, liveness), _) = self.store.propose(command).await?;
+        Ok(Registered {
+            epoch,
+            liveness,
+            cluster_uuid,
+        })
+    }
+
+    pub(crate) async fn request_shutdown(self, session: &SessionName) -> Result<Shutdown> {
+        let session = self.store.session(session).await?;
+        let requesting = self
+            .store
+            .propose::<Dependents>(Command::RequestShutdown(session));
+        let (dependents, revision) = requesting.await?;
+        let is_free = dependents.leaders == 0 && dependents.in_sync == 0;
+        // The command is applied. If the others' progress cannot be read now, the broker retries.
+        let may_stop =
+            is_free && (self.others_have_applied(session, revision).await).unwrap_or(false);
+        let NodeKey { cluster, node } = session.node;
+        let offline = |state: &State| {
+            let own = state
+                .leaderless()
+                .filter(|id| is_in_cluster(state, *id, cluster));
+            own.filter_map(|id| state.shard(id)?.slot(node)).count()
+        };
+        Ok(Shutdown {
+            may_stop,
+            dependents,
+            offline_shards: self.store.read_at(revision, offline).await?,
+        })
+    }
+
+    /// Whether all other serving brokers have applied `revision`. Waits briefly for them.
+    async fn others_have_applied(self, session: Session, revision: u64) -> Result<bool> {
+        let NodeKey { cluster, node } = session.node;
+        let wait_deadline = self.store.deadline.no_later_than(PROPAGATION_WAIT);
+        loop {
+            let contacts = self.leader.contacts(cluster).await?;
+            let expired = self.leader.expired_leases(cluster).await?;
+            let all_applied = self.store.local().read(|state| {
+                let mut others = state.nodes(cluster).filter(|broker| {
+                    broker.id != node
+                        && broker.liveness == Liveness::Serving
+                        && !expired.is_expired(broker)
+                });
+                others.all(|broker| {
+                    (contacts.of(broker))
+                        .is_some_and(|last| last.heartbeat.applied_revision >= revision)
+                })
+            });
+            let pause = tokio::time::sleep(PROPAGATION_POLL_INTERVAL);
+            if all_applied
+                || wait_deadline
+                    .within(&self.store.raft.abort, pause)
+                    .await
+                    .is_err()
+            {
+                return Ok(all_applied);
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Problems that a single shard can have.
+
+use scheduler::entity::{GroupId, Shard, ShardId};
+use scheduler::{Availability, DownNodes, Spread};
+
+/// A way in which a shard violates its group's policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShardProblem {
+    /// See [`Availability::Unavailable`].
+    Unavailable,
+    /// Fewer replicas are in sync than the policy requires.
+    UnderReplicated,
+    /// More replicas than necessary share a rack, zone or host.
+    Crowded,
+    /// See [`Availability::UnderMinIsr`].
+    UnderMinIsr,
+    /// See [`Availability::Stalled`].
+    Stalled,
+    /// It differs from its policy in the replicated state, which knows nothing of leases.
+    Unhealthy,
+}
+
+/// Checks shards for problems. Caches per group, so shards should be checked in group order.
+pub(super) struct ProblemChecker<'a> {
+    state: &'a scheduler::State,
+    down: &'a DownNodes,
+    group: Option<(GroupId, Spread<'a>)>,
+}
+
+impl<'a> ProblemChecker<'a> {
+    pub(super) fn new(state: &'a scheduler::State, down: &'a DownNodes) -> ProblemChecker<'a> {
+        ProblemChecker {
+            state,
+            down,
+            group: None,
+        }
+    }
+
+    pub(super) fn has(&mut self, id: ShardId, shard: &Shard, problem: ShardProblem) -> bool {
+        let Some(group) = self.state.group(id.group) else {
+            return false;
+        };
+        let is = |wanted| self.down.availability(shard, &group.policy) == wanted;
+        match problem {
+            ShardProblem::Unhealthy => self.state.is_unhealthy(id),
+            ShardProblem::Unavailable => is(Availability::Unavailable),
+            ShardProblem::UnderMinIsr => is(Availability::UnderMinIsr),
+            ShardProblem::Stalled => is(Availability::Stalled),
+            ShardProblem::UnderReplicated => self.down.is_under_replicated(shard, &group.policy),
+            ShardProblem::Crowded => {
+                let known = self.group.take().filter(|(known, _)| *known == id.group);
+                let (_, spread) = self
+                    .group
+                    .insert(known.unwrap_or_else(|| (id.group, Spread::of(self.state, group))));
+                spread.is_crowded(shard)
+            }
+        }
+    }
+}

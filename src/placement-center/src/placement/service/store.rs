@@ -1,0 +1,163 @@
+//! Access to the placement state. Commands go through the leader like other writes; reads use this member's state.
+
+use super::names::{ClusterName, SessionName, ShardName};
+use super::{Result, Versioned};
+use crate::audit::audit_change;
+use crate::error::{Outcome, ServiceError};
+use crate::members::service::MembersService;
+use crate::raft::reply::{FromReply, replies, typed};
+use crate::raft::{Deadline, Interrupted, Raft};
+use scheduler::entity::*;
+use scheduler::{Command, Reply, Session, State};
+use state::machine;
+use state::placement::{IDENTITY_FEATURE, PlacementReader, PlacementReply, SCHEDULING_FEATURE};
+
+/// The shards that still depend on a broker that shuts down.
+pub(crate) struct Dependents {
+    pub(crate) leaders: u32,
+    pub(crate) in_sync: u32,
+}
+
+replies! { Reply:
+    () { _ => () }
+    ClusterId { Reply::Cluster(id) => id }
+    GroupId { Reply::Group(id) => id }
+    OperatorId { Reply::Operator(id) => id }
+    PlanId { Reply::Plan(id) => id }
+    (NodeEpoch, Liveness) { Reply::Registered { epoch, liveness } => (epoch, liveness) }
+    Dependents { Reply::Shutdown { leaders, in_sync } => Dependents { leaders, in_sync } }
+    u64 { Reply::Shard { shard_epoch, .. } => shard_epoch }
+}
+
+/// One request's access to the state.
+#[derive(Clone, Copy)]
+pub(crate) struct Store<'a> {
+    pub(crate) raft: &'a Raft,
+    pub(super) members: &'a MembersService,
+    pub(crate) deadline: Deadline,
+}
+
+impl<'a> Store<'a> {
+    /// The state as of the latest entry that this member has applied.
+    pub(super) fn local(self) -> &'a PlacementReader {
+        &self.raft.published.placement
+    }
+
+    /// Reads linearizably. See [`PlacementReader::read`] for the restrictions on `read`.
+    pub(super) async fn read<T>(
+        self,
+        read: impl FnOnce(&State) -> Result<T>,
+    ) -> Result<Versioned<T>> {
+        self.raft.read_barrier(self.deadline).await?;
+        (self.local()).read(|state| Ok((read(state)?, state.revision())))
+    }
+
+    /// Like [`Store::read`], for one cluster.
+    pub(super) async fn read_cluster<T>(
+        self,
+        cluster: &ClusterName,
+        read: impl FnOnce(&State, ClusterId) -> Result<T>,
+    ) -> Result<Versioned<T>> {
+        self.read(|state| read(state, cluster.find(state)?.id))
+            .await
+    }
+
+    /// Looks up a cluster linearizably.
+    pub(crate) async fn cluster(self, name: &ClusterName) -> Result<ClusterId> {
+        Ok(self.read_cluster(name, |_, id| Ok(id)).await?.0)
+    }
+
+    /// Like [`Store::cluster`], for the frequent requests of programs. Ids are never reused, so a read barrier is needed
+    /// only if this member does not know the full name.
+    pub(crate) async fn known_cluster(self, name: &ClusterName) -> Result<ClusterId> {
+        let known = self.local().read(|state| Some(name.find(state).ok()?.id));
+        match (name, known) {
+            (ClusterName::Full { .. }, Some(id)) => Ok(id),
+            _ => self.cluster(name).await,
+        }
+    }
+
+    pub(crate) async fn session(self, name: &SessionName) -> Result<Session> {
+        let (cluster, node) = (self.known_cluster(&name.cluster).await?, name.broker);
+        Ok(Session {
+            node: NodeKey { cluster, node },
+            epoch: name.epoch,
+        })
+    }
+
+    pub(super) async fn shard(self, name: &ShardName) -> Result<ShardId> {
+        Ok(self.read(|state| Ok(name.find(state)?.0)).await?.0)
+    }
+
+    /// Proposes a command whose reply is a `T`. On return it is committed, but this member may not have applied it yet.
+    ///
+    /// # Errors
+    /// [`ServiceError::Placement`] if the command is rejected, which changes nothing; otherwise as for [`Raft::write`].
+    pub(super) async fn propose<T: FromReply<Reply>>(
+        self,
+        command: Command,
+    ) -> Result<Versioned<T>> {
+        let encoded = machine::encode_placement(&command);
+        let PlacementReply { reply, revision } = self.raft.propose(encoded, self.deadline).await?;
+        match reply {
+            Reply::Refused(rejection) => Err(rejection.into()),
+            reply => Ok((typed(reply)?, revision)),
+        }
+    }
+
+    /// Proposes a command, and returns only its revision.
+    pub(super) async fn change(self, command: Command) -> Result<u64> {
+        Ok(self.propose::<()>(command).await?.1)
+    }
+
+    /// Proposes an administrator's command for a cluster, and audits it as `what`. Returns the revision.
+    pub(super) async fn administer(
+        self,
+        what: String,
+        cluster: &ClusterName,
+        command: impl FnOnce(&State, ClusterId) -> Result<Command>,
+    ) -> Result<u64> {
+        let changing = async {
+            self.change(self.read_cluster(cluster, command).await?.0)
+                .await
+        };
+        audit_change(&what, changing).await
+    }
+
+    /// Runs `read` once this member has applied a committed `revision`.
+    pub(super) async fn read_at<T>(
+        self,
+        revision: u64,
+        read: impl FnOnce(&State) -> T,
+    ) -> Result<T> {
+        self.until_applied(self.local().reached(revision)).await?;
+        Ok(self.local().read(read))
+    }
+
+    /// Waits for the effect of a committed command.
+    pub(crate) async fn until_applied(self, applied: impl Future<Output = ()>) -> Result<()> {
+        let waited = self.deadline.within(&self.raft.abort, applied).await;
+        waited.map_err(|interrupted| match interrupted {
+            Interrupted::TimedOut => ServiceError::TimedOut(Outcome::Unknown),
+            Interrupted::Stopping => ServiceError::Stopping(Outcome::Unknown),
+        })
+    }
+
+    /// Checks that every member can apply the commands of [`IDENTITY_FEATURE`].
+    pub(super) async fn require_identities(self) -> Result<()> {
+        self.require(IDENTITY_FEATURE, State::has_identities).await
+    }
+
+    /// Checks that every member can apply the commands of [`SCHEDULING_FEATURE`].
+    pub(super) async fn require_scheduling(self) -> Result<()> {
+        self.require(SCHEDULING_FEATURE, State::has_scheduling_records)
+            .await
+    }
+
+    async fn require(self, feature: &'static str, is_in_use: fn(&State) -> bool) -> Result<()> {
+        if self.local().read(is_in_use) {
+            return Ok(());
+        }
+        self.members.require_feature(feature, self.deadline).await
+    }
+}

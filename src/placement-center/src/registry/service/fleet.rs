@@ -1,0 +1,118 @@
+//! What concerns all brokers of a cluster: counters, broadcasts and rolling restarts.
+
+use super::{Registry, or_default};
+use crate::audit::wording;
+use crate::placement::service::names::{ClusterName, SessionName, broker_id};
+use crate::placement::service::{Result, Versioned};
+use registry::Command;
+use registry::entity::{Ack, Millis};
+
+/// Default time for brokers to acknowledge a broadcast.
+const BROADCAST_MS: Millis = 30_000;
+/// Default time limit for restarting one broker.
+const RESTART_MS: Millis = 600_000;
+
+pub(crate) struct Fleet<'a> {
+    pub(super) registry: Registry<'a>,
+}
+
+impl Fleet<'_> {
+    /// Adds to a counter, if it has the `expected` value. Returns the new value.
+    pub(crate) async fn add(
+        self,
+        cluster: &ClusterName,
+        name: String,
+        add: i64,
+        expected: Option<i64>,
+    ) -> Result<Versioned<i64>> {
+        let what = (self.registry.audits_all)
+            .then(|| format!("add {add} to counter {name:?} of {cluster}"));
+        let command = |cluster| Command::Add {
+            cluster,
+            name,
+            add,
+            expected,
+        };
+        self.registry.change(what, cluster, command).await
+    }
+
+    /// Starts a broadcast, and returns its id. A `timeout` of 0 selects the default.
+    pub(crate) async fn publish(
+        self,
+        cluster: &ClusterName,
+        (subject, payload): (String, String),
+        timeout: Millis,
+    ) -> Result<Versioned<u64>> {
+        // The payload may be secret, so it is not audited.
+        let what = format!("publish {subject:?} to {cluster}");
+        let timeout = or_default(timeout, BROADCAST_MS);
+        let command = |cluster| Command::Publish {
+            cluster,
+            subject,
+            payload,
+            timeout,
+        };
+        self.registry.change(Some(what), cluster, command).await
+    }
+
+    pub(crate) async fn acknowledge(
+        self,
+        session: &SessionName,
+        broadcast: u64,
+        ack: Ack,
+    ) -> Result<u64> {
+        let command = |cluster| Command::Acknowledge {
+            cluster,
+            node: session.broker,
+            epoch: session.epoch,
+            broadcast,
+            ack,
+        };
+        Ok((self
+            .registry
+            .change::<()>(None, &session.cluster, command)
+            .await?)
+            .1)
+    }
+
+    /// Starts a rolling restart of `brokers`, or of all if that is empty, and returns its id. A `timeout` of 0 selects
+    /// the default.
+    pub(crate) async fn start_restart(
+        self,
+        cluster: &ClusterName,
+        brokers: &[u32],
+        timeout: Millis,
+    ) -> Result<Versioned<u64>> {
+        let what = format!(
+            "restart {} of {cluster}, one after the other",
+            wording::nodes(brokers)
+        );
+        let nodes = (brokers.iter().copied().map(broker_id)).collect::<Result<_>>()?;
+        let timeout = or_default(timeout, RESTART_MS);
+        let command = |cluster| Command::StartRestart {
+            cluster,
+            nodes,
+            timeout,
+        };
+        self.registry.change(Some(what), cluster, command).await
+    }
+
+    pub(crate) async fn stop_restart(
+        self,
+        cluster: &ClusterName,
+        restart: u64,
+        reason: String,
+    ) -> Result<u64> {
+        let what = format!("stop restart {restart} of {cluster}");
+        let command = |cluster| Command::StopRestart {
+            cluster,
+            restart,
+            reason,
+        };
+        Ok((self
+            .registry
+            .change::<()>(Some(what), cluster, command)
+            .await?)
+            .1)
+    }
+}

@@ -1,0 +1,82 @@
+//! Snapshots of the placement state's broker records, so that heartbeats are handled without locking that state.
+
+use crate::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
+use crate::{Session, State};
+
+/// The replicated data about one broker that heartbeat handling needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BrokerInfo {
+    pub(super) epoch: NodeEpoch,
+    pub(super) liveness: Liveness,
+    pub(super) state: NodeState,
+    pub(super) since: Millis,
+    pub(super) stopping: bool,
+    pub(super) leaders: u32,
+    pub(super) config_version: u64,
+}
+
+/// The [`BrokerInfo`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
+#[derive(Clone, Debug)]
+pub struct BrokerSnapshot {
+    pub(super) revision: u64,
+    /// Sorted by key.
+    pub(super) brokers: Vec<(NodeKey, BrokerInfo)>,
+    /// See [`State::deposed_leaders`].
+    pub(super) deposed: Vec<(Session, u64)>,
+}
+
+impl BrokerSnapshot {
+    /// Takes a snapshot of all brokers.
+    pub fn take(state: &State) -> BrokerSnapshot {
+        let mut brokers = Vec::new();
+        for cluster in state.clusters() {
+            for node in state.nodes(cluster.id) {
+                let key = NodeKey {
+                    cluster: cluster.id,
+                    node: node.id,
+                };
+                brokers.push((key, BrokerInfo::of(state, key, node)));
+            }
+        }
+        BrokerSnapshot {
+            revision: state.revision(),
+            brokers,
+            deposed: state.deposed_leaders().collect(),
+        }
+    }
+}
+
+impl BrokerInfo {
+    pub(super) fn of(state: &State, key: NodeKey, node: &Node) -> BrokerInfo {
+        BrokerInfo {
+            epoch: node.epoch,
+            liveness: node.liveness,
+            state: node.state(),
+            since: node.since,
+            stopping: node.stopping,
+            leaders: state.node_load(key).leaders,
+            config_version: config_version(state, key),
+        }
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        matches!(self.liveness, Liveness::Serving | Liveness::Registered)
+    }
+
+    /// Whether the broker counts toward `fence_percent`, because fencing it would take leaders from shards.
+    pub(super) fn counts_toward_limit(&self) -> bool {
+        self.liveness == Liveness::Serving && !self.stopping
+    }
+}
+
+/// Newest configuration version of a broker: the greater of its own and its cluster's.
+pub fn config_version(state: &State, key: NodeKey) -> u64 {
+    let version = |node| {
+        let scope = ConfigScope {
+            cluster: key.cluster,
+            node,
+        };
+        state.config(scope).map_or(0, |config| config.version)
+    };
+    version(None).max(version(Some(key.node)))
+}

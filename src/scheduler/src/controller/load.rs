@@ -1,0 +1,126 @@
+//! Collects the brokers' load reports, and samples them for the [`Balancer`].
+
+use super::{Core, Host, NotLeader};
+use crate::entity::*;
+use crate::load::{Balancer, Disks, Layout, Report, Reports, Snapshot, Summary};
+use crate::{Command, Missing, NewPlan, Rejection, Session};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(super) struct ClusterReports {
+    reports: Reports,
+    /// Has a lock of its own, because sampling and planning are slow.
+    balancer: Arc<Mutex<Balancer>>,
+    latest: Option<Arc<Sample>>,
+}
+
+/// The result of sampling a cluster.
+pub struct Sample {
+    /// The layout with the smoothed load.
+    pub snapshot: Snapshot,
+    /// The same for people.
+    pub summary: Summary,
+    disks: Arc<Disks>,
+}
+
+impl<H: Host> Core<H> {
+    /// Records a broker's report. Returns whether it was recorded; a partial one may need a full one first.
+    pub fn record_report(
+        &self,
+        Session { node: key, epoch }: Session,
+        report: Report,
+    ) -> Result<Result<bool, Rejection>, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let (known, settings) = self.host.read(|state| {
+            let known = state.node(key).map(|broker| broker.epoch);
+            (known, state.load_settings(key.cluster))
+        });
+        let (node, interval) = (key.node, settings.report_interval_ms);
+        Ok(match known {
+            None => Err(Rejection::Unknown(Missing::Node(node))),
+            Some(current) if current != epoch => Err(Rejection::StaleNodeEpoch { node, current }),
+            Some(_) => {
+                let mut loads = self.loads.lock();
+                let reports = &mut loads.entry(key.cluster).or_default().reports;
+                reports.record(node, epoch, report, interval, self.host.now_ms())
+            }
+        })
+    }
+
+    /// How often each cluster with load reports is to be sampled. Forgets the reports of deleted clusters.
+    pub fn sample_intervals(&self) -> BTreeMap<ClusterId, Millis> {
+        let intervals: BTreeMap<_, _> = self.host.read(|state| {
+            let interval = |id| Some((id, state.cluster_load(id)?.settings.report_interval_ms));
+            (state.clusters().filter_map(|cluster| interval(cluster.id))).collect()
+        });
+        (self.loads.lock()).retain(|cluster, _| intervals.contains_key(cluster));
+        intervals
+    }
+
+    /// Takes one sample of a cluster, and returns the commands to propose. Takes up to a second for 100,000 shards.
+    pub fn sample(&self, cluster: ClusterId) -> Option<Vec<Command>> {
+        let (layout, reports, shared) = self.planning_inputs(cluster)?;
+        let mut balancer = shared.lock();
+        let snapshot = balancer.sample(layout, &reports, self.host.now_ms());
+        let sample = Arc::new(Sample {
+            summary: snapshot.summary(),
+            disks: Arc::new(snapshot.disks()),
+            snapshot,
+        });
+        // The term may have changed meanwhile, and with it the balancer.
+        let mut loads = self.loads.lock();
+        let known = loads.get_mut(&cluster);
+        let known = known.filter(|known| Arc::ptr_eq(&known.balancer, &shared))?;
+        let previous = known.latest.replace(Arc::clone(&sample));
+        drop((loads, previous));
+        Some(balancer.decide(&sample.snapshot))
+    }
+
+    /// The last sample of a cluster; `None` if there is none, or this member is not the leader.
+    pub fn last_sample(&self, cluster: ClusterId) -> Option<Arc<Sample>> {
+        self.loads.lock().get(&cluster)?.latest.clone()
+    }
+
+    /// The current layout of a cluster with the load as of the last sample. May wait for a sample in progress.
+    pub fn snapshot(&self, cluster: ClusterId) -> Option<Snapshot> {
+        let (layout, reports, balancer) = self.planning_inputs(cluster)?;
+        let now = self.host.now_ms();
+        Some(balancer.lock().snapshot(layout, &reports, now))
+    }
+
+    /// The disk space and replica sizes of each cluster that has been sampled.
+    pub(super) fn disks(&self) -> BTreeMap<ClusterId, Arc<Disks>> {
+        let loads = self.loads.lock();
+        let sampled = loads
+            .iter()
+            .filter_map(|(id, cluster)| Some((*id, Arc::clone(&cluster.latest.as_ref()?.disks))));
+        sampled.collect()
+    }
+
+    /// See [`Disks::within_watermarks`]. Without a sample, every move is kept.
+    pub fn within_watermarks(&self, plan: NewPlan) -> Option<NewPlan> {
+        match self.last_sample(plan.cluster) {
+            Some(sample) => (self.host).read(|state| sample.disks.within_watermarks(state, plan)),
+            None => Some(plan),
+        }
+    }
+
+    /// The current layout and reports of a cluster, and its balancer.
+    fn planning_inputs(
+        &self,
+        cluster: ClusterId,
+    ) -> Option<(Layout, Reports, Arc<Mutex<Balancer>>)> {
+        self.term()?;
+        let now = self.host.log_time_ms();
+        let (layout, brokers) = self.host.read(|state| {
+            let brokers: Vec<NodeId> = state.nodes(cluster).map(|broker| broker.id).collect();
+            Some((Layout::of(state, cluster, now)?, brokers))
+        })?;
+        let mut loads = self.loads.lock();
+        let known = loads.entry(cluster).or_default();
+        (known.reports).retain(|broker| brokers.binary_search(&broker).is_ok());
+        Some((layout, known.reports.clone(), Arc::clone(&known.balancer)))
+    }
+}

@@ -1,0 +1,131 @@
+//! Log ends that brokers report for leaderless shards, held in memory on the Raft leader as input for unclean
+//! elections. Brokers repeat their reports while a shard is leaderless, so a new Raft leader receives them again.
+//!
+//! A log does not grow without a leader, so a report stays valid until the leader epoch changes.
+
+use crate::entity::ShardId;
+use crate::{LogReport, Recovery, Session, State};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Minimum time between two scans of the reports, in milliseconds.
+const SCAN_INTERVAL_MS: u64 = 1_000;
+/// Most recoveries per scan: each takes a command and delays other commands.
+const DECISIONS_MAX: usize = 256;
+/// How long a shard waits after a restore for brokers that received its replicas after the backup.
+const CLAIM_WAIT_MS: u64 = 5_000;
+
+/// The end of a replica's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The shard.
+    pub shard: ShardId,
+    /// Leader epoch in which the shard is leaderless.
+    pub leader_epoch: u64,
+    /// Leader epoch of the last record.
+    pub last_epoch: u64,
+    /// Offset after the last record.
+    pub end: u64,
+}
+
+/// The reports received, by shard.
+#[derive(Debug, Default)]
+pub struct LogEnds {
+    shards: BTreeMap<ShardId, ShardReports>,
+    last_scan: u64,
+}
+
+#[derive(Debug, Default)]
+struct ShardReports {
+    /// When the first report arrived.
+    since: u64,
+    leader_epoch: u64,
+    reports: Vec<LogReport>,
+}
+
+impl LogEnds {
+    /// Records a broker's reports, ignoring those that do not match the placement state. At most one report is kept per
+    /// replica of a leaderless shard.
+    pub fn record(&mut self, state: &State, session: Session, logs: &[LogEnd], now: u64) {
+        let Session { node, epoch } = session;
+        if state.node(node).is_none_or(|known| known.epoch != epoch) {
+            return;
+        }
+        for log in logs {
+            if !is_leaderless_in_epoch(state, log.shard, log.leader_epoch)
+                || !has_replica(state, session, log.shard)
+            {
+                continue;
+            }
+            let reported = self.shards.entry(log.shard).or_default();
+            if reported.leader_epoch != log.leader_epoch {
+                *reported = ShardReports {
+                    since: now,
+                    leader_epoch: log.leader_epoch,
+                    reports: Vec::new(),
+                };
+            }
+            reported.reports.retain(|report| report.node != node.node);
+            reported.reports.push(LogReport {
+                node: node.node,
+                node_epoch: epoch,
+                last_epoch: log.last_epoch,
+                end: log.end,
+            });
+        }
+    }
+
+    /// The reports of a leaderless shard's replicas that could lead now.
+    pub fn of(&self, state: &State, shard: ShardId) -> Vec<LogReport> {
+        let reported = self.shards.get(&shard);
+        let reported =
+            reported.filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
+        reported.map_or(Vec::new(), |reported| {
+            state.valid_reports(shard, &reported.reports)
+        })
+    }
+
+    /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has
+    /// reported, or `wait` milliseconds have passed since the first report.
+    pub fn decide(&mut self, state: &State, now: u64, wait: u64) -> Vec<Recovery> {
+        if self.shards.is_empty() || now < self.last_scan + SCAN_INTERVAL_MS {
+            return Vec::new();
+        }
+        self.last_scan = now;
+        self.shards
+            .retain(|shard, reported| is_leaderless_in_epoch(state, *shard, reported.leader_epoch));
+        let due = self.shards.iter().filter_map(|(shard, reported)| {
+            let elapsed = now.saturating_sub(reported.since);
+            let waited = elapsed >= wait;
+            // Empty logs may mean that all replicas have moved, so they get the whole wait.
+            let has_records = reported.reports.iter().any(|report| report.end > 0);
+            let is_settled = waited || has_records && elapsed >= CLAIM_WAIT_MS;
+            if !is_settled && state.shard(*shard)?.is_unverified() {
+                return None;
+            }
+            state.recovery(*shard, &reported.reports, waited)
+        });
+        let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();
+        if due.len() == DECISIONS_MAX {
+            // There may be more, so do not delay the next scan.
+            self.last_scan = 0;
+        }
+        due
+    }
+}
+
+fn is_leaderless_in_epoch(state: &State, shard: ShardId, leader_epoch: u64) -> bool {
+    let known = state.shard(shard);
+    known.is_some_and(|known| known.leader.is_none() && known.leader_epoch == leader_epoch)
+}
+
+fn has_replica(state: &State, session: Session, shard: ShardId) -> bool {
+    let group = state.group(shard.group);
+    group.is_some_and(|group| group.cluster == session.node.cluster)
+        && state
+            .shard(shard)
+            .is_some_and(|known| known.slot(session.node.node).is_some())
+}
+
+#[cfg(test)]
+mod tests;

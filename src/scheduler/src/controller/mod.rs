@@ -1,0 +1,248 @@
+//! The decisions of the placement controller on the Raft leader, without I/O. Heartbeats, reports, time and the applied
+//! state go in, and commands come out. The server drives it with tasks and proposals, and so can a simulation.
+//!
+//! Every pass starts from the current state, so a new leader continues where the old one stopped. The parts have
+//! separate locks, so that a heartbeat waits neither for a pass nor for a plan.
+
+pub mod liveness;
+mod load;
+mod log_ends;
+
+pub use load::Sample;
+pub use log_ends::LogEnd;
+
+use crate::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
+use crate::{Command, LoadFingerprint, LogReport, Observations, PlannerInput, Session, State};
+use liveness::{
+    BrokerSnapshot, ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig,
+    LivenessReport, Sessions,
+};
+use log_ends::LogEnds;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The state and the clocks of the member on which the controller runs.
+pub trait Host {
+    /// Runs `read` on the applied state. No command is applied meanwhile.
+    fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T;
+    /// Monotonic time, in milliseconds.
+    fn now_ms(&self) -> u64;
+    /// The time that a command would get in the log.
+    fn log_time_ms(&self) -> Millis;
+    /// The brokers of which a new process was refused since the last call.
+    fn take_restarted(&self) -> BTreeSet<NodeKey>;
+}
+
+/// This member is not the Raft leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NotLeader;
+
+/// The result of [`Core::record_heartbeats`].
+#[derive(Debug)]
+pub struct Renewal {
+    /// The term in which the leases were granted.
+    pub term: u64,
+    /// One per heartbeat; `None` for an unknown broker or epoch.
+    pub acks: Vec<Option<HeartbeatAck>>,
+    /// A deposed shard leader has stepped down, so a pass would start its successor.
+    pub completes_handover: bool,
+}
+
+/// The result of [`Core::pass`].
+#[derive(Debug)]
+pub struct Pass {
+    /// Commands to propose, in order.
+    pub commands: Vec<Command>,
+    /// Brokers to probe, each with its addresses. [`Core::probed`] takes the results.
+    pub suspects: Vec<(Session, Vec<String>)>,
+    /// See [`LivenessReport::frozen`].
+    pub frozen: BTreeMap<ClusterId, usize>,
+}
+
+/// What the Raft leader knows about the brokers of all clusters. None of it outlives its term.
+pub struct Core<H> {
+    /// The member.
+    pub host: H,
+    sessions: Mutex<Sessions>,
+    log_ends: Mutex<LogEnds>,
+    loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
+    /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
+    fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
+    /// How long an unclean election waits for missing log ends.
+    unclean_wait_ms: u64,
+}
+
+impl<H: Host> Core<H> {
+    /// Creates a controller that is inactive until it is promoted.
+    pub fn new(host: H, liveness: LivenessConfig, unclean_wait_ms: u64) -> Core<H> {
+        Core {
+            host,
+            sessions: Mutex::new(Sessions::new(liveness)),
+            log_ends: Mutex::default(),
+            loads: Mutex::default(),
+            fingerprints: Mutex::default(),
+            unclean_wait_ms,
+        }
+    }
+
+    /// The term in which this member leads.
+    pub fn term(&self) -> Option<u64> {
+        self.sessions.lock().term()
+    }
+
+    /// Like [`Core::term`], but `None` while there are no brokers.
+    pub fn tracking_term(&self) -> Option<u64> {
+        let sessions = self.sessions.lock();
+        sessions.term().filter(|_| !sessions.is_empty())
+    }
+
+    /// Starts tracking the brokers. The entries of earlier terms must be applied.
+    pub fn promote(&self, term: u64) {
+        self.demote();
+        // Registrations rejected before this term say nothing about the processes that run now.
+        self.host.take_restarted();
+        self.host.read(|state| {
+            let mut sessions = self.sessions.lock();
+            sessions.promote(term, state, self.host.now_ms(), self.host.log_time_ms());
+        });
+    }
+
+    /// Forgets everything, after this member has lost the leadership.
+    pub fn demote(&self) {
+        self.sessions.lock().demote();
+        *self.log_ends.lock() = LogEnds::default();
+        self.loads.lock().clear();
+        self.fingerprints.lock().clear();
+    }
+
+    /// See [`Sessions::tick`].
+    pub fn tick(&self) {
+        self.sessions.lock().tick(self.host.now_ms());
+    }
+
+    fn leading(&self) -> Result<MutexGuard<'_, Sessions>, NotLeader> {
+        let sessions = self.sessions.lock();
+        sessions.term().map(|_| sessions).ok_or(NotLeader)
+    }
+
+    /// Renews the leases of the brokers that sent `heartbeats`. Known brokers need no access to the state.
+    pub fn record_heartbeats(&self, heartbeats: &[Heartbeat]) -> Result<Renewal, NotLeader> {
+        let mut sessions = self.sessions.lock();
+        let (term, now) = (sessions.term().ok_or(NotLeader)?, self.host.now_ms());
+        let completes_handover = (heartbeats.iter()).any(|beat| sessions.completes_handover(beat));
+        let record = |heartbeat: &Heartbeat| sessions.record_heartbeat(*heartbeat, now);
+        let mut acks: Vec<_> = heartbeats.iter().map(record).collect();
+        drop(sessions);
+        if acks.contains(&None) {
+            // The broker may have registered since the last pass.
+            self.host.read(|state| {
+                let mut sessions = self.sessions.lock();
+                let now = self.host.now_ms();
+                for (ack, heartbeat) in acks.iter_mut().zip(heartbeats) {
+                    if ack.is_none() && sessions.term() == Some(term) {
+                        sessions.update_broker(state, heartbeat.session.node, now);
+                        *ack = sessions.record_heartbeat(*heartbeat, now);
+                    }
+                }
+            });
+        }
+        Ok(Renewal {
+            term,
+            acks,
+            completes_handover,
+        })
+    }
+
+    /// See [`Sessions::probed`].
+    pub fn probed(&self, session: Session, accepts: bool) {
+        self.sessions.lock().probed(session, accepts);
+    }
+
+    /// See [`Sessions::contacts`].
+    pub fn contacts(&self, cluster: ClusterId) -> Result<Vec<LastHeartbeat>, NotLeader> {
+        Ok(self.leading()?.contacts(cluster, self.host.now_ms()))
+    }
+
+    /// See [`Sessions::expired_leases`].
+    pub fn expired_leases(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, NotLeader> {
+        Ok(self.leading()?.expired_leases(cluster, self.host.now_ms()))
+    }
+
+    /// Records the log ends that a broker reports for its replicas of leaderless shards.
+    pub fn record_log_ends(&self, session: Session, logs: &[LogEnd]) -> Result<(), NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let now = self.host.now_ms();
+        (self.host).read(|state| self.log_ends.lock().record(state, session, logs, now));
+        Ok(())
+    }
+
+    /// The log ends reported for a leaderless shard.
+    pub fn log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        Ok((self.host).read(|state| self.log_ends.lock().of(state, shard)))
+    }
+
+    /// Checks liveness and derives the pending commands. `None` if this member no longer leads in `term`.
+    pub fn pass(&self, term: u64) -> Option<Pass> {
+        let disks = self.disks();
+        self.host.read(|state| {
+            let report = self.check_liveness(term, state)?;
+            let observed = Observations {
+                expired: report.expired,
+                caught_up: report.caught_up,
+                stepped_down: report.stepped_down,
+                away: report.away,
+                disks,
+            };
+            let mut commands = crate::checkers(state, &observed, self.host.log_time_ms());
+            let (now, wait) = (self.host.now_ms(), self.unclean_wait_ms);
+            let unclean = self.log_ends.lock().decide(state, now, wait);
+            commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
+            let suspects = report.suspects.into_iter().map(|suspect| {
+                let broker = state.node(suspect.node);
+                let serving = broker.filter(|broker| broker.liveness == Liveness::Serving);
+                let addresses = serving.map(|broker| broker.addresses.clone());
+                (suspect, addresses.unwrap_or_default())
+            });
+            Some(Pass {
+                commands,
+                suspects: suspects.collect(),
+                frozen: report.frozen,
+            })
+        })
+    }
+
+    /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would
+    /// not be tracked as one that may still act as a shard leader.
+    fn check_liveness(&self, term: u64, state: &State) -> Option<LivenessReport> {
+        let is_current = self.sessions.lock().is_current(state);
+        let snapshot = (!is_current).then(|| BrokerSnapshot::take(state));
+        let mut sessions = self.sessions.lock();
+        if sessions.term() != Some(term) {
+            return None;
+        }
+        let now = self.host.now_ms();
+        if let Some(snapshot) = snapshot {
+            sessions.update(snapshot, now);
+        }
+        for key in self.host.take_restarted() {
+            sessions.restarted(key);
+        }
+        Some(sessions.check(now))
+    }
+
+    /// Plans for a cluster that is stable but whose counts are unbalanced. Takes seconds for a million shards.
+    pub fn rebalance(&self, cluster: ClusterId) -> Option<Command> {
+        let known = self.fingerprints.lock().get(&cluster).cloned();
+        let now = self.host.log_time_ms();
+        let (fingerprint, inputs) = self.host.read(|state| {
+            let fingerprint = state.stable_fingerprint(cluster, now)?;
+            let has_changed = known.as_ref() != Some(&fingerprint);
+            has_changed.then(|| (fingerprint, state.planner_inputs(cluster, now)))
+        })?;
+        let plan = |input: &PlannerInput| self.within_watermarks(input.rebalance()?);
+        let plan = inputs.iter().find_map(plan);
+        self.fingerprints.lock().insert(cluster, fingerprint);
+        plan.map(Command::Rebalance)
+    }
+}
