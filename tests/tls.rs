@@ -59,6 +59,17 @@ impl Certificates {
         Ok(())
     }
 
+    /// The configuration that puts the peer port of each member under TLS.
+    fn peer_ports(&self) -> String {
+        format!(
+            "[tls]\npeer_cert = {:?}\npeer_key = {:?}\npeer_ca = {:?}\npeer_crl = {:?}\n",
+            self.path("node-{id}-peer.crt"),
+            self.path("node-{id}-peer.key"),
+            self.path("peer-ca.crt"),
+            self.path("peer-ca.crl"),
+        )
+    }
+
     /// TLS configuration for a member's client ports.
     fn client_ports(&self) -> String {
         format!(
@@ -426,13 +437,7 @@ async fn peer_tls_supports_elections_replication_and_joins() -> Result<()> {
     for id in ["2", "3", "4"] {
         certificates.cert(&["issue", "member", id])?;
     }
-    let config = format!(
-        "[tls]\npeer_cert = {:?}\npeer_key = {:?}\npeer_ca = {:?}\npeer_crl = {:?}\n{SHORT_LOG}",
-        certificates.path("node-{id}-peer.crt"),
-        certificates.path("node-{id}-peer.key"),
-        certificates.path("peer-ca.crt"),
-        certificates.path("peer-ca.crl"),
-    );
+    let config = format!("{}{SHORT_LOG}", certificates.peer_ports());
     let mut cluster = Cluster::start(Plan {
         config,
         ..Plan::default()
@@ -470,4 +475,13 @@ async fn peer_tls_supports_elections_replication_and_joins() -> Result<()> {
         "an unauthenticated peer received {received:?}"
     );
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_tls_works_through_slow_tunnels() -> Result<()> {
+    let certificates = Certificates::new()?;
+    for id in ["2", "3"] {
+        certificates.cert(&["issue", "member", id])?;
+    }
+    crate::cluster::links::serves_through_slow_tunnels(certificates.peer_ports()).await
 }

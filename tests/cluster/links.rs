@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use harness::{Cluster, client, wait};
 
@@ -28,26 +28,36 @@ async fn put_through(cluster: &Cluster, id: u64) -> Result<()> {
     Ok(result.map(drop)?)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn links_form_through_a_slow_tunnel() -> Result<()> {
-    let mut cluster = Cluster::three_with_network()?;
-    for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {
-        cluster
-            .network()?
-            .delay(from, to, Duration::from_millis(150));
-    }
-    for id in cluster.ids() {
-        cluster.respawn(id)?;
-    }
-    for id in cluster.ids() {
-        let is_linked = || links(&cluster, id) == ["grpc", "grpc"];
-        wait::until("two gRPC links", DEADLINE, || is_linked().then_some(()))?;
-    }
-    cluster.leader(DEADLINE)?;
-    for id in cluster.ids() {
-        put_through(&cluster, id).await?;
+/// Restarts a cluster behind ever slower tunnels. Each time its links form, and every member serves writes and reads.
+pub(crate) async fn serves_through_slow_tunnels(config: String) -> Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        with_network: true,
+        config,
+        ..Plan::default()
+    })?;
+    for round_trip_ms in [50, 120, 500] {
+        for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {
+            (cluster.network()?).delay(from, to, Duration::from_millis(round_trip_ms / 2));
+        }
+        for id in cluster.ids() {
+            cluster.respawn(id)?;
+        }
+        for id in cluster.ids() {
+            let is_linked = || (links(&cluster, id) == ["grpc", "grpc"]).then_some(());
+            wait::until(&format!("links at {round_trip_ms} ms"), DEADLINE, is_linked)?;
+        }
+        for id in cluster.ids() {
+            // A member is ready after its first linearizable read.
+            (cluster.ready(id)).with_context(|| format!("reads at {round_trip_ms} ms"))?;
+            put_through(&cluster, id).await?;
+        }
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_serve_through_slow_tunnels() -> Result<()> {
+    serves_through_slow_tunnels(String::new()).await
 }
 
 /// As after a pod's restart, while the others' resolvers still have its old address.

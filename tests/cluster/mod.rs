@@ -14,7 +14,7 @@ mod election;
 mod endpoints;
 mod growth;
 mod helpers;
-mod links;
+pub(crate) mod links;
 mod locks;
 mod membership;
 mod partition;

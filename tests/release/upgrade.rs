@@ -228,7 +228,8 @@ async fn mixed_cluster_forms_through_a_slow_tunnel() -> Result<()> {
     let mut cluster = Cluster::start(cluster::Plan {
         with_network: true,
         program: Some(old_server()?),
-        config: "[raft]\nelection_ms = 2500".to_owned(),
+        // The releases complete a read only within four heartbeats, and a follower's read takes two round trips.
+        config: "[raft]\nheartbeat_ms = 400\nelection_ms = 3000".to_owned(),
         ..cluster::Plan::default()
     })?;
     for id in [1, 2] {

@@ -3,7 +3,7 @@
 //! raft-rs silently drops a request that it cannot serve, matches acknowledgements by the request context, and releases
 //! all older requests together with an acknowledged one. Therefore:
 //! - a retry never reuses a context, or a late acknowledgement of the first attempt could confirm a deposed leader;
-//! - retries are bounded;
+//! - retries are bounded, and do not invalidate earlier attempts, whose responses may merely be slow;
 //! - a response is only valid under the term and leader of its request.
 
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ const RETRY_TICKS: u32 = 3;
 const ROUND_TICKS_MAX: u32 = 30;
 const CONTEXT_BYTES: usize = 24;
 
-/// One round and its newest request.
+/// One round and its requests under one term and leader.
 #[derive(Debug)]
 struct Round {
     round: ReadRound,
@@ -55,8 +55,10 @@ struct Round {
 
 #[derive(Debug)]
 struct Request {
-    counter: u64,
+    /// One per attempt.
+    counters: Vec<u64>,
     leader_term: LeaderTerm,
+    /// The age of the newest attempt.
     age_ticks: u32,
 }
 
@@ -96,7 +98,7 @@ impl Reads {
         self.rounds.is_empty()
     }
 
-    /// Rounds that need a request: they have none, or theirs was made under another term or leader.
+    /// Rounds that need a request: they have none, or theirs is overdue or was made under another term or leader.
     pub(crate) fn due(&mut self, leader_term: LeaderTerm) -> Vec<ReadRound> {
         let mut due = Vec::new();
         for round in self.rounds.values_mut() {
@@ -107,7 +109,7 @@ impl Reads {
             {
                 round.request = None;
             }
-            if round.request.is_none() {
+            if (round.request.as_ref()).is_none_or(|request| request.age_ticks > RETRY_TICKS) {
                 due.push(round.round);
             }
         }
@@ -131,8 +133,12 @@ impl Reads {
     /// Records that raft-rs accepted the round's request.
     pub(crate) fn requested(&mut self, round: ReadRound, counter: u64, leader_term: LeaderTerm) {
         if let Some(round) = self.rounds.get_mut(&round.0) {
+            let earlier = round.request.take();
+            let earlier = earlier.filter(|request| request.leader_term == leader_term);
+            let mut counters = earlier.map_or_else(Vec::new, |request| request.counters);
+            counters.push(counter);
             round.request = Some(Request {
-                counter,
+                counters,
                 leader_term,
                 age_ticks: 0,
             });
@@ -150,16 +156,15 @@ impl Reads {
             return self.rounds.pop_first().map(|(_, round)| round.round);
         }
         let counter = self.counter_of(context)?;
-        let round = self
-            .rounds
-            .values()
-            .find(|round| {
-                round
-                    .request
-                    .as_ref()
-                    .is_some_and(|r| r.counter == counter && r.leader_term == leader_term)
-            })?
-            .round;
+        let round =
+            self.rounds
+                .values()
+                .find(|round| {
+                    round.request.as_ref().is_some_and(|r| {
+                        r.counters.contains(&counter) && r.leader_term == leader_term
+                    })
+                })?
+                .round;
         self.rounds.remove(&round.0);
         Some(round)
     }
@@ -171,9 +176,6 @@ impl Reads {
             round.age_ticks += 1;
             if let Some(request) = &mut round.request {
                 request.age_ticks += 1;
-                if request.age_ticks > RETRY_TICKS {
-                    round.request = None;
-                }
             }
             let keep = round.age_ticks <= ROUND_TICKS_MAX;
             if !keep {
@@ -246,6 +248,19 @@ mod tests {
             "an answer to an abandoned request"
         );
         assert_eq!(reads.answered(&retry, later), Some(round));
+    }
+
+    #[test]
+    fn response_that_is_slower_than_the_retry_completes_the_round() {
+        let mut reads = reads(1);
+        let round = reads.open();
+        let first = request(&mut reads, round, LEADER_TERM);
+        for _ in 0..=RETRY_TICKS {
+            reads.tick();
+        }
+        assert_eq!(reads.due(LEADER_TERM), [round]);
+        request(&mut reads, round, LEADER_TERM);
+        assert_eq!(reads.answered(&first, LEADER_TERM), Some(round));
     }
 
     #[test]

@@ -11,8 +11,9 @@ use state::placement::{Scan, count_shards};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a request waits for the members' versions before it continues without a cluster UUID.
-const VERSIONS_TIMEOUT: Duration = Duration::from_millis(400);
+/// How long a request waits for the members' versions before it continues without a cluster UUID. Asking
+/// for them takes up to three round trips.
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cluster with its counts.
 pub(crate) struct Summary {
