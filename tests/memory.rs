@@ -314,6 +314,25 @@ async fn large_writes_and_their_responses_stay_within_the_limit() -> Result<()> 
     member.ensure_alive("50 transactions that return 7 MB")?;
 
     let value = Bytes::from(vec![b'v'; 1_500_000]);
+    let get = operation(Request::RequestRange(client::get("key")));
+    kv.clone().put(client::put("key", value.clone())).await?;
+    let mut txn = TxnRequest {
+        success: vec![get; 4],
+        ..TxnRequest::default()
+    };
+    txn.success.push(operation(Request::RequestPut(client::put(
+        "other", "value",
+    ))));
+    let txns = (0..4 * CLIENTS).map(async |_| match kv.clone().txn(txn.clone()).await {
+        Ok(_) => Ok(1),
+        Err(status) => refused(&status).map(|()| 0),
+    });
+    ensure!(
+        try_join_all(txns).await?.contains(&1),
+        "no transaction with single keys succeeded"
+    );
+    member.ensure_alive("200 transactions that return four keys of 1.5 MB")?;
+
     let puts = (0..300).map(async |_| {
         let mut kv = client::over(member.narrow_connection().await?);
         match kv.put(client::put("key", value.clone())).await {

@@ -61,7 +61,7 @@ pub(super) fn refused(refusal: kv::Rejection) -> ErrorInfo {
             Code::ResourceExhausted,
             StatusCode::PAYLOAD_TOO_LARGE,
             "answer_too_long",
-            "read the range separately, or delete without prev_kv",
+            "a write returns at most 8 MiB: read the range separately, or delete without prev_kv",
         ),
         TooManyKeys => (
             Code::InvalidArgument,

@@ -6,6 +6,7 @@ pub mod grpc;
 pub(crate) mod http;
 pub(crate) mod metrics;
 pub mod native;
+mod returned;
 pub(crate) mod service;
 pub mod skip;
 

@@ -1,6 +1,7 @@
 //! Key-value operations shared by all APIs: validate, then propose or read within a deadline. They use etcd's messages,
 //! which cover everything the store can do. Response headers hold only the revision.
 
+use super::returned::Returned;
 use crate::error::ServiceError;
 use crate::lease::service::LeaseService;
 use crate::members::service::MembersService;
@@ -44,9 +45,14 @@ impl KvService {
     ) -> Result<PutResponse, ServiceError> {
         self.raft.check_quota()?;
         kv::check_put(&request)?;
-        self.raft
-            .propose(machine::encode_put(request), deadline)
-            .await
+        if !request.prev_kv {
+            return self
+                .raft
+                .propose(machine::encode_put(request), deadline)
+                .await;
+        }
+        let returned = Returned::default().put(&request);
+        Box::pin(self.write(machine::encode_put(request), returned, deadline)).await
     }
 
     /// Deletes one key or a range of keys.
@@ -59,9 +65,9 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<DeleteRangeResponse, ServiceError> {
         kv::check_delete_range(&request)?;
-        let returns_range = delete_returns_range(&request);
+        let returned = Returned::default().delete(&request);
         let command = machine::encode_delete_range(request);
-        self.write(command, returns_range, deadline).await
+        self.write(command, returned, deadline).await
     }
 
     /// Runs a transaction. One without writes is served as a read.
@@ -89,9 +95,9 @@ impl KvService {
             return self.raft.read_range(claim, is_long, deadline, read).await;
         }
         self.raft.published.kv.skipped().mark_reads(&mut request);
-        let returns_range = txn_returns_range(&request);
+        let returned = Returned::default().txn(&request);
         let command = machine::encode_txn(request);
-        self.write(command, returns_range, deadline).await
+        self.write(command, returned, deadline).await
     }
 
     /// Compacts history. With `physical`, waits until the old versions are removed from the store.
@@ -141,39 +147,18 @@ impl KvService {
         self.raft.read_range(claim, is_long, deadline, read).await
     }
 
-    /// Proposes a write. Apply builds its response and cannot wait, so the memory for a range is reserved first.
+    /// Proposes a write, once there is memory for what it returns.
     async fn write<T: FromReply<Reply>>(
         &self,
         command: Bytes,
-        returns_range: bool,
+        returned: Returned,
         deadline: Deadline,
     ) -> Result<T, ServiceError> {
-        let mut reservation = None;
-        if returns_range {
-            let bytes = kv::WRITE_RESPONSE_BYTES_MAX;
-            reservation = self.raft.reserve_response(bytes, deadline).await?;
-        }
+        let (_allowed, reservation) = returned.reserve(&self.raft, deadline).await?;
         let reply = self.raft.propose(command, deadline).await?;
         reservation.into_iter().for_each(Charge::keep_until_encoded);
         Ok(reply)
     }
-}
-
-fn delete_returns_range(request: &DeleteRangeRequest) -> bool {
-    request.prev_kv && !request.range_end.is_empty()
-}
-
-/// Whether an operation may return more than one key.
-fn txn_returns_range(request: &TxnRequest) -> bool {
-    let mut operations = request.success.iter().chain(&request.failure);
-    operations.any(|operation| match &operation.request {
-        Some(Request::RequestRange(range)) => {
-            !range.range_end.is_empty() && !range.count_only && range.limit != 1
-        }
-        Some(Request::RequestDeleteRange(delete)) => delete_returns_range(delete),
-        Some(Request::RequestTxn(nested)) => txn_returns_range(nested),
-        Some(Request::RequestPut(_)) | None => false,
-    })
 }
 
 /// Whether the request may scan more than a few keys.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 /// An account draws on the budget in multiples of this, rounded down. Small requests and events thus touch no shared
 /// state, and what they hold is less than their stream costs anyway.
-pub(super) const UNIT_BYTES: usize = 8 * 1024;
+pub(crate) const UNIT_BYTES: usize = 8 * 1024;
 
 tokio::task_local! {
     static SCOPE: Scope;

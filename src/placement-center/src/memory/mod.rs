@@ -13,7 +13,7 @@ mod eviction;
 mod request;
 mod response;
 
-pub(crate) use account::{Account, Charge, Connection};
+pub(crate) use account::{Account, Charge, Connection, UNIT_BYTES};
 pub(crate) use eviction::evict_slow_clients;
 pub(crate) use request::RequestBody;
 pub(crate) use response::{Delivery, Responding, ResponseBody};
@@ -48,6 +48,8 @@ enum Level {
 pub(crate) struct Budget {
     limit: usize,
     used: AtomicUsize,
+    /// See [`Budget::allow_unmeasured`].
+    unmeasured: AtomicUsize,
     /// For each [`Level`], the accounts that wait for usage to fall below it.
     waiting: [Mutex<HashMap<usize, Waker>>; 2],
     /// Held by the reservation that is next, so that smaller ones cannot overtake it for ever.
@@ -68,6 +70,7 @@ impl Budget {
         Arc::new(Budget {
             limit,
             used: AtomicUsize::new(0),
+            unmeasured: AtomicUsize::new(0),
             waiting: Default::default(),
             reservations: tokio::sync::Mutex::new(()),
             released: Notify::new(),
@@ -89,6 +92,15 @@ impl Budget {
     /// The size up to which a range is read without a reservation.
     pub(crate) fn unreserved_bytes_max(&self) -> usize {
         self.limit / 64
+    }
+
+    /// Lets a response of unknown size, up to `bytes`, be built without a reservation, unless such responses could then
+    /// exceed an eighth of the budget.
+    pub(crate) fn allow_unmeasured(&self, bytes: usize) -> Option<Unmeasured<'_>> {
+        let before = self.unmeasured.fetch_add(bytes, Relaxed);
+        let allowed = Unmeasured(&self.unmeasured, bytes);
+        let fits = before + bytes <= self.limit / 8 && self.is_below(Level::Full);
+        (fits || bytes == 0).then_some(allowed)
     }
 
     /// Where memory is short, keeps the kernel from buffering megabytes for a client that does not read. That counts
@@ -152,6 +164,15 @@ impl Budget {
         self.was_exhausted.swap(false, Relaxed)
             || self.reservations.try_lock().is_err()
             || self.waiting.iter().any(|level| !level.lock().is_empty())
+    }
+}
+
+/// A share of [`Budget::allow_unmeasured`], until it is dropped.
+pub(crate) struct Unmeasured<'a>(&'a AtomicUsize, usize);
+
+impl Drop for Unmeasured<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
     }
 }
 

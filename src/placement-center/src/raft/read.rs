@@ -137,7 +137,10 @@ impl Raft {
             .within(&self.abort, reading)
             .await
             .map_err(interrupted)?;
-        result.map_err(|error| ServiceError::internal(error))?.0
+        let (result, _permit) = result.map_err(|error| ServiceError::internal(error))?;
+        // The other reads may have used the memory up, and as JSON the result can grow sixfold.
+        self.wait_for_memory(deadline).await?;
+        result
     }
 
     fn read_now<T>(
