@@ -141,10 +141,24 @@ async fn new_leader_whose_clock_is_ahead_keeps_deadlines() -> Result<()> {
         let elapsed_ms = time_ms(&cluster, ahead)? - start_ms;
         ensure!(elapsed_ms < 1_800_000, "{elapsed_ms} ms have passed");
     }
-    wait::until("a warning about the clock", DEADLINE, || {
-        let logged = cluster.member(leader).ok()?.everything_logged();
-        logged
-            .contains(&format!("the clock of node {ahead} is"))
-            .then_some(())
+    let has_logged = |cluster: &Cluster, id, line: String| {
+        let logged = || {
+            cluster
+                .member(id)
+                .ok()?
+                .everything_logged()
+                .contains(&line)
+                .then_some(())
+        };
+        wait::until(&line, DEADLINE, logged)
+    };
+    has_logged(&cluster, leader, format!("the clock of node {ahead} is"))?;
+
+    // Now the majority is ahead of log time, and the member that starts must not step forward to it.
+    let late = cluster.others(leader)[1];
+    cluster.member(late)?.clock().set(2 * 365 * DAY)?;
+    cluster.restart(late)?;
+    wait::until("the leader's time", DEADLINE, || {
+        (time_ms(&cluster, late).ok()? - start_ms < 1_800_000).then_some(())
     })
 }

@@ -57,6 +57,11 @@ impl LogClock {
         self.with(|time, now| time.follow(stamp_ms, leads, now));
     }
 
+    /// See [`LogTime::adopt`].
+    pub(crate) fn adopt(&self, leader_ms: u64) {
+        self.with(|time, now| time.adopt(leader_ms, now));
+    }
+
     /// Replaces this machine's wall clock by one that reads `wall_ms` now, or that is not known yet.
     pub(crate) fn set_reference(&self, wall_ms: Option<u64>) {
         self.with(|time, now| {

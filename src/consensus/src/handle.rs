@@ -338,6 +338,11 @@ impl<R: Send + 'static> Handle<R> {
         self.shared.log_clock.set_reference(wall_ms);
     }
 
+    /// Corrects a follower's estimate of log time: `time_ms` is [`Handle::time_ms`] on the leader now.
+    pub fn set_leader_time(&self, time_ms: u64) {
+        self.shared.log_clock.adopt(time_ms);
+    }
+
     /// The part of this member that has had work for the longest time without finishing any, and that time.
     pub fn longest_stall(&self) -> (&'static str, Duration) {
         self.shared.stalls.longest()

@@ -2,8 +2,9 @@
 //! follows elapsed time: neither a jump of a wall clock nor a new leader whose clock is wrong expires them early or
 //! freezes them. The caller supplies all clock readings.
 //!
-//! Every member keeps its own estimate, so that it can continue as leader. Only a wall clock can tell how long the
-//! member was down, so the estimate jumps forward to the reference clock once after a start. Then it only slews.
+//! Every member keeps its own estimate, so that it can continue as leader, and corrects it from the leader's. Without a
+//! leader, only a wall clock can tell how long the member was down, so the estimate jumps forward to the reference
+//! clock once after a start. Then it only slews.
 
 use std::time::Duration;
 
@@ -70,6 +71,14 @@ impl LogTime {
             false => self.time.max(now.wall),
         };
         u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Takes over the running leader's time, which already accounts for the time that this member was down.
+    pub(crate) fn adopt(&mut self, leader_ms: u64, now: ClockReading) {
+        if !self.leads {
+            (self.time, self.at, self.is_set) =
+                (Duration::from_millis(leader_ms), now.steady, true);
+        }
     }
 
     /// Updates from the log's newest timestamp, and from whether this member is the leader.

@@ -1,4 +1,4 @@
-//! Probes every connected member: the round trip for the metrics page, and its wall clock for log time.
+//! Probes every connected member: the round trip for the metrics page, and its clocks for log time.
 
 use crate::raft::Raft;
 use crate::raft::peers::CLOCK;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The interval until the cluster's time is known, which should be before the first election ends.
+/// The interval until the time of the cluster and of a leader is known, which should be before this member can lead.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A larger difference between two wall clocks is logged.
@@ -41,11 +41,13 @@ struct Clocks {
     /// The members whose clock was logged as different.
     different: BTreeSet<u64>,
     is_known: bool,
+    has_met_leader: bool,
 }
 
 impl Clocks {
     fn record(&mut self, raft: &Raft, member: u64, reading: Reading, round_trip: Duration) {
         self.readings.insert(member, reading);
+        self.has_met_leader |= raft.handle.status().leader == Some(member);
         let (own, other) = (raft.handle.wall_ms(), reading.now_ms());
         let error = u64::try_from(round_trip.as_millis()).unwrap_or(u64::MAX);
         if own.abs_diff(other).saturating_sub(error) <= CLOCK_DIFFERENCE_MS_MAX {
@@ -66,6 +68,7 @@ impl Clocks {
     /// Passes the cluster's time on to log time, once enough clocks were read.
     fn report(&mut self, raft: &Raft) {
         let status = raft.handle.status();
+        self.has_met_leader |= status.leader == Some(status.node_id);
         let time_of = |voter: &u64| match *voter == status.node_id {
             true => Some(raft.handle.wall_ms()),
             false => self.readings.get(voter).map(|reading| reading.now_ms()),
@@ -92,10 +95,14 @@ pub(super) async fn probe_peers(
     let (raft, clocks) = (&frontend.raft, Mutex::new(Clocks::default()));
     let probing = async {
         loop {
-            clocks.lock().report(raft);
-            let interval = match clocks.lock().is_known {
-                true => INTERVAL,
-                false => FIRST_INTERVAL,
+            let interval = {
+                let mut clocks = clocks.lock();
+                clocks.report(raft);
+                if clocks.is_known && clocks.has_met_leader {
+                    INTERVAL
+                } else {
+                    FIRST_INTERVAL
+                }
             };
             sleep(interval).await;
             let links = raft.peers.links();
@@ -123,7 +130,17 @@ async fn probe(raft: &Raft, member: u64) -> Option<(Reading, Duration)> {
     let sent = Instant::now();
     let response = raft.peers.request(member, CLOCK, &[]).await.ok()?.ok()?;
     // A release before 0.3.0 responds with nothing, and is assumed to agree.
-    let wall_ms = response.first_chunk().copied().map(u64::from_be_bytes);
+    let mut times = response
+        .chunks_exact(8)
+        .filter_map(|time| time.try_into().ok().map(u64::from_be_bytes));
+    let wall_ms = times.next();
+    // Only a leader adds its log time.
+    if let Some(time_ms) = times
+        .next()
+        .filter(|_| raft.handle.status().leader == Some(member))
+    {
+        raft.handle.set_leader_time(time_ms);
+    }
     let reading = Reading {
         wall_ms: wall_ms.unwrap_or_else(|| raft.handle.wall_ms()),
         at: Instant::now(),

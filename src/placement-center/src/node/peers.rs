@@ -83,8 +83,12 @@ impl Host for NodeHost {
                 Box::pin(async move { brokers.handle_forwarded(body).await })
             }
             Some(&CLOCK) => {
-                let wall_ms = self.handle.wall_ms().to_be_bytes();
-                Box::pin(std::future::ready(Bytes::copy_from_slice(&wall_ms)))
+                let leads = self.handle.status().role == consensus::Role::Leader;
+                let log_time = leads.then(|| self.handle.time_ms());
+                let times = std::iter::once(self.handle.wall_ms()).chain(log_time);
+                Box::pin(std::future::ready(
+                    times.flat_map(u64::to_be_bytes).collect(),
+                ))
             }
             // A kind from a newer version, which treats an empty response as unsupported.
             _ => Box::pin(std::future::ready(Bytes::new())),
