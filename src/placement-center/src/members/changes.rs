@@ -17,6 +17,8 @@ use tokio::time::{Instant, timeout_at};
 const RESTART_LAG_MAX: u64 = 1000;
 /// Ticks without a message after which a voter counts as unresponsive.
 const UNRESPONSIVE_TICKS_MAX: u64 = 10;
+/// Heartbeat intervals for which a successor may still take over after its transfer has timed out.
+const LATE_TRANSFER_HEARTBEATS: u32 = 15;
 /// Heartbeat intervals that a new leader needs to get a response from every live member. Until then it knows only those
 /// that voted for it, and considers the others unresponsive.
 const NEW_LEADER_GRACE_HEARTBEATS: u32 = 5;
@@ -225,11 +227,25 @@ impl Cluster {
             Ok(Ok(leader)) => Ok(Response::Leader(leader)),
             Ok(Err(TransferError::NotLeader { .. })) => Ok(Response::NotLeader),
             Ok(Err(TransferError::CannotLead(id))) => Err(AdminError::CannotLead(id)),
+            Ok(Err(TransferError::TimedOut(id))) if self.leads_soon(id, deadline).await => {
+                Ok(Response::Leader(id))
+            }
             Ok(Err(error)) => Err(AdminError::Refused(error.to_string())),
             Err(_) => Err(AdminError::Unknown(
                 "the leadership transfer timed out".to_owned(),
             )),
         }
+    }
+
+    /// Whether a member takes over after its transfer has timed out, as it does behind a slow link.
+    async fn leads_soon(&self, id: u64, deadline: Instant) -> bool {
+        let leading = async {
+            while self.handle.status().leader != Some(id) {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        };
+        let soon = Instant::now() + self.heartbeat * LATE_TRANSFER_HEARTBEATS;
+        timeout_at(deadline.min(soon), leading).await.is_ok()
     }
 
     /// Checks that an up-to-date quorum remains while a member is down.
