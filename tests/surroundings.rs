@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::io::Write;
-use std::os::unix::net::{UnixDatagram, UnixStream};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::process::{Child, Command};
 use std::time::Duration;
 
@@ -91,19 +92,25 @@ fn systemd_is_notified_once_the_member_serves() -> Result<()> {
     server.stop()?;
     let name = format!("placement-center-notify-{}", std::process::id());
     let directory = tempfile::Builder::new().prefix(&name).tempdir()?;
-    let socket = UnixDatagram::bind(directory.path().join("socket"))?;
-    socket.set_read_timeout(Some(DEADLINE))?;
-    let mut command = center_command(&server.config_file())?;
-    let _member = Running(
-        command
-            .env("NOTIFY_SOCKET", directory.path().join("socket"))
-            .spawn()?,
-    );
-    let mut message = [0; 256];
-    while !message.starts_with(b"READY=1") {
-        socket.recv(&mut message)?;
+    let path = directory.path().join("socket");
+    for (variable, address) in [
+        (
+            path.display().to_string(),
+            SocketAddr::from_pathname(&path)?,
+        ),
+        (format!("@{name}"), SocketAddr::from_abstract_name(&name)?),
+    ] {
+        let socket = UnixDatagram::bind_addr(&address)?;
+        socket.set_read_timeout(Some(DEADLINE))?;
+        let mut command = center_command(&server.config_file())?;
+        let _member = Running(command.env("NOTIFY_SOCKET", variable).spawn()?);
+        let mut message = [0; 256];
+        while !message.starts_with(b"READY=1") {
+            socket.recv(&mut message)?;
+        }
+        page(&server, "/readyz")?;
     }
-    page(&server, "/readyz").map(drop)
+    Ok(())
 }
 
 #[test]

@@ -18,7 +18,6 @@ use anyhow::{Context, anyhow};
 use placement_center::config::Config;
 use placement_center::node::{Listeners, Node, NotReady, Readiness, preflight};
 use placement_center::tls::Renewal;
-use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -209,7 +208,7 @@ async fn supervise(
         ended = &mut node => return ended.map(|()| code::STOPPED),
         signal = signals.next() => signal,
     };
-    output::notify_systemd(&[NotifyState::Stopping]);
+    output::notify_systemd("STOPPING=1");
     log::info!("{first} received: stopping, a second signal stops at once");
     // Fails if the node has just stopped by itself; its result is read below.
     let _ = stop_tx.send(());
@@ -304,13 +303,13 @@ async fn announce(readiness: Readiness, serving: &str) {
         };
         log::info!("not ready: {:#}", anyhow!(error));
         let status = format!("waiting for {waiting_for}");
-        output::notify_systemd(&[NotifyState::Status(&status)]);
+        output::notify_systemd(&format!("STATUS={status}"));
         output::print(status + "\n").await;
         interval = (interval * 2).min(REPORT_INTERVAL_MAX);
         report_at = Instant::now() + interval;
     }
     log::info!("{}", serving.trim_end());
-    output::notify_systemd(&[NotifyState::Ready, NotifyState::Status("serving")]);
+    output::notify_systemd("READY=1\nSTATUS=serving");
     output::print(serving.to_owned()).await;
 }
 
@@ -335,8 +334,7 @@ fn log_panics(log_reaches_console: bool) {
 }
 
 fn fail(code: u8, error: &anyhow::Error) -> u8 {
-    // If stderr is closed, only the exit code remains.
-    let _ = writeln!(io::stderr(), "placement-center: {error:#}");
+    output::eprint(format!("placement-center: {error:#}\n"));
     code
 }
 

@@ -2,10 +2,9 @@
 //! not depend on writing to them.
 
 use std::io::{self, Write};
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::mpsc;
 use std::time::Duration;
-
-use sd_notify::NotifyState;
 
 /// How long a message may take before the server goes on without it.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -35,8 +34,23 @@ pub fn eprint(text: String) {
 }
 
 /// Reports to systemd, if that started the server with `Type=notify`.
-pub fn notify_systemd(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(false, state) {
+pub fn notify_systemd(state: &str) {
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else {
+        return;
+    };
+    let address = match socket.as_encoded_bytes() {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => {
+            <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)
+        }
+        _ => SocketAddr::from_pathname(&socket),
+    };
+    let sent = address.and_then(|address| {
+        let sender = UnixDatagram::unbound()?;
+        sender.set_write_timeout(Some(WRITE_TIME_MAX))?;
+        sender.send_to_addr(format!("{state}\n").as_bytes(), &address)
+    });
+    if let Err(error) = sent {
         log::warn!("notify the service manager at NOTIFY_SOCKET: {error}");
     }
 }
