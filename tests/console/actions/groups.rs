@@ -44,5 +44,6 @@ pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click("Delete group")?;
     browser.closed()?;
     ensure!(fixture.get(&parcels)?["code"] == json!("not_found"));
-    browser.ensure_no_errors(None)
+    // A refresh of the page may have asked for the group in between.
+    browser.ensure_no_errors(Some("/groups/parcels - Failed to load resource"))
 }
