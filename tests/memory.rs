@@ -70,7 +70,8 @@ impl Member {
             ("large", large_keys, 1_000_000),
             ("small", SMALL_KEYS, 10_000),
         ] {
-            let value = Bytes::from(vec![b'v'; bytes]);
+            // JSON needs six bytes for this one.
+            let value = Bytes::from(vec![1; bytes]);
             for number in 0..keys {
                 kv.put(client::put(
                     format!("data/{name}/{number:05}"),

@@ -1,6 +1,6 @@
 //! What one request holds of the budget, and how the code that serves it finds its account.
 
-use super::response::Outgoing;
+use super::response::{Delivery, Outgoing};
 use super::{Budget, Level};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -199,7 +199,7 @@ impl Account {
             || self.budget().is_below(Level::Full)
     }
 
-    pub(super) fn poll_room(self: &Arc<Self>, task: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(self: &Arc<Self>, task: &mut Context<'_>) -> Poll<()> {
         match self.has_room() {
             true => Poll::Ready(()),
             false => self.poll_below(Level::Full, task),
@@ -213,8 +213,18 @@ impl Account {
         Reading(Arc::clone(self))
     }
 
-    pub(super) fn is_reading(&self) -> bool {
-        self.reads.load(Relaxed) > 0
+    /// Whether a stream may produce its next frame.
+    pub(super) fn poll_turn(
+        self: &Arc<Self>,
+        delivery: Delivery,
+        task: &mut Context<'_>,
+    ) -> Poll<()> {
+        match delivery {
+            _ if self.reads.load(Relaxed) > 0 => Poll::Ready(()),
+            // Going on would not free memory: as JSON, the buffered events can grow sixfold.
+            Delivery::Http if !self.is_exempt.load(Relaxed) => self.poll_below(Level::Full, task),
+            _ => self.poll_room(task),
+        }
     }
 
     fn poll_below(self: &Arc<Self>, level: Level, task: &mut Context<'_>) -> Poll<()> {

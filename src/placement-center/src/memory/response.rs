@@ -187,7 +187,7 @@ impl hyper::body::Body for ResponseBody {
         if outgoing.is_empty() {
             let polled = match delivery {
                 Delivery::GrpcUnary => outgoing.poll_fill(account, delivery, task),
-                _ if !account.is_reading() && account.poll_room(task).is_pending() => Poll::Pending,
+                _ if account.poll_turn(delivery, task).is_pending() => Poll::Pending,
                 _ => account.enter(|| outgoing.poll_fill(account, delivery, task)),
             };
             if polled.is_pending() {
