@@ -260,11 +260,14 @@ async fn health(State(shared): State<Shared>, uri: Uri) -> Response {
 async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
     let serializable = lenient_values(uri, "serializable").any(|value| value == "true");
     let excludes = |alarm| lenient_values(uri, "exclude").any(|value| value == alarm);
-    if !excludes("CORRUPT") && shared.raft.corruption().is_some() {
-        return "ALARM CORRUPT".to_owned();
-    }
-    if !excludes("NOSPACE") && shared.raft.is_out_of_space() {
-        return "ALARM NOSPACE".to_owned();
+    let alarm = || {
+        if !excludes("CORRUPT") && shared.raft.corruption().is_some() {
+            return Some("ALARM CORRUPT".to_owned());
+        }
+        (!excludes("NOSPACE") && shared.raft.is_out_of_space()).then(|| "ALARM NOSPACE".to_owned())
+    };
+    if let Some(alarm) = alarm() {
+        return alarm;
     }
     if !serializable && shared.raft.handle.status().leader.is_none() {
         return "RAFT NO LEADER".to_owned();
@@ -276,7 +279,9 @@ async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
     ];
     let checks = &checks[..checks.len() - usize::from(serializable)];
     let results = try_join_all(checks.iter().map(|check| check.run(shared))).await;
-    results.map_or_else(|reason| format!("RANGE ERROR:{reason}"), |_| String::new())
+    let failure = results.err().map(|reason| format!("RANGE ERROR:{reason}"));
+    // The read waits for the log to be applied, which after a restart may bring back an alarm.
+    alarm().or(failure).unwrap_or_default()
 }
 
 async fn livez(State(shared): State<Shared>, uri: Uri) -> Response {
