@@ -121,7 +121,7 @@ impl Monitor {
             .await?;
         let wait_until = Instant::now() + self.interval.max(HASH_WAIT_MIN);
         let own_id = self.service.raft.identity.node_id;
-        let (index, hashes) = loop {
+        let (index, hashes, divergent) = loop {
             sleep(POLL_INTERVAL).await;
             let members = self.service.admin.status_all().await?;
             let members = members.into_iter().filter_map(|(_, status)| status.ok());
@@ -134,14 +134,26 @@ impl Monitor {
             let is_done =
                 |hash: &Option<StateHash>| hash.as_ref().is_some_and(|hash| hash.index >= index);
             let all_done = index > after && members.iter().all(|(_, hash)| is_done(hash));
-            if all_done || Instant::now() >= wait_until {
-                let hashes = members.into_iter().filter_map(|(id, hash)| {
-                    Some((id, hash.filter(|hash| hash.index == index)?.hash))
-                });
-                break (index, hashes.collect::<Vec<_>>());
+            let is_overtaken = members
+                .iter()
+                .flat_map(|it| &it.1)
+                .any(|it| it.index > index);
+            let hashes = members
+                .into_iter()
+                .filter_map(|(id, hash)| Some((id, hash.filter(|hash| hash.index == index)?.hash)));
+            let hashes: Vec<_> = hashes.collect();
+            let divergent = hash::divergent(&hashes, voters);
+            // An alarm for member 0 stops them all, although a hash that is missing would show which one is wrong.
+            let has_hash = |voter: &u64| hashes.iter().any(|(id, _)| id == voter);
+            let is_undecided = divergent == [0] && !voters.iter().all(has_hash);
+            if is_undecided && is_overtaken {
+                return Ok(());
+            }
+            if all_done && !is_undecided || Instant::now() >= wait_until {
+                break (index, hashes, divergent);
             }
         };
-        for member_id in hash::divergent(&hashes, voters) {
+        for member_id in divergent {
             let alarm = Alarm::corrupt(member_id);
             log::error!(
                 "the members' state hashes differ at index {index}, raising {alarm}: {hashes:?}"
