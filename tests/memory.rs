@@ -339,6 +339,8 @@ async fn large_writes_and_their_responses_stay_within_the_limit() -> Result<()> 
         match kv.put(client::put("key", value.clone())).await {
             Ok(_) => Ok(1),
             Err(status) if status.message() == "etcdserver: too many requests" => Ok(0),
+            // How fast 450 MB are written is up to the disk.
+            Err(status) if status.message() == "etcdserver: request timed out" => Ok(0),
             Err(status) => refused(&status).map(|()| 0),
         }
     });

@@ -85,6 +85,8 @@ impl Returned {
         if bytes < UNIT_BYTES {
             return Ok((None, None));
         }
+        // A write that got its memory at the last moment would time out, with an unknown outcome.
+        let deadline = deadline.halved();
         Ok((None, raft.reserve_response(bytes, deadline).await?))
     }
 }

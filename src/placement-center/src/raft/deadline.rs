@@ -62,6 +62,11 @@ impl Deadline {
         }
     }
 
+    /// The deadline that leaves half of the remaining time.
+    pub(crate) fn halved(self) -> Deadline {
+        self.no_later_than(self.at.saturating_duration_since(Instant::now()) / 2)
+    }
+
     /// Time since the request began.
     pub fn elapsed(self) -> Duration {
         self.started.elapsed()
