@@ -52,8 +52,22 @@ pub(super) fn member_config(id: u64, directory: &TempDir) -> Config {
         node_alias: format!("node-{id}"),
         nodes: BTreeMap::new(),
         cluster_token: ClusterToken::new("a-token-for-these-tests").expect("a token"),
+        grpc_port: reserved_port(),
+        http_port: reserved_port(),
+        peer_port: reserved_port(),
         ..config(directory.path())
     }
+}
+
+/// A port that the kernel gives to no other socket while its member is down. A socket that is bound but does not listen
+/// holds it until the process exits.
+fn reserved_port() -> u16 {
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("an option");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let port = socket.local_addr().expect("bound").port();
+    std::mem::forget(socket);
+    port
 }
 
 /// Fixes the ports that were bound, so that a restart finds them again.
