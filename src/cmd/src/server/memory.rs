@@ -144,6 +144,7 @@ pub fn apply_budget(
     cgroup_limit: Option<usize>,
 ) -> Option<String> {
     let budget = budget(config, cgroup_limit)?;
+    config.storage.memory_bytes = budget / MIB * MIB;
     let share = |divisor: usize| (budget / divisor / MIB).max(1) * MIB;
     let queue = share(16).max(4 * config.limits.request_bytes_max);
     let size = |key: &str, field: &mut usize, bytes: usize| {

@@ -18,6 +18,7 @@ pub(crate) use eviction::evict_slow_clients;
 pub(crate) use request::RequestBody;
 pub(crate) use response::{Delivery, Responding, ResponseBody};
 
+use crate::monitoring::metrics::process;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -47,6 +48,8 @@ enum Level {
 #[derive(Debug)]
 pub(crate) struct Budget {
     limit: usize,
+    /// The memory budget of the whole process, if it has one.
+    process_limit: Option<usize>,
     used: AtomicUsize,
     /// See [`Budget::allow_unmeasured`].
     unmeasured: AtomicUsize,
@@ -66,9 +69,15 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
+    #[cfg(test)]
     pub(crate) fn new(limit: usize) -> Arc<Budget> {
+        Budget::within(limit, None)
+    }
+
+    pub(crate) fn within(limit: usize, process_limit: Option<usize>) -> Arc<Budget> {
         Arc::new(Budget {
             limit,
+            process_limit,
             used: AtomicUsize::new(0),
             unmeasured: AtomicUsize::new(0),
             waiting: Default::default(),
@@ -152,11 +161,20 @@ impl Budget {
     /// Waits until `bytes` fit below [`Level::Bulk`], then calls `charge`. Cancel-safe.
     async fn reserve<T>(&self, bytes: usize, charge: impl FnOnce() -> T) -> T {
         let _next = self.reservations.lock().await;
-        while self.used() + bytes > self.bytes_at(Level::Bulk) {
+        while self.used() + bytes > self.bytes_at(Level::Bulk) || self.would_overrun(bytes) {
             self.was_exhausted.store(true, Relaxed);
             self.released.notified().await;
         }
         charge()
+    }
+
+    /// Whether `bytes` more would take the process beyond its own budget, which full caches and what the allocator
+    /// keeps can cause before this one is used up. Waiting helps only while other requests hold memory.
+    fn would_overrun(&self, bytes: usize) -> bool {
+        let limit = self.process_limit.filter(|_| self.used() > self.limit / 8);
+        limit.is_some_and(|limit| {
+            process::anonymous_bytes().is_some_and(|used| used + bytes as u64 > limit as u64)
+        })
     }
 
     /// Whether anything waits for memory, or has since the last call.

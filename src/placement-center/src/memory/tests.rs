@@ -51,6 +51,17 @@ async fn reservations_wait_in_order_and_leave_room_for_small_requests() {
 }
 
 #[tokio::test]
+async fn reservations_take_turns_in_a_process_that_exceeds_its_own_budget() {
+    let budget = Budget::within(64 * MIB, Some(MIB));
+    let [first, second] = [(); 2].map(|()| account(&budget));
+    let held = first.reserve(10 * MIB).await;
+    let mut second = Box::pin(second.reserve(10 * MIB));
+    assert!(second.as_mut().now_or_never().is_none());
+    drop(held);
+    assert!(second.now_or_never().is_some());
+}
+
+#[tokio::test]
 async fn full_budget_holds_back_all_but_exempt_requests() {
     let budget = Budget::new(MIB);
     let unread = respond(&account(&budget), MIB).await;

@@ -261,7 +261,10 @@ fn raft(
         quota_bytes: config.storage.quota_bytes,
         leader_wait: LEADER_WAIT_ELECTIONS * config.raft.election,
         long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
-        memory: Budget::new(config.limits.client_memory_bytes),
+        memory: Budget::within(
+            config.limits.client_memory_bytes,
+            Some(config.storage.memory_bytes).filter(|bytes| *bytes > 0),
+        ),
         draining: CancellationToken::new(),
         abort: abort.clone(),
     }
