@@ -16,10 +16,11 @@ const LIMIT_MAX: usize = usize::MAX / 4;
 
 /// Up to this limit, what the allocator keeps for reuse could get the process killed.
 const SMALL_LIMIT_MAX: usize = 1024 * MIB;
+/// Up to this limit, freed memory is returned at once. Even with a delay of 10 ms, an idle allocator kept 70 MiB.
+const TINY_LIMIT_MAX: usize = 512 * MIB;
 /// By default mimalloc keeps freed memory for a second, and pages in threads that no longer allocate from them. After a
 /// burst of large responses, that was as much again as the memory in use.
-const FRUGAL_ALLOCATOR: [(&str, &str); 3] = [
-    ("MIMALLOC_PURGE_DELAY", "10"),
+const FRUGAL_ALLOCATOR: [(&str, &str); 2] = [
     ("MIMALLOC_PAGE_FULL_RETAIN", "0"),
     ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1"),
 ];
@@ -27,10 +28,12 @@ const FRUGAL_ALLOCATOR: [(&str, &str); 3] = [
 /// In a small cgroup, replaces this process by itself with [`FRUGAL_ALLOCATOR`], except for the variables that are
 /// set. mimalloc reads them before `main`, and has no safe API for its options. Call this before anything else.
 pub fn configure_allocator() {
-    let unset = FRUGAL_ALLOCATOR
-        .into_iter()
+    let limit = cgroup_limit().unwrap_or(usize::MAX);
+    let purge_delay = if limit <= TINY_LIMIT_MAX { "0" } else { "10" };
+    let unset = (FRUGAL_ALLOCATOR.into_iter())
+        .chain([("MIMALLOC_PURGE_DELAY", purge_delay)])
         .filter(|(name, _)| env::var_os(name).is_none());
-    let is_small = cgroup_limit().is_some_and(|limit| limit <= SMALL_LIMIT_MAX);
+    let is_small = limit <= SMALL_LIMIT_MAX;
     let mut arguments = env::args_os();
     if is_small
         && unset.clone().next().is_some()
