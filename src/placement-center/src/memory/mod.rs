@@ -18,7 +18,6 @@ pub(crate) use eviction::evict_slow_clients;
 pub(crate) use request::RequestBody;
 pub(crate) use response::{Delivery, Responding, ResponseBody};
 
-use crate::monitoring::metrics::process;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -172,9 +171,7 @@ impl Budget {
     /// keeps can cause before this one is used up. Waiting helps only while other requests hold memory.
     fn would_overrun(&self, bytes: usize) -> bool {
         let limit = self.process_limit.filter(|_| self.used() > self.limit / 8);
-        limit.is_some_and(|limit| {
-            process::anonymous_bytes().is_some_and(|used| used + bytes as u64 > limit as u64)
-        })
+        limit.is_some_and(|limit| anonymous_bytes().is_some_and(|used| used + bytes > limit))
     }
 
     /// Whether anything waits for memory, or has since the last call.
@@ -183,6 +180,14 @@ impl Budget {
             || self.reservations.try_lock().is_err()
             || self.waiting.iter().any(|level| !level.lock().is_empty())
     }
+}
+
+/// The resident memory of this process that the kernel cannot reclaim.
+fn anonymous_bytes() -> Option<usize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"))?;
+    let kibibytes: usize = line.split_whitespace().next()?.parse().ok()?;
+    kibibytes.checked_mul(1024)
 }
 
 /// A share of [`Budget::allow_unmeasured`], until it is dropped.

@@ -37,18 +37,11 @@ pub fn usage() -> Usage {
     }
 }
 
-/// The resident memory that the kernel cannot reclaim.
-pub(crate) fn anonymous_bytes() -> Option<u64> {
-    bytes_of("RssAnon:", &fs::read_to_string("/proc/self/status").ok()?)
-}
-
-fn resident_bytes(status: &str) -> Option<u64> {
-    bytes_of("VmRSS:", status)
-}
-
 /// From `status`, which counts in KiB; `stat` counts in pages, whose size differs between machines.
-fn bytes_of(field: &str, status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+fn resident_bytes(status: &str) -> Option<u64> {
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
     kibibytes.checked_mul(1024)
 }
