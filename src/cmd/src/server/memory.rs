@@ -1,5 +1,5 @@
-//! Keeps the server's memory small: sizes caches and queues from `storage.memory_mib` or from the limit of the process's
-//! cgroup, turns off huge pages, and makes the allocator return memory promptly where that is short.
+//! Keeps the server's memory small: sizes caches and queues from `storage.memory_mib` or from the limit of the
+//! process's cgroup, turns off huge pages, and makes the allocator return memory promptly where that is short.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;

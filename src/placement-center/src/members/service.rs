@@ -1,5 +1,5 @@
-//! etcd's membership RPCs. The rules are behind [`Admin`]; this module converts peer URLs to a member's single address and
-//! maps errors to etcd's.
+//! etcd's membership RPCs. The rules are behind [`Admin`]; this module converts peer URLs to a member's single address
+//! and maps errors to etcd's.
 
 use super::Admin;
 use super::{AddMember, MemberRef, MemberRole, MemberView};

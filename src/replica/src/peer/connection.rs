@@ -114,7 +114,8 @@ impl Connection {
         })
     }
 
-    /// Starts sending `outgoing`. The result must be polled for that to progress, and dropping it closes the connection.
+    /// Starts sending `outgoing`. The result must be polled for that to progress, and dropping it closes the
+    /// connection.
     pub(super) fn exchange(self, outgoing: Outgoing) -> Incoming {
         (self.start)(outgoing)
     }

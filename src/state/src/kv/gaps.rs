@@ -2,7 +2,8 @@
 //! compacted them away, and a queue leaves them exactly there.
 //!
 //! A scan that starts at `start` and first finds `end` proves that `start..end` is empty at its revision. At any other
-//! revision, that gap can hold only keys that were created or deleted in between, and [`CreateDeleteLog`] knows the lowest.
+//! revision, that gap can hold only keys that were created or deleted in between, and [`CreateDeleteLog`] knows the
+//! lowest.
 
 use super::CURRENT;
 use super::create_delete_log::CreateDeleteLog;

@@ -37,8 +37,8 @@ pub(crate) struct Registration<'a> {
 }
 
 impl Registration<'_> {
-    /// Registers the broker that `describe` describes, and creates its cluster if necessary. `claim` is what it knows of
-    /// its data directory and login.
+    /// Registers the broker that `describe` describes, and creates its cluster if necessary. `claim` is what it knows
+    /// of its data directory and login.
     pub(crate) async fn register(
         self,
         (kind, name): (String, String),

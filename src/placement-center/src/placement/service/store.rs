@@ -67,8 +67,8 @@ impl<'a> Store<'a> {
         Ok(self.read_cluster(name, |_, id| Ok(id)).await?.0)
     }
 
-    /// Like [`Store::cluster`], for the frequent requests of programs. Ids are never reused, so a read barrier is needed
-    /// only if this member does not know the full name.
+    /// Like [`Store::cluster`], for the frequent requests of programs. Ids are never reused, so a read barrier is
+    /// needed only if this member does not know the full name.
     pub(crate) async fn known_cluster(self, name: &ClusterName) -> Result<ClusterId> {
         let known = self.local().read(|state| Some(name.find(state).ok()?.id));
         match (name, known) {
