@@ -106,8 +106,9 @@ test: test-programs $(if $(ARGS),,server) ## run the unit and system tests; ARGS
 test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
 
-test-long: setup ## simulate 1,000 seeds and every mutant, optimized; ARGS=name runs one of these tests
+test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
+	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture $(or $(ARGS),closed_loop::)
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::

@@ -3,8 +3,12 @@
 //!
 //! `cargo bench --bench load` takes about a minute.
 
-#[path = "../src/scheduler/src/tests/fleet.rs"]
-#[allow(dead_code, reason = "the scheduler's tests use the rest")]
+#[path = "../src/scheduler/src/tests/fleet/mod.rs"]
+#[allow(
+    dead_code,
+    unused_imports,
+    reason = "the scheduler's tests use the rest"
+)]
 mod fleet;
 
 use std::time::{Duration, Instant};
@@ -184,9 +188,7 @@ fn planning(scenario: Scenario) {
     let (by_count, mut slowest, mut bound) = (fleet.peak(), Duration::ZERO, 0);
     for _ in 0..PLANS_MAX {
         let start = Instant::now();
-        let snapshot = fleet
-            .balancer
-            .snapshot(fleet.layout(), &fleet.reports, fleet.now);
+        let snapshot = fleet.core.snapshot(CLUSTER).expect("it leads");
         let (plan, effect) = snapshot.manual_plan().expect("the reports are fresh");
         (slowest, bound) = (slowest.max(start.elapsed()), effect.lower_bound_permille);
         let Some(plan) = plan else { break };

@@ -1,9 +1,9 @@
 //! Explains a shard's placement: why each replica and the leader are where they are, what rules out each other broker,
 //! and what the next move waits for. Calls the scheduler's own decision functions, so it cannot disagree with them.
 
-use crate::constraints::{TargetCheck, Usage};
+use crate::constraints::{TargetCheck, Targets, Usage};
 use crate::entity::*;
-use crate::load::LoadExplanation;
+use crate::load::{Figures, LoadExplanation};
 use crate::reply::{Constraint, Rejection};
 use crate::state::{NodeEntry, State};
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,8 @@ impl State {
             operator,
             leaving,
             targets: TargetCheck::of(self, id, leaving)?,
+            brokers: Targets::new(self, cluster, &Figures::Unmeasured),
+            id,
             // A cluster-wide limit is reported once, not for each broker.
             usage: limit.is_none().then_some(usage),
         };
@@ -97,6 +99,9 @@ struct Explainer<'a> {
     /// The broker whose replica is being removed or must move.
     leaving: Option<NodeId>,
     targets: TargetCheck<'a>,
+    /// Without the load, which [`Explanation::add_load`] adds.
+    brokers: Targets<'a>,
+    id: ShardId,
     usage: Option<Usage>,
 }
 
@@ -120,8 +125,17 @@ impl Explainer<'_> {
                 };
                 format!("{lead}; {}", self.explain_replica(slot, node))
             }
-            (None, Some(constraint)) => format!("ineligible target: {constraint}"),
-            (None, None) => self.explain_target(node),
+            (None, Some(constraint)) => {
+                let rules = &self.state.options(self.group.id).rules;
+                format!(
+                    "ineligible target: {}",
+                    rules.describe(constraint, &node.labels)
+                )
+            }
+            (None, None) => match self.brokers.copy_obstacle(self.id, node.id) {
+                Some(obstacle) => format!("ineligible target: {obstacle}"),
+                None => self.explain_target(node),
+            },
         };
         Reason {
             node: node.id,

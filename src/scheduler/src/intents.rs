@@ -5,16 +5,20 @@ mod blockers;
 mod rules;
 
 use crate::availability::DownNodes;
+use crate::checkers::plans::first_obstacle;
 use crate::command::Session;
+use crate::constraints::Targets;
 use crate::entity::*;
+use crate::load::Figures;
+use crate::mutation::mutant;
 use crate::state::{NodeEntry, State};
 use blockers::Blocker;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Work that was accepted and takes time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Intent {
     /// What kind of work it is.
     pub kind: IntentKind,
@@ -29,7 +33,7 @@ pub struct Intent {
     /// What is left to do, counted in `unit`.
     pub remaining: u64,
     /// `replicas`, `leaderships`, `moves`, `shards` or `brokers`.
-    pub unit: &'static str,
+    pub unit: String,
     /// The constraint that blocks it, or why it was cancelled.
     pub reason: Option<String>,
     /// What an administrator can do about that.
@@ -37,7 +41,7 @@ pub struct Intent {
 }
 
 /// The kinds of [`Intent`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IntentKind {
     /// All replicas leave a broker.
@@ -61,7 +65,7 @@ pub enum IntentKind {
 }
 
 /// The progress of an [`Intent`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IntentState {
     /// Some of the remaining work is running or about to start.
@@ -95,7 +99,7 @@ impl Intent {
             title,
             state,
             remaining: remaining as u64,
-            unit,
+            unit: unit.to_owned(),
             reason: None,
             remedy: None,
         }
@@ -124,17 +128,36 @@ struct IntentContext<'a> {
     state: &'a State,
     cluster: &'a Cluster,
     down: &'a DownNodes,
+    targets: Targets<'a>,
     now: Millis,
 }
 
 impl State {
     /// Lists the work in a cluster. Repairs and replica count changes are listed until they are done; of finished plans
     /// and manual moves, only the newest is listed.
-    pub fn intents(&self, cluster: ClusterId, down: &DownNodes, now: Millis) -> Vec<Intent> {
+    pub fn intents(
+        &self,
+        cluster: ClusterId,
+        down: &DownNodes,
+        figures: &Figures,
+        now: Millis,
+    ) -> Vec<Intent> {
         let Some(cluster) = self.cluster(cluster) else {
             return Vec::new();
         };
+        let figures = if mutant!(StatusIgnoresRoom) {
+            &Figures::Unmeasured
+        } else {
+            figures
+        };
+        let mut targets = Targets::new(self, cluster.id, figures);
+        (targets.down).extend(
+            self.nodes(cluster.id)
+                .map(|it| it.id)
+                .filter(|it| down.contains(*it)),
+        );
         let context = IntentContext {
+            targets,
             state: self,
             cluster,
             down,
@@ -166,11 +189,15 @@ impl IntentContext<'_> {
                 format!("replace the replicas of broker {id}"),
             ),
         };
-        let mut intent = Intent::new(kind, id.0.into(), title, node_load.replicas as usize);
+        // The next owner of a shard starts only once this broker has stopped it.
+        let remaining = (node_load.replicas as usize).max(self.handovers(node));
+        let mut intent = Intent::new(kind, id.0.into(), title, remaining);
         intent.node = Some(id);
         let running = self.operators().filter(|it| it.from == Some(id));
         let shards = self.shards().filter(|(_, shard)| shard.slot(id).is_some());
-        let blocker = self.first_if_all_blocked(running, shards.map(|(it, _)| (it, Some(id))));
+        let is_lost = node.liveness != Liveness::Serving;
+        let why = if is_lost { Kind::Repair } else { Kind::Drain };
+        let blocker = self.first_if_all_blocked(running, why, shards.map(|(it, _)| (it, Some(id))));
         let is_moving = self.operators().any(|it| it.from == Some(id));
         let blocker = blocker.or_else(|| self.grace_period(node).filter(|_| !is_moving));
         Some(intent.blocked_by(blocker))
@@ -178,17 +205,23 @@ impl IntentContext<'_> {
 
     fn maintenance(&self, NodeEntry { node, node_load }: &NodeEntry) -> Option<Intent> {
         node.maintenance?;
-        let (id, cluster) = (node.id, self.cluster.id);
-        let session = Session {
-            node: NodeKey { cluster, node: id },
-            epoch: node.epoch,
-        };
-        let left =
-            node_load.leaders as usize + self.state.handovers_from(session, u64::MAX).count();
+        let (id, left) = (node.id, node_load.leaders as usize + self.handovers(node));
         let title = format!("prepare broker {id} for maintenance");
         let mut intent = Intent::new(IntentKind::Maintenance, id.0.into(), title, left);
         intent.node = Some(id);
         Some(intent.blocked_by(self.transfer_blocker(node)))
+    }
+
+    /// The number of shards whose new leader waits for this broker to step down.
+    fn handovers(&self, node: &Node) -> usize {
+        let session = Session {
+            node: NodeKey {
+                cluster: self.cluster.id,
+                node: node.id,
+            },
+            epoch: node.epoch,
+        };
+        self.state.handovers_from(session, u64::MAX).count()
     }
 
     fn replica_counts(&self) -> impl Iterator<Item = Intent> {
@@ -209,7 +242,11 @@ impl IntentContext<'_> {
             let Group { name, policy, .. } = self.state.group(id)?;
             let title = format!("bring group {name} to {} replicas", policy.replicas);
             let running = self.operators().filter(|it| it.shard.group == id);
-            let blocker = self.first_if_all_blocked(running, shards.iter().map(|it| (*it, None)));
+            let blocker = self.first_if_all_blocked(
+                running,
+                Kind::Repair,
+                shards.iter().map(|it| (*it, None)),
+            );
             let intent = Intent::new(IntentKind::ReplicaCount, id.0.into(), title, remaining);
             Some(intent.blocked_by(blocker))
         })
@@ -222,7 +259,16 @@ impl IntentContext<'_> {
         let plan = self.state.active_plan(cluster).or(ended)?;
         let running = || self.operators().filter(|it| it.plan == Some(plan.id));
         let title = format!("rebalance by plan {}", plan.id.0);
-        let remaining = plan.moves.len() + running().count();
+        // A copy that the checkers have started stays in the plan for a while.
+        let has_started = |step: &&Move| match **step {
+            Move::Replica { shard, from, to } => self.shard(shard).is_some_and(|(_, shard)| {
+                shard.slot(to).is_some()
+                    && shard.slot(from).is_none_or(|it| it.role == Role::Removing)
+            }),
+            Move::Leader { .. } => false,
+        };
+        let pending = plan.moves.iter().filter(|it| !has_started(it)).count();
+        let remaining = (pending + running().count()).max(plan.moves.len().min(1));
         let intent = Intent::new(IntentKind::Rebalance, plan.id.0, title, remaining);
         if plan.state == PlanState::Cancelled {
             return Some(intent.cancelled("it was cancelled, or a broker changed".to_owned()));
@@ -230,6 +276,12 @@ impl IntentContext<'_> {
         // A pending move waits for its shard to get a leader, or for the operators that use up the limits.
         let leaders = plan.moves.iter().map(|it| self.leader_blocker(it.shard()));
         let mut operators = self.operators().map(|it| self.operator_blocker(it));
+        let held = first_obstacle(self.state, plan, self.targets.clone())
+            .filter(|_| running().next().is_none());
+        if let Some((node, obstacle)) = held {
+            let remedy = "fix that, or cancel the plan and make another one".to_owned();
+            return Some(intent.blocked_by(Some((format!("broker {node} {obstacle}"), remedy))));
+        }
         let blocker = match plan.moves.is_empty() {
             true => blockers::first_of_all(running().map(|it| self.operator_blocker(it))),
             false if self.state.can_advance(plan) || operators.any(|it| it.is_none()) => None,

@@ -35,7 +35,7 @@ mod tests;
 pub use availability::{Availability, DownNodes, ShardCounts};
 pub use checkers::{Observations, checkers};
 pub use command::*;
-pub use constraints::{Spread, place};
+pub use constraints::{Spread, place, place_by_load};
 pub use explain::{Explanation, Reason};
 pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]
@@ -43,6 +43,6 @@ pub use mutation::{Mutation, plant};
 pub use proposal::{PlannerInput, omitted_moves};
 pub use record::{Counters, Key, Record};
 pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
-pub use simulate::WhatIf;
+pub use simulate::{Simulator, WhatIf};
 pub use stability::LoadFingerprint;
 pub use state::{NodeLoad, RestoreError, State, StrayAction};

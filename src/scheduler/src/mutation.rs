@@ -50,10 +50,29 @@ mod plant {
         LeadsUnheard,
         /// A durable broker stays eligible whatever data directory it returns with.
         DirectoryUnchecked,
+        /// A disk without a report has room for anything.
+        UnknownIsEmpty,
+        /// No plan is made while a broker is away.
+        WaitsForAbsentBroker,
+        /// A replica waits for room in its own rack, although it may go to another one.
+        WaitsForFullRack,
+        /// The status of work ignores whether a disk has room.
+        StatusIgnoresRoom,
+        /// The lower bound includes the replicas on brokers that are down.
+        DeadReplicasInBound,
     }
 
     impl Mutation {
-        /// All mutants.
+        /// The mutants that need brokers with a load to show.
+        pub const OF_LOAD: [Mutation; 5] = [
+            Mutation::UnknownIsEmpty,
+            Mutation::WaitsForAbsentBroker,
+            Mutation::WaitsForFullRack,
+            Mutation::StatusIgnoresRoom,
+            Mutation::DeadReplicasInBound,
+        ];
+
+        /// All other mutants.
         pub const ALL: [Mutation; 21] = [
             Mutation::SuccessorUnchecked,
             Mutation::LongestLogWins,

@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use crate::command::{MOVES_MAX, NewPlan};
-use crate::constraints::FailureDomain;
+use crate::constraints::{FailureDomain, Obstacle, Targets};
 use crate::entity::*;
+use crate::load::Figures;
 use crate::planner::{self, Change, Hold, Problem, Racks, Replica, UNLIMITED, WEIGHT_MAX};
+use crate::reply::Rejection;
 use crate::state::State;
 
 /// A cluster as planner input, with the mapping from indexes back to ids.
@@ -18,10 +20,8 @@ pub struct PlannerInput {
     pub nodes: Vec<NodeId>,
     /// Shard ids by shard index.
     pub shards: Vec<ShardId>,
-    /// Rack indexes by domain label.
-    pub(crate) domains: BTreeMap<String, u32>,
     /// The mode of the planned groups.
-    mode: GroupMode,
+    pub(crate) mode: GroupMode,
     cluster: ClusterId,
     base: u64,
 }
@@ -46,9 +46,6 @@ impl PlannerInput {
         let nodes: Vec<&Node> = state.nodes(id).collect();
         let racks = racks(&nodes, domain);
         let wait = cluster.limits.replace_after;
-        let labels = nodes.iter().zip(&racks);
-        let labels = labels.filter_map(|(node, rack)| Some((node.domain(domain)?.into(), *rack)));
-        let domains = labels.collect();
         let rows = nodes.iter().zip(racks);
         let rows = rows.map(|(node, rack)| planner_node(node, rack, now, wait));
         let mut input = PlannerInput {
@@ -58,7 +55,6 @@ impl PlannerInput {
             },
             nodes: nodes.iter().map(|node| node.id).collect(),
             shards: Vec::new(),
-            domains,
             mode: options.mode,
             cluster: id,
             base: cluster.layout,
@@ -75,6 +71,21 @@ impl PlannerInput {
             }
         }
         input.restrict(state, &nodes, options);
+        Some(input)
+    }
+
+    /// All groups of a cluster, with no rules applied: for showing the result of several plans, not for planning.
+    pub(crate) fn of_all_groups(
+        state: &State,
+        id: ClusterId,
+        domain: Domain,
+        now: Millis,
+    ) -> Option<PlannerInput> {
+        let mut input = PlannerInput::new(state, id, domain, now)?;
+        (input.shards, input.problem.shards, input.problem.groups) = Default::default();
+        for group in state.groups().filter(|group| group.cluster == id) {
+            input.add(state, group, true);
+        }
         Some(input)
     }
 
@@ -103,6 +114,16 @@ impl PlannerInput {
                 row.leaders_max = 0;
                 row.leaves |= options.is_assignment();
             }
+        }
+    }
+
+    /// Lets a broker gain at most `copies` replicas.
+    pub(crate) fn limit_copies(&mut self, node: NodeId, copies: usize) {
+        if let Ok(at) = self.nodes.binary_search(&node) {
+            let most = planner::loads(&self.problem)[at].replicas + copies as u32;
+            let row = &mut self.problem.nodes[at];
+            row.replicas_max = row.replicas_max.min(most);
+            row.accepts &= copies > 0;
         }
     }
 
@@ -271,5 +292,31 @@ pub(crate) fn planner_node(node: &Node, rack: u32, now: Millis, wait: Millis) ->
             || node.liveness == Liveness::Removed
             || (!serves && waited),
         live: serves && !node.stopping && node.maintenance.is_none(),
+    }
+}
+
+impl State {
+    /// Drops the copies of a plan that would take their target above the low watermark, go where the room is unknown,
+    /// or put a shard on two brokers with one address. `None` if no move remains.
+    ///
+    /// # Errors
+    /// If none remains for another reason than a lack of room. A stored plan can wait for reports that are on their
+    /// way, but a single move, which has no `base`, cannot.
+    pub fn restricted(
+        &self,
+        figures: &Figures,
+        mut plan: NewPlan,
+    ) -> Result<Option<NewPlan>, Rejection> {
+        let may_wait = plan.base > 0;
+        let obstacles = Targets::new(self, plan.cluster, figures).restrict(&mut plan, may_wait);
+        let is_refusal =
+            |obstacle| plan.moves.is_empty() && !matches!(obstacle, Obstacle::Constraint(_));
+        match obstacles
+            .into_iter()
+            .find(|(_, obstacle)| is_refusal(*obstacle))
+        {
+            Some((node, obstacle)) => Err(Rejection::Waiting(format!("broker {node} {obstacle}"))),
+            None => Ok((!plan.moves.is_empty()).then_some(plan)),
+        }
     }
 }

@@ -26,7 +26,16 @@ impl State {
         let base = self.cluster(plan.cluster).ok_or(unknown)?.layout;
         let mut holders: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
         let mut moves = Vec::new();
-        for StartedMove { plan_move, leader } in plan.started.iter().rev() {
+        // The checkers start some copies themselves, to keep within the byte budgets.
+        let operators = self.operators().filter(|it| it.plan == Some(id));
+        let copies_started = operators.filter_map(|it| {
+            let (shard, from, to) = (it.shard, it.from?, it.to?);
+            let (plan_move, leader) = (Move::Replica { shard, from, to }, None);
+            let is_listed = plan.started.iter().any(|it| it.plan_move == plan_move);
+            (!is_listed).then_some(StartedMove { plan_move, leader })
+        });
+        let unlisted: Vec<StartedMove> = copies_started.collect();
+        for StartedMove { plan_move, leader } in unlisted.iter().chain(&plan.started).rev() {
             let Some(now) = self.shard(plan_move.shard()) else {
                 continue;
             };

@@ -1,11 +1,13 @@
-//! What-if simulation of broker failures, rack failures and added brokers. Changes nothing.
+//! What-if simulation of broker failures, rack failures and added brokers, by counts. Changes nothing.
 
+use crate::constraints::FailureDomain;
 use crate::entity::*;
-use crate::planner::{Event, Forecast, Node, forecast};
+use crate::planner::{self, Change, Event, FailoverSimulator, Forecast, Plan, Problem};
 use crate::proposal::PlannerInput;
 use crate::reply::{Missing, Rejection};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A hypothetical event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,60 +25,193 @@ pub enum WhatIf {
     },
 }
 
-impl State {
-    /// Predicts the scheduler's response to `events` and the resulting loads. Takes seconds for a million shards;
-    /// [`PlannerInput::simulate`] does the slow part without the state.
-    ///
-    /// # Errors
-    /// When the cluster, or a broker or label in an event, does not exist.
-    pub fn simulate(
-        &self,
-        cluster: ClusterId,
-        domain: Domain,
-        now: Millis,
-        events: &[WhatIf],
-    ) -> Result<(PlannerInput, Forecast), Rejection> {
-        let input = PlannerInput::new(self, cluster, domain, now);
-        let input = input.ok_or(Rejection::Unknown(Missing::Cluster(cluster)))?;
-        let forecast = input.simulate(events)?;
-        Ok((input, forecast))
-    }
+/// A copy of a cluster to simulate events on, which takes seconds for a million shards.
+#[derive(Clone, Debug)]
+pub struct Simulator {
+    /// All groups. The indexes of a forecast refer to it.
+    pub outline: PlannerInput,
+    /// The kind of failure domain that the labels of events name.
+    spread: Domain,
+    brokers: Vec<Node>,
+    /// The groups are planned by class, as the center would.
+    classes: Vec<(GroupOptions, Domain, PlannerInput)>,
+    assignment_groups: BTreeSet<GroupId>,
 }
 
-impl PlannerInput {
-    /// Predicts the scheduler's response to `events` and the resulting loads.
+impl Simulator {
+    /// Copies a cluster. `None` if it does not exist.
+    pub fn new(
+        state: &State,
+        cluster: ClusterId,
+        spread: Domain,
+        now: Millis,
+    ) -> Option<Simulator> {
+        let classes = state
+            .classes(cluster)
+            .into_iter()
+            .filter_map(|(options, domain)| {
+                let input = PlannerInput::with_options(state, cluster, domain, options, now)?;
+                Some((options.clone(), domain, input))
+            });
+        let assignments = state
+            .groups_with_options(cluster)
+            .filter(|(_, it)| it.is_assignment());
+        Some(Simulator {
+            outline: PlannerInput::of_all_groups(state, cluster, spread, now)?,
+            spread,
+            brokers: state.nodes(cluster).cloned().collect(),
+            classes: classes.collect(),
+            assignment_groups: assignments.map(|(group, _)| group.id).collect(),
+        })
+    }
+
+    /// Predicts the scheduler's response to `events` and the resulting counts.
     ///
     /// # Errors
     /// When an event names an unknown broker or label, or has an invalid weight.
-    pub fn simulate(&self, events: &[WhatIf]) -> Result<Forecast, Rejection> {
-        let mut domains = self.domains.clone();
-        let numbers = self.problem.nodes.iter().map(|node| node.rack + 1);
-        let mut next = numbers.max().unwrap_or(0);
-        let mut happened = Vec::with_capacity(events.len());
+    pub fn run(&self, events: &[WhatIf]) -> Result<Forecast, Rejection> {
+        let invalid = |invalid: planner::Invalid| Rejection::Invalid(invalid.to_string());
+        let before = self.after_events(
+            &self.outline,
+            (&GroupOptions::default(), self.spread),
+            events,
+        )?;
+        before.check().map_err(invalid)?;
+        let mut plan = Plan::default();
+        for (options, domain, input) in &self.classes {
+            let problem = self.after_events(input, (options, *domain), events)?;
+            let mut part = planner::plan(&problem).map_err(invalid)?;
+            let index = |at: u32| {
+                self.outline
+                    .shards
+                    .partition_point(|it| *it < input.shards[at as usize]) as u32
+            };
+            part.moves
+                .iter_mut()
+                .for_each(|it| it.shard = index(it.shard));
+            part.blocked
+                .iter_mut()
+                .for_each(|it| it.example = index(it.example));
+            plan.lower_bound += part.lower_bound * u64::from(!options.is_assignment());
+            plan.moves.extend(part.moves);
+            plan.blocked.extend(part.blocked);
+        }
+        let after = plan
+            .apply(&before)
+            .map_err(|stale| Rejection::Invalid(stale.to_string()))?;
+        (plan.before, plan.after) = (planner::score_of(&before), planner::score_of(&after));
+        // A shard gets another owner without a copy.
+        for step in &mut plan.moves {
+            if let Change::Replica {
+                from, to: Some(to), ..
+            } = step.change
+                && self
+                    .assignment_groups
+                    .contains(&self.outline.shards[step.shard as usize].group)
+            {
+                step.change = Change::Leader { from, to };
+            }
+        }
+        let loads = planner::loads(&after);
+        Ok(Forecast {
+            failover_load: self.failover_load(&after, &loads),
+            loads,
+            plan,
+        })
+    }
+
+    /// The problem of a class after `events`.
+    fn after_events(
+        &self,
+        input: &PlannerInput,
+        (options, domain): (&GroupOptions, Domain),
+        events: &[WhatIf],
+    ) -> Result<Problem, Rejection> {
+        let mut problem = input.problem.clone();
+        // The label of each broker in the terms of the events, and the number of each domain of this class.
+        let mut labels: Vec<Option<&str>> = self
+            .brokers
+            .iter()
+            .map(|it| it.domain(self.spread))
+            .collect();
+        let domains = self.brokers.iter().map(|it| FailureDomain::of(it, domain));
+        let mut racks: BTreeMap<_, _> = domains
+            .zip(problem.nodes.iter().map(|it| it.rack))
+            .collect();
         for event in events {
-            happened.push(match event {
+            let happened: Vec<Event> = match event {
                 WhatIf::LoseNode(id) => {
-                    let at = self.nodes.binary_search(id);
-                    let at = at.map_err(|_| Rejection::Unknown(Missing::Node(*id)))?;
-                    Event::LoseNode(at as u32)
+                    let at = input.nodes.binary_search(id);
+                    vec![Event::LoseNode(
+                        at.map_err(|_| Rejection::Unknown(Missing::Node(*id)))? as u32,
+                    )]
+                }
+                WhatIf::LoseDomain(label) if !labels.contains(&Some(label)) => {
+                    return Err(Rejection::Invalid(format!(
+                        "no broker has the label {label:?}"
+                    )));
                 }
                 WhatIf::LoseDomain(label) => {
-                    let unknown_label =
-                        || Rejection::Invalid(format!("no broker has the label {label:?}"));
-                    Event::LoseRack(*domains.get(label).ok_or_else(unknown_label)?)
+                    let lost = (0..).zip(&labels).filter(|(_, it)| **it == Some(label));
+                    lost.map(|(at, _)| Event::LoseNode(at)).collect()
                 }
                 WhatIf::AddNode { label, weight } => {
-                    let known = domains.get(label).copied().filter(|_| !label.is_empty());
-                    let rack = known.unwrap_or(next);
-                    next = next.max(rack + 1);
-                    if !label.is_empty() {
-                        domains.insert(label.clone(), rack);
+                    let named = Some(label.as_str()).filter(|it| !it.is_empty());
+                    let next = problem
+                        .nodes
+                        .iter()
+                        .map(|it| it.rack + 1)
+                        .max()
+                        .unwrap_or(0);
+                    let known = named
+                        .filter(|_| domain == self.spread)
+                        .map(FailureDomain::Named);
+                    let rack = known.map_or(next, |it| *racks.entry(it).or_insert(next));
+                    let (mut node, own) = (
+                        planner::Node::new(*weight, rack),
+                        Labels::of(self.spread, label),
+                    );
+                    node.leaves = !options.rules.allows(&own);
+                    if !options.rules.prefers(&own) {
+                        node.leaders_max = 0;
+                        node.leaves |= options.is_assignment();
                     }
-                    Event::AddNode(Node::new(*weight, rack))
+                    labels.push(named);
+                    vec![Event::AddNode(node)]
                 }
-            });
+            };
+            for event in happened {
+                problem
+                    .happen(event)
+                    .map_err(|it| Rejection::Invalid(it.to_string()))?;
+            }
         }
-        forecast(&self.problem, &happened)
-            .map_err(|invalid| Rejection::Invalid(invalid.to_string()))
+        // The shard of a lost owner needs no source to copy from, so it moves like that of a draining one.
+        for node in problem
+            .nodes
+            .iter_mut()
+            .filter(|_| input.mode == GroupMode::Assignment)
+        {
+            (node.leaves, node.live) = (node.leaves || !node.live, true);
+        }
+        Ok(problem)
+    }
+
+    /// Like [`planner::failover_load`], except that any broker can take over an assignment shard.
+    fn failover_load(&self, problem: &Problem, loads: &[planner::Load]) -> planner::FailoverLoad {
+        let weights = problem
+            .nodes
+            .iter()
+            .map(|it| if it.live { it.weight } else { 0 });
+        let mut losses = FailoverSimulator::new(weights.zip(loads.iter().map(|it| it.leaders)));
+        for (id, shard) in self.outline.shards.iter().zip(problem.shards.iter()) {
+            if self.assignment_groups.contains(&id.group) {
+                losses.count(shard.leader, 0..problem.nodes.len() as u32);
+            } else {
+                let complete = shard.replicas.iter().filter(|replica| replica.in_sync);
+                losses.count(shard.leader, complete.map(|replica| replica.node));
+            }
+        }
+        losses.worst()
     }
 }

@@ -4,7 +4,9 @@
 
 use crate::checkers::{Observations, moves};
 use crate::command::NewPlan;
+use crate::constraints::Targets;
 use crate::entity::*;
+use crate::load::Figures;
 use crate::planner::{self, Reason};
 use crate::proposal::PlannerInput;
 use crate::state::{NodeEntry, NodeLoad, State};
@@ -25,7 +27,12 @@ pub struct LoadFingerprint {
 impl State {
     /// Returns the cluster's fingerprint if it may be rebalanced now. `None` if moves are running or pending, a broker
     /// is not stable, balancing is manual, or the cluster is balanced by load.
-    pub fn stable_fingerprint(&self, id: ClusterId, now: Millis) -> Option<LoadFingerprint> {
+    pub fn stable_fingerprint(
+        &self,
+        id: ClusterId,
+        figures: &Figures,
+        now: Millis,
+    ) -> Option<LoadFingerprint> {
         let cluster = self.cluster(id)?;
         let here = |operator: &Operator| {
             let group = self.group(operator.shard.group);
@@ -40,19 +47,25 @@ impl State {
             return None;
         }
         let mut moves = Vec::new();
-        moves::propose(self, cluster, &Observations::default(), now, &mut moves);
+        let (observed, mut targets) = (Observations::default(), Targets::new(self, id, figures));
+        moves::propose(self, cluster, &observed, &mut targets, now, &mut moves);
         moves.is_empty().then(|| LoadFingerprint {
             layout: cluster.layout,
             loads: self.node_entries(id).map(|at| at.node_load).collect(),
         })
     }
 
-    /// The planner's inputs for a cluster, one for each combination of options and failure domain among its groups.
-    pub fn planner_inputs(&self, id: ClusterId, now: Millis) -> Vec<PlannerInput> {
+    /// The combinations of options and failure domain among the groups of a cluster. Each is planned by itself.
+    pub(crate) fn classes(&self, id: ClusterId) -> BTreeSet<(&GroupOptions, Domain)> {
         let groups = self.groups().filter(|group| group.cluster == id);
-        let classes = groups.map(|group| (self.options(group.id), group.policy.spread));
-        let classes: BTreeSet<(&GroupOptions, Domain)> = classes.collect();
-        let inputs = classes.into_iter();
+        groups
+            .map(|group| (self.options(group.id), group.policy.spread))
+            .collect()
+    }
+
+    /// The planner's inputs for a cluster, one for each class of its groups.
+    pub fn planner_inputs(&self, id: ClusterId, now: Millis) -> Vec<PlannerInput> {
+        let inputs = self.classes(id).into_iter();
         inputs
             .filter_map(|(options, domain)| {
                 PlannerInput::with_options(self, id, domain, options, now)

@@ -22,7 +22,7 @@ const FULL_EVERY: u32 = 12;
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct LoadReport {
-    /// What the broker can sustain. A resource is balanced only if no broker reports 0 for it.
+    /// What the broker can sustain. With 0 for a resource that others measure, plans give it no more of that.
     pub capacity: Resources,
     /// Bytes used on the disk that holds the replicas, by anything.
     pub disk_used_bytes: u64,

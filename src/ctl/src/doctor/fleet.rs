@@ -53,7 +53,8 @@ fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
     };
     let findings = problems.iter().map(|problem| {
         let what = match text(&problem["code"]) {
-            "fencing_frozen" | "brokers_down" => "brokers",
+            "fencing_frozen" | "brokers_down" | "address_clash" => "brokers",
+            "overloaded" | "too_hot" | "load_unknown" => "load",
             "blocked" => "moves",
             _ => "shards",
         };

@@ -105,6 +105,10 @@ fn summary(load: &Value) -> String {
             percent(&load["lower_bound_permille"])
         ),
     }];
+    if load["waiting"].is_null() {
+        let left_out = entries(&load["left_out"]).iter();
+        parts[0].extend(left_out.map(|why| format!("\nleft out: {}", cell(why))));
+    }
     let nodes = entries(&load["nodes"]).iter().map(|node| {
         let used = RESOURCES.map(|(resource, _)| utilization(node, "used", resource));
         let watermark = node["watermark"].as_str().filter(|it| *it != "none");

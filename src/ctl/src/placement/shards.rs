@@ -120,7 +120,7 @@ fn explanation(explained: &Value) -> String {
     let remarks = [
         (
             "too_hot",
-            "the shard is too hot for any broker: split it, or throttle its clients",
+            "the shard is too hot for any broker: throttle its clients, or spread its keys over more shards",
         ),
         (
             "cooling",

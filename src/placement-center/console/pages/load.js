@@ -26,6 +26,7 @@ import { plain } from '../words.js';
  * @typedef {{ enabled: boolean } & Record<(typeof SETTINGS)[number]['key'], number>} Settings
  * @typedef {object} Load
  * @property {string | null} waiting
+ * @property {string[]} left_out
  * @property {number} peak_permille
  * @property {number} lower_bound_permille
  * @property {NodeLoad[]} nodes
@@ -81,12 +82,14 @@ export default {
  * @param {Load} load
  * @returns {HTMLElement}
  */
-function summary({ nodes, waiting, peak_permille: peak, lower_bound_permille: bound }) {
+function summary({ nodes, waiting, left_out: leftOut, peak_permille: peak, lower_bound_permille: bound }) {
     if (nodes.every(({ reports }) => reports === 'missing')) {
         return notice('', 'No broker reports its load, so shards are balanced by count.');
     }
     if (waiting) return notice('warn', `Load balancing is waiting: ${waiting}`);
-    return h('p', { class: 'summary' }, `Highest utilization ${percent(peak)}, lower bound ${percent(bound)}`);
+    const figures = `Highest utilization ${percent(peak)}, lower bound ${percent(bound)}`;
+    if (leftOut.length > 0) return notice('warn', `${figures}. Left out of load balancing: ${leftOut.join('; ')}`);
+    return h('p', { class: 'summary' }, figures);
 }
 
 /**

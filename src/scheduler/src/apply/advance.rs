@@ -9,7 +9,7 @@ use crate::state::State;
 use std::collections::BTreeSet;
 
 /// Moves of a plan that one command considers.
-const WINDOW: usize = 256;
+pub(crate) const WINDOW: usize = 256;
 
 impl State {
     /// Whether an active plan has a move that can start, or is ready to be marked done.
@@ -32,7 +32,13 @@ impl State {
 
     /// Whether a move must wait for its shard or for the cluster's limits. While other moves of its plan are running
     /// (`moving`), it also waits for the capacity that they may free.
-    fn must_wait(&self, plan: PlanId, plan_move: &Move, usage: &Usage, moving: bool) -> bool {
+    pub(crate) fn must_wait(
+        &self,
+        plan: PlanId,
+        plan_move: &Move,
+        usage: &Usage,
+        moving: bool,
+    ) -> bool {
         let id = plan_move.shard();
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return false;
@@ -65,7 +71,7 @@ impl State {
     }
 
     /// Classifies a replica move by the reason that the replica leaves `from`.
-    fn kind_of_move(&self, id: ShardId, from: NodeId) -> Kind {
+    pub(crate) fn kind_of_move(&self, id: ShardId, from: NodeId) -> Kind {
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return Kind::Balance;
         };

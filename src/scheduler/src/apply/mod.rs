@@ -1,7 +1,7 @@
 //! Applies commands, the only way the placement state changes. Every decision is made here, against the state at the
 //! command's position in the log, so a command built from an older state cannot undo newer changes.
 
-mod advance;
+pub(crate) mod advance;
 mod cluster;
 pub(crate) mod election;
 mod group;

@@ -4,16 +4,25 @@
 use super::Observations;
 use crate::apply::election::SCAN_MAX;
 use crate::command::{BATCH_MAX, Command, Cursor};
+use crate::constraints::Targets;
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::state::{Evacuation, EvacuationKind, State};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// Most batches per call; the next call proposes the rest.
 const BATCHES_MAX: usize = 256;
+/// Most leaders that one call chooses by load for one broker's shards.
+const CHOSEN_MAX: usize = 512;
+/// A choice by load costs a log entry, so it is made for the leaderships that take at least this many parts per million
+/// of an average broker. A broker has at most about 10,000 of them.
+const HEAVY_MIN: u64 = 100;
 
 pub(super) fn propose_failovers(
     state: &State,
     observed: &Observations,
+    targets: &mut BTreeMap<ClusterId, Targets<'_>>,
     commands: &mut Vec<Command>,
 ) {
     if mutant!(FailoverOnce) {
@@ -24,14 +33,19 @@ pub(super) fn propose_failovers(
         }));
         return;
     }
+    let leaving = state.nodes.iter();
+    let leaving = leaving.filter(|(_, it)| it.node_load.leaders > 0 && !it.node.may_lead());
+    let mut leaving: Vec<NodeKey> = leaving.map(|(key, _)| *key).collect();
+    // The batches would take the heavy shards too, so they wait until none is left.
+    leaving.retain(|key| {
+        let targets = targets.get_mut(&key.cluster);
+        targets.is_none_or(|targets| elect_by_load(state, *key, targets, commands))
+    });
     let first = commands.len();
     let left = |commands: &Vec<Command>| BATCHES_MAX.saturating_sub(commands.len() - first);
-    for (key, entry) in state.nodes.iter() {
-        if entry.node_load.leaders > 0 && !entry.node.may_lead() {
-            let starts =
-                batch_starts(state, *key, EvacuationKind::Leaderships).take(left(commands));
-            commands.extend(starts.map(|after| Command::ElectBatch { node: *key, after }));
-        }
+    for node in leaving {
+        let starts = batch_starts(state, node, EvacuationKind::Leaderships).take(left(commands));
+        commands.extend(starts.map(|after| Command::ElectBatch { node, after }));
     }
     let leaderless = state.leaderless().filter(|id| {
         let shard = state.shard(*id);
@@ -50,6 +64,47 @@ pub(super) fn propose_failovers(
             commands.extend(starts.map(|after| Command::ShrinkBatch { node: *key, after }));
         }
     }
+}
+
+/// Chooses the successors of a broker for its heavy shards, by priority and then the heaviest first. Returns whether
+/// that was all of them.
+fn elect_by_load(
+    state: &State,
+    key: NodeKey,
+    targets: &mut Targets<'_>,
+    commands: &mut Vec<Command>,
+) -> bool {
+    if !targets.ledger.is_by_load() {
+        return true;
+    }
+    let weigh = targets.ledger.weigher();
+    let led = state
+        .walk(key.cluster, None)
+        .filter(|(_, it)| it.is_led_by(key.node));
+    let heavy = led.filter_map(
+        |(
+            Cursor {
+                priority,
+                shard: id,
+            },
+            shard,
+        )| {
+            let weight = weigh(targets.ledger.leadership(id));
+            (weight >= HEAVY_MIN).then_some((Reverse((priority, weight)), id, shard.shard_epoch))
+        },
+    );
+    let mut heavy: Vec<_> = heavy.collect();
+    heavy.sort_unstable();
+    let mut transfers = heavy.into_iter().filter_map(|(_, shard, epoch)| {
+        let (to, expected) = (Some(targets.leader(shard)?), Some(epoch));
+        Some(Command::TransferLeader {
+            shard,
+            to,
+            expected,
+        })
+    });
+    commands.extend(transfers.by_ref().take(CHOSEN_MAX));
+    transfers.next().is_none()
 }
 
 /// Finishes the handovers whose deposed leader has stepped down.

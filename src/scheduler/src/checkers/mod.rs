@@ -6,18 +6,19 @@
 
 mod elections;
 pub(crate) mod moves;
+pub(crate) mod plans;
 mod routine;
 pub(crate) mod rules;
 
 use crate::command::{Command, Session};
+use crate::constraints::Targets;
 use crate::entity::*;
-use crate::load::Disks;
+use crate::load::Figures;
 use crate::state::State;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// What the Raft leader has concluded from heartbeats. Not replicated.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Observations {
     /// Brokers whose lease has expired.
     pub expired: Vec<Session>,
@@ -28,8 +29,18 @@ pub struct Observations {
     /// How long each broker has been out of service, on the monotonic clock. Log time alone is not enough, because it
     /// runs slow while it is ahead of the clock.
     pub away: BTreeMap<NodeKey, Millis>,
-    /// Disk space and replica sizes, for the clusters whose brokers report them.
-    pub disks: BTreeMap<ClusterId, Arc<Disks>>,
+    /// The load of the clusters whose brokers report it.
+    pub figures: BTreeMap<ClusterId, Figures>,
+}
+
+impl Observations {
+    pub(crate) fn targets<'a>(&'a self, state: &'a State, cluster: ClusterId) -> Targets<'a> {
+        let figures = self.figures.get(&cluster).unwrap_or(&Figures::Unmeasured);
+        let mut targets = Targets::new(state, cluster, figures);
+        let expired = self.expired.iter().map(|session| session.node);
+        (targets.down).extend(expired.filter(|it| it.cluster == cluster).map(|it| it.node));
+        targets
+    }
 }
 
 /// Returns the commands to propose now, most urgent first. Each is validated again when it is applied, so stale,
@@ -45,7 +56,11 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
             .filter(|session| is_alive(state, *session))
             .map(Command::FenceNode),
     );
-    elections::propose_failovers(state, observed, &mut commands);
+    let clusters = state
+        .clusters()
+        .map(|it| (it.id, observed.targets(state, it.id)));
+    let mut targets: BTreeMap<ClusterId, Targets<'_>> = clusters.collect();
+    elections::propose_failovers(state, observed, &mut targets, &mut commands);
     elections::propose_handovers(state, observed, &mut commands);
     let served = observed
         .caught_up
@@ -53,12 +68,12 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
         .copied()
         .filter(|session| may_serve(state, *session));
     commands.extend(served.map(Command::ServeNode));
-    routine::propose_due(state, now, &mut commands);
-    for cluster in state.clusters() {
-        moves::propose(state, cluster, observed, now, &mut commands);
+    routine::propose_due(state, &mut targets, now, &mut commands);
+    for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
+        moves::propose(state, cluster, observed, targets, now, &mut commands);
+        // The plan comes last, so that repairs and drains get the cluster's move budget first.
+        plans::propose_step(state, cluster.id, targets, &mut commands);
     }
-    // Plans come last, so that repairs and drains get the cluster's move budget first.
-    routine::propose_plan_steps(state, &mut commands);
     commands
 }
 

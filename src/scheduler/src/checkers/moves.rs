@@ -3,19 +3,22 @@
 use super::Observations;
 use super::rules::Violation;
 use crate::command::{Command, MoveRequest};
-use crate::constraints::{TargetCheck, Usage, spread};
+use crate::constraints::{Targets, spread};
 use crate::entity::*;
-use crate::load::DiskLedger;
+use crate::reply::Rejection;
 use crate::state::{NodeEntry, State};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// Most shards that one call tries to place, for repairs and for drains each. An attempt costs time proportional to the
 /// number of brokers, and blocks the apply thread.
 const ATTEMPTS_MAX: usize = 256;
 /// Interval at which the candidate list rotates; about the interval between calls.
 const ROTATION_PERIOD: Millis = 100;
+/// How long a move that waits for a broker may use up a limit.
+const STUCK_MS: Millis = 15_000;
+/// Most brokers whose disk one call relieves. Each costs a walk over the cluster.
+const RELIEFS_MAX: usize = 3;
 /// Most leadership transfers that one call proposes for rule violations.
 const TRANSFERS_MAX: usize = 64;
 
@@ -23,6 +26,7 @@ pub(crate) fn propose(
     state: &State,
     cluster: &Cluster,
     observed: &Observations,
+    targets: &mut Targets<'_>,
     now: Millis,
     commands: &mut Vec<Command>,
 ) {
@@ -31,43 +35,28 @@ pub(crate) fn propose(
         cluster,
         observed,
         now,
-        usage: Usage::of(state, cluster.id),
-        disks: DiskLedger::new(state, observed.disks.get(&cluster.id).map(Arc::as_ref)),
+        targets,
         proposed: BTreeSet::new(),
         commands,
     };
-    moves.count_bytes();
     moves.repair();
     moves.drain();
     moves.relieve_disks();
     moves.apply_rules();
 }
 
-struct Moves<'a> {
+struct Moves<'a, 't> {
     state: &'a State,
     cluster: &'a Cluster,
     observed: &'a Observations,
     now: Millis,
-    usage: Usage,
-    disks: DiskLedger<'a>,
+    targets: &'a mut Targets<'t>,
     /// The shards for which this call has proposed a move.
     proposed: BTreeSet<ShardId>,
     commands: &'a mut Vec<Command>,
 }
 
-impl Moves<'_> {
-    /// Adds the running moves whose size no plan has recorded to the byte budgets.
-    fn count_bytes(&mut self) {
-        for operator in self.state.running() {
-            let is_counted = operator
-                .plan
-                .is_some_and(|it| self.state.plan_load(it).is_some());
-            if let Some(to) = operator.to.filter(|_| !is_counted) {
-                self.usage.add_bytes(to, self.disks.size(operator.shard));
-            }
-        }
-    }
-
+impl Moves<'_, '_> {
     /// Repairs shards with missing, lost or surplus replicas, smallest ISR first.
     fn repair(&mut self) {
         let state = self.state;
@@ -77,6 +66,12 @@ impl Moves<'_> {
         // While no broker counts as lost, only a wrong replica count needs repair.
         let all = lost.then(|| state.unhealthy_shards());
         let urgent = (!lost).then(|| state.urgent());
+        let stuck = state.running().filter(|it| self.holds_up_others(it));
+        let cancellations = stuck.map(|operator| Command::CancelOperator {
+            operator: operator.id,
+            reason: "it waited for brokers that are down, and held up other moves".to_owned(),
+        });
+        self.commands.extend(cancellations.collect::<Vec<_>>());
         let unhealthy_shards: Vec<_> = all
             .into_iter()
             .flatten()
@@ -96,7 +91,47 @@ impl Moves<'_> {
             .collect();
         for (_, _, id, from, adds) in urgent_and_others(unhealthy_shards, self.now) {
             self.start(id, Kind::Repair, from, adds);
+            // With a strict spread, one lost replica may have no target while another one has.
+            let others = state.shard(id).into_iter().flat_map(Shard::replicas);
+            for other in others.filter(|node| adds && from.is_some_and(|from| from != *node)) {
+                if self.is_lost(other) {
+                    self.start(id, Kind::Repair, Some(other), true);
+                }
+            }
         }
+    }
+
+    /// Whether an operator waits for brokers that are down, and meanwhile keeps their repair from starting, or uses up
+    /// a limit that other moves need.
+    fn holds_up_others(&self, operator: &Operator) -> bool {
+        let (state, id, cluster) = (self.state, operator.shard, self.cluster.id);
+        let group = state.group(id.group).filter(|it| it.cluster == cluster);
+        group.and(state.shard(id)).is_some_and(|shard| {
+            let is_stuck = || {
+                matches!(
+                    state.advanced(operator),
+                    Err(Rejection::TooFewInSync { .. })
+                )
+            };
+            let is_at_limit = || {
+                (self
+                    .targets
+                    .usage
+                    .exceeded(state, cluster, operator.from, operator.to))
+                .is_some()
+            };
+            let is_away = |node| {
+                let node = state.node(NodeKey { cluster, node });
+                node.is_some_and(|it| {
+                    it.liveness == Liveness::Fenced && self.now > it.since + STUCK_MS
+                })
+            };
+            let mut awaited = shard
+                .replicas()
+                .filter(|it| shard.leader.is_none() || Some(*it) != operator.from);
+            awaited.any(|node| self.is_lost(node) || is_away(node) && is_at_limit())
+                && (shard.leader.is_none() || is_stuck())
+        })
     }
 
     /// Returns the replica to remove, if any, and whether to add one. `None` if the shard needs no repair.
@@ -180,12 +215,16 @@ impl Moves<'_> {
             node.draining
                 && node.liveness == Liveness::Serving
                 && entry.node_load.replicas > 0
-                && self.usage.spent(state, cluster, Some(node.id)).is_none()
+                && self
+                    .targets
+                    .usage
+                    .spent(state, cluster, Some(node.id))
+                    .is_none()
         };
         let sources = state.node_entries(cluster).filter(gives);
         let mut here: BTreeMap<NodeId, Vec<ShardId>> =
             sources.map(|source| (source.node.id, Vec::new())).collect();
-        if here.is_empty() || !self.usage.has_capacity(state, cluster) {
+        if here.is_empty() || !self.targets.usage.has_capacity(state, cluster) {
             return;
         }
         let led = state
@@ -203,7 +242,12 @@ impl Moves<'_> {
         for (node, mut shards) in here {
             rotate_by_time(&mut shards, self.now, attempts);
             for id in shards.into_iter().take(attempts) {
-                if self.usage.spent(state, cluster, Some(node)).is_some() {
+                if self
+                    .targets
+                    .usage
+                    .spent(state, cluster, Some(node))
+                    .is_some()
+                {
                     break;
                 }
                 if state.operator_of(id).is_none() {
@@ -216,30 +260,31 @@ impl Moves<'_> {
     /// Moves replicas off the brokers above the high watermark, the largest first that frees no more than necessary.
     fn relieve_disks(&mut self) {
         let (state, cluster) = (self.state, self.cluster.id);
-        let is_full = |node: &NodeId| {
-            let key = NodeKey {
-                cluster,
-                node: *node,
-            };
-            state.watermark(key) == Watermark::High
-                && self.usage.spent(state, cluster, Some(*node)).is_none()
-        };
-        let full: Vec<NodeId> = self.disks.overfull().filter(is_full).collect();
-        // One broker per call, because each costs a walk over the cluster.
-        let Some(node) = full.get(turn(self.now) % full.len().max(1)).copied() else {
-            return;
-        };
-        let excess = self.disks.excess(node);
-        let held = state
-            .walk(cluster, None)
-            .filter(|(_, shard)| shard.slot(node).is_some());
-        let candidates = held.filter_map(|(cursor, _)| {
-            let (id, size) = (cursor.shard, self.disks.size(cursor.shard));
-            let order = (size > excess, size.abs_diff(excess), id);
-            (size > 0 && !state.is_unhealthy(id)).then_some(order)
+        let full = state.full_disks(cluster).filter_map(|(node, _)| {
+            let excess = self.targets.ledger.excess(node).filter(|it| *it > 0)?;
+            let spent = self.targets.usage.spent(state, cluster, Some(node));
+            spent.is_none().then_some((node, excess))
+        });
+        let mut full: Vec<(NodeId, u64)> = full.collect();
+        rotate_by_time(&mut full, self.now, RELIEFS_MAX);
+        for (node, excess) in full.into_iter().take(RELIEFS_MAX) {
+            self.relieve_disk(node, excess);
+        }
+    }
+
+    fn relieve_disk(&mut self, node: NodeId, excess: u64) {
+        let (state, cluster) = (self.state, self.cluster.id);
+        let candidates = relief_candidates(state, NodeKey { cluster, node }, self.targets);
+        let candidates = candidates.map(|(id, size)| {
+            (
+                state.is_unhealthy(id),
+                size > excess,
+                size.abs_diff(excess),
+                id,
+            )
         });
         for (.., id) in urgent_and_others(candidates.collect(), self.now) {
-            if self.disks.excess(node) == 0 {
+            if self.targets.ledger.excess(node) == Some(0) {
                 return;
             }
             self.start(id, Kind::Disk, Some(node), true);
@@ -268,24 +313,15 @@ impl Moves<'_> {
                 && let Some(to) = state.leader_by_rules(group, shard)
             {
                 transfers -= 1;
+                // An owner is chosen when the command is applied, so that the shards spread over the brokers.
+                let by_count = Some(to).filter(|_| !state.options(id.group).is_assignment());
                 self.commands.push(Command::TransferLeader {
                     shard: id,
-                    // An owner is chosen when the command is applied, so that the shards spread over the brokers.
-                    to: Some(to).filter(|_| !state.options(id.group).is_assignment()),
+                    to: self.targets.leader(id).or(by_count),
                     expected: Some(shard.shard_epoch),
                 });
             }
         }
-    }
-
-    /// Whether a move leaves the shard's replicas spread at least as well as they need to be, or as they are.
-    fn keeps_spread(&self, shard: ShardId, from: Option<NodeId>, to: &Node) -> bool {
-        let cluster = self.cluster.id;
-        let source = from.and_then(|node| self.state.node(NodeKey { cluster, node }));
-        let check = TargetCheck::of(self.state, shard, from).zip(source);
-        check.is_some_and(|(check, source)| {
-            check.near(to) <= check.near(source) || check.near(to) < check.allowed()
-        })
     }
 
     /// Proposes a move if the limits allow it and a target exists.
@@ -297,28 +333,13 @@ impl Moves<'_> {
         if state.options(shard.group).is_assignment() || self.proposed.contains(&shard) {
             return;
         }
-        let bytes = self.disks.size(shard);
-        let free = |node: &Node| {
-            self.usage
-                .exceeded(state, cluster, from, Some(node.id))
-                .is_none()
-                && self.usage.has_budget(state, cluster, node.id, bytes)
-                && self.disks.has_room(node.id, bytes)
-                && (kind != Kind::Disk || self.keeps_spread(shard, from, node))
-        };
-        let to = if adds && self.usage.has_capacity(state, cluster) {
-            state.best_target(shard, from, free)
-        } else {
-            None
-        };
+        let may_add = adds && self.targets.usage.has_capacity(state, cluster);
+        let to = may_add.then(|| self.targets.replica(shard, kind, from).ok());
+        let to = to.flatten();
         if to.is_none() && (adds || from.is_none()) {
             return;
         }
-        self.usage.add(state, cluster, from, to);
-        if let Some(to) = to {
-            self.usage.add_bytes(to, bytes);
-        }
-        self.disks.book(shard, from, to);
+        self.targets.book(shard, from, to);
         self.proposed.insert(shard);
         let request = MoveRequest {
             shard,
@@ -330,6 +351,22 @@ impl Moves<'_> {
         };
         self.commands.push(Command::StartMove(request));
     }
+}
+
+/// The replicas whose move would free space on a broker, with their sizes.
+pub(crate) fn relief_candidates<'a>(
+    state: &'a State,
+    key: NodeKey,
+    targets: &'a Targets<'_>,
+) -> impl Iterator<Item = (ShardId, u64)> + 'a {
+    state
+        .walk(key.cluster, None)
+        .filter_map(move |(cursor, shard)| {
+            let id = cursor.shard;
+            shard.slot(key.node).and(shard.leader)?;
+            let size = targets.ledger.size(id).filter(|size| *size > 0)?;
+            state.operator_of(id).is_none().then_some((id, size))
+        })
 }
 
 /// Selects the most urgent (smallest) items and as many of the others. The others rotate over time, so that shards that

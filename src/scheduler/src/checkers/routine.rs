@@ -1,10 +1,17 @@
-//! Proposes routine work: expiring maintenance, purging removed brokers, and advancing operators and plans.
+//! Proposes routine work: expiring maintenance, purging removed brokers, and advancing operators.
 
 use crate::command::{Command, Session};
+use crate::constraints::Targets;
 use crate::entity::*;
 use crate::state::State;
+use std::collections::BTreeMap;
 
-pub(super) fn propose_due(state: &State, now: Millis, commands: &mut Vec<Command>) {
+pub(super) fn propose_due(
+    state: &State,
+    targets: &mut BTreeMap<ClusterId, Targets<'_>>,
+    now: Millis,
+    commands: &mut Vec<Command>,
+) {
     for (key, entry) in state.nodes.iter() {
         let node = &entry.node;
         if node.maintenance.is_some_and(|end| end <= now) {
@@ -22,37 +29,53 @@ pub(super) fn propose_due(state: &State, now: Millis, commands: &mut Vec<Command
     commands.extend(
         state
             .running()
-            .filter_map(|operator| operator_command(state, operator, now)),
+            .filter_map(|operator| operator_command(state, operator, targets, now)),
     );
 }
 
-/// Advances the active plans that can make progress.
-pub(super) fn propose_plan_steps(state: &State, commands: &mut Vec<Command>) {
-    let ready = state
-        .plans()
-        .filter(|plan| plan.is_active() && state.can_advance(plan));
-    commands.extend(ready.map(|plan| Command::AdvancePlan { plan: plan.id }));
-}
-
 /// The command that an operator needs next, if any.
-fn operator_command(state: &State, operator: &Operator, now: Millis) -> Option<Command> {
+fn operator_command(
+    state: &State,
+    operator: &Operator,
+    targets: &mut BTreeMap<ClusterId, Targets<'_>>,
+    now: Millis,
+) -> Option<Command> {
     let id = operator.id;
     if operator.deadline <= now {
         return Some(Command::ExpireOperator { operator: id });
     }
     let cluster = state.group(operator.shard.group)?.cluster;
+    let (shard, targets) = state.shard(operator.shard).zip(targets.get_mut(&cluster))?;
     if let Some(node) = operator.to {
         let target = state.node(NodeKey { cluster, node });
-        if target.is_none_or(|target| target.liveness != Liveness::Serving) {
-            let reason = format!("target broker {node} is not serving");
+        let is_copying = shard.isr().all(|it| it != node);
+        let problem = if target.is_none_or(|target| target.liveness != Liveness::Serving) {
+            Some("is not serving")
+        } else {
+            (is_copying && targets.ledger.overflows(operator))
+                .then_some("would exceed the high disk watermark")
+        };
+        if let Some(problem) = problem {
+            let reason = format!("target broker {node} {problem}");
             return Some(Command::CancelOperator {
                 operator: id,
                 reason,
             });
         }
     }
-    state.advanced(operator).ok()?;
-    let expected = state.shard(operator.shard)?.shard_epoch;
+    let (_, after) = state.advanced(operator).ok()?;
+    let expected = shard.shard_epoch;
+    // The step would elect by counts, unless a plan has chosen the leader.
+    if after.leader != shard.leader
+        && operator.plan.is_none()
+        && let Some(to) = targets.leader(operator.shard)
+    {
+        return Some(Command::TransferLeader {
+            shard: operator.shard,
+            to: Some(to),
+            expected: Some(expected),
+        });
+    }
     Some(Command::StepOperator {
         operator: id,
         expected,

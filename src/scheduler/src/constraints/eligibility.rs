@@ -111,41 +111,13 @@ impl State {
     ) -> Option<Constraint> {
         TargetCheck::of(self, id, from)?.constraint(to)
     }
-
-    /// Picks the target for a new replica: a broker in the domain with the fewest replicas of the shard, then the least
-    /// loaded for its weight. If `fits` rejects all brokers in the best domains, returns `None` rather than a worse
-    /// target, from which the replica would have to move again.
-    pub(crate) fn best_target(
-        &self,
-        id: ShardId,
-        from: Option<NodeId>,
-        fits: impl Fn(&Node) -> bool,
-    ) -> Option<NodeId> {
-        let targets = TargetCheck::of(self, id, from)?;
-        let open = self
-            .node_entries(targets.group.cluster)
-            .filter_map(|entry| {
-                let open = targets.entry_constraint(entry).is_none();
-                open.then(|| (targets.near(&entry.node), entry))
-            });
-        let targets: Vec<(u32, &NodeEntry)> = open.collect();
-        let nearest = targets.iter().map(|(near, _)| *near).min()?;
-        let apart = targets.into_iter().filter(|(near, _)| *near == nearest);
-        let fitting = apart.filter(|(_, entry)| fits(&entry.node));
-        let best = fitting.min_by(|(_, a), (_, b)| {
-            let load = |entry: &NodeEntry| u64::from(entry.node_load.replicas) + 1;
-            let left = load(a) * u64::from(b.node.weight);
-            left.cmp(&(load(b) * u64::from(a.node.weight)))
-        });
-        best.map(|(_, entry)| entry.node.id)
-    }
 }
 
 /// Evaluates brokers as targets for a replica of one shard, computing the shared inputs once.
 pub(crate) struct TargetCheck<'a> {
     state: &'a State,
-    group: &'a Group,
-    shard: &'a Shard,
+    pub(super) group: &'a Group,
+    pub(super) shard: &'a Shard,
     /// Replicas per domain, excluding the one that leaves.
     per_domain: BTreeMap<FailureDomain<'a>, u32>,
     /// Maximum replicas per domain. Computed lazily, because it visits every broker.
@@ -178,7 +150,7 @@ impl<'a> TargetCheck<'a> {
         self.entry_constraint(entry)
     }
 
-    fn entry_constraint(&self, entry: &NodeEntry) -> Option<Constraint> {
+    pub(super) fn entry_constraint(&self, entry: &NodeEntry) -> Option<Constraint> {
         if self.shard.slot(entry.node.id).is_some() {
             return Some(Constraint::HasReplica);
         }

@@ -3,11 +3,13 @@
 mod eligibility;
 mod place;
 mod spread;
+mod targets;
 mod usage;
 
 pub(crate) use eligibility::TargetCheck;
-pub use place::place;
+pub use place::{place, place_by_load};
 pub use spread::Spread;
+pub(crate) use targets::{NoTarget, Obstacle, Targets};
 pub(crate) use usage::Usage;
 
 use crate::entity::*;

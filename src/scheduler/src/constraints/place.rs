@@ -1,7 +1,9 @@
 //! Initial placement of new shards. Checks that the policy can be satisfied; the planner chooses the brokers.
 
 use super::{DomainLimit, FailureDomain};
+use crate::command::SHARDS_MAX;
 use crate::entity::*;
+use crate::load::{Freshness, Summary};
 use crate::planner::{self, Candidate, NewGroup};
 use crate::proposal::{planner_node, racks, racks_of};
 use crate::reply::Rejection;
@@ -20,9 +22,106 @@ pub fn place(
     first: u32,
     count: u32,
 ) -> Result<Vec<Vec<NodeId>>, Rejection> {
+    place_weighted(state, cluster, (policy, options), (first, count), |it| {
+        Some(it.weight)
+    })
+}
+
+/// Chooses the brokers of a new group with what [`place`] must ignore, because it runs in `apply`: the `load`, and
+/// brokers with the same address. `None` if neither makes a difference, or [`place`] fails anyway.
+///
+/// The load of the new shards is unknown, so they are spread by weight as usual, but a weight is scaled by the square
+/// of the broker's headroom: one at 70 % gets a quarter as many as one at 40 %.
+///
+/// # Errors
+/// When there are too few brokers with different addresses.
+pub fn place_by_load(
+    state: &State,
+    (cluster, policy, options): (ClusterId, &Policy, &GroupOptions),
+    count: u32,
+    load: Option<&Summary>,
+) -> Result<Option<Vec<Vec<NodeId>>>, Rejection> {
+    let load = load.filter(|it| it.waiting.is_none() && state.is_balanced_by_load(cluster));
+    // Owners store nothing.
+    let matters = |it: &Resource| *it != Resource::Disk || !options.is_assignment();
+    let measured = load.map(Summary::measured).unwrap_or_default();
+    // In tenths, so that counts decide between brokers of about the same load.
+    let headrooms = load.iter().flat_map(|load| &load.nodes).map(|usage| {
+        let used = measured.iter().copied().filter(matters).map(|it| {
+            let is_known = usage.reports == Freshness::Fresh && usage.capacity[it] > 0;
+            if is_known {
+                usage.permille()[it]
+            } else {
+                1_000
+            }
+        });
+        (
+            usage.node,
+            1_000_u64
+                .saturating_sub(used.max().unwrap_or(0))
+                .div_ceil(100),
+        )
+    });
+    let headrooms: BTreeMap<NodeId, u64> = headrooms.collect();
+    let clashes = (policy.replicas > 1).then(|| state.address_clashes(cluster));
+    let clashes = clashes.unwrap_or_default();
+    let is_even = headrooms.values().min() == headrooms.values().max();
+    if is_even && clashes.is_empty() || !(1..=SHARDS_MAX).contains(&count) {
+        return Ok(None);
+    }
+    // Of the brokers with one address, the first that can takes part.
+    let may_hold = |node: &&Node| {
+        node.may_receive() && state.group_constraint(cluster, options, node).is_none()
+    };
+    let mut chosen = BTreeMap::new();
+    for node in state.nodes(cluster).filter(may_hold) {
+        chosen.extend(
+            clashes
+                .get(&node.id)
+                .filter(|it| !chosen.contains_key(*it))
+                .map(|it| (*it, node.id)),
+        );
+    }
+    let heaviest = state
+        .nodes(cluster)
+        .map(|it| u64::from(it.weight))
+        .max()
+        .unwrap_or(1);
+    let weigh = |node: &Node| {
+        let headroom = headrooms
+            .get(&node.id)
+            .copied()
+            .unwrap_or(if load.is_some() { 0 } else { 10 });
+        let weight = u64::from(node.weight) * headroom.pow(2) * 1_000 / heaviest;
+        let takes_part = clashes
+            .get(&node.id)
+            .is_none_or(|it| chosen.get(it) == Some(&node.id));
+        takes_part.then_some(weight.max(1) as u32)
+    };
+    let placed = place_weighted(state, cluster, (policy, options), (0, count), weigh);
+    match (placed, clashes.iter().find(|(node, first)| node != first)) {
+        (Err(rejection), Some((node, first)))
+            if place(state, cluster, policy, options, 0, count).is_ok() =>
+        {
+            Err(Rejection::Waiting(format!(
+                "brokers {first} and {node} have the same address; {rejection}"
+            )))
+        }
+        (placed, _) => Ok(placed.ok()),
+    }
+}
+
+/// `weigh` gives the weight of a broker, or leaves it out.
+fn place_weighted(
+    state: &State,
+    cluster: ClusterId,
+    (policy, options): (&Policy, &GroupOptions),
+    (first, count): (u32, u32),
+    weigh: impl Fn(&Node) -> Option<u32>,
+) -> Result<Vec<Vec<NodeId>>, Rejection> {
     let node_entries = state.node_entries(cluster);
     let open: Vec<&NodeEntry> = node_entries
-        .filter(|entry| entry.node.may_receive())
+        .filter(|entry| entry.node.may_receive() && weigh(&entry.node).is_some())
         .collect();
     let constraint = |entry: &NodeEntry| state.group_constraint(cluster, options, &entry.node);
     let mut targets = open.clone();
@@ -32,6 +131,7 @@ pub fn place(
         && let Some((entry, why)) = open.iter().find_map(|it| Some((it, constraint(it)?)))
     {
         let (eligible, node) = (targets.len(), entry.node.id);
+        let why = options.rules.describe(why, &entry.node.labels);
         return Err(Rejection::Waiting(format!(
             "not enough brokers for {wanted} replicas: {eligible} eligible; broker {node} {why}"
         )));
@@ -44,7 +144,12 @@ pub fn place(
     check_domains(state, cluster, policy, &options.rules, &nodes)?;
     let candidates = targets.iter().zip(racks(&nodes, policy.spread));
     let candidates = candidates.map(|(target, rack)| Candidate {
-        node: planner_node(&target.node, rack, 0, Millis::MAX),
+        node: planner::Node {
+            weight: weigh(&target.node)
+                .unwrap_or(1)
+                .clamp(1, planner::WEIGHT_MAX),
+            ..planner_node(&target.node, rack, 0, Millis::MAX)
+        },
         replicas: target.node_load.replicas,
         leaders: target.node_load.leaders,
     });

@@ -58,6 +58,11 @@ impl Usage {
         }
     }
 
+    /// Whether a copy to the broker is running.
+    pub(crate) fn receives(&self, node: NodeId) -> bool {
+        self.into.contains_key(&node)
+    }
+
     /// Counts the size of a replica that is being copied.
     pub(crate) fn add_bytes(&mut self, to: NodeId, bytes: u64) {
         let into = self.bytes_into.entry(to).or_default();

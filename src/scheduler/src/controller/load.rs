@@ -2,7 +2,7 @@
 
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
-use crate::load::{Balancer, Disks, Layout, Report, Reports, Snapshot, Summary};
+use crate::load::{Balancer, Figures, Layout, Report, Reports, Snapshot, Summary};
 use crate::{Command, Missing, NewPlan, Rejection, Session};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -19,10 +19,9 @@ pub(super) struct ClusterReports {
 /// The result of sampling a cluster.
 pub struct Sample {
     /// The layout with the smoothed load.
-    pub snapshot: Snapshot,
+    pub snapshot: Arc<Snapshot>,
     /// The same for people.
     pub summary: Summary,
-    disks: Arc<Disks>,
 }
 
 impl<H: Host> Core<H> {
@@ -66,8 +65,7 @@ impl<H: Host> Core<H> {
         let snapshot = balancer.sample(layout, &reports, self.host.now_ms());
         let sample = Arc::new(Sample {
             summary: snapshot.summary(),
-            disks: Arc::new(snapshot.disks()),
-            snapshot,
+            snapshot: Arc::new(snapshot),
         });
         // The term may have changed meanwhile, and with it the balancer.
         let mut loads = self.loads.lock();
@@ -90,21 +88,29 @@ impl<H: Host> Core<H> {
         Some(balancer.lock().snapshot(layout, &reports, now))
     }
 
-    /// The disk space and replica sizes of each cluster that has been sampled.
-    pub(super) fn disks(&self) -> BTreeMap<ClusterId, Arc<Disks>> {
+    /// The load of each cluster that has been sampled.
+    pub(super) fn sampled_figures(&self) -> BTreeMap<ClusterId, Figures> {
         let loads = self.loads.lock();
-        let sampled = loads
-            .iter()
-            .filter_map(|(id, cluster)| Some((*id, Arc::clone(&cluster.latest.as_ref()?.disks))));
+        let sampled = loads.iter().filter_map(|(id, cluster)| {
+            let snapshot = Arc::clone(&cluster.latest.as_ref()?.snapshot);
+            Some((*id, Figures::Sampled(snapshot)))
+        });
         sampled.collect()
     }
 
-    /// See [`Disks::within_watermarks`]. Without a sample, every move is kept.
-    pub fn within_watermarks(&self, plan: NewPlan) -> Option<NewPlan> {
-        match self.last_sample(plan.cluster) {
-            Some(sample) => (self.host).read(|state| sample.disks.within_watermarks(state, plan)),
-            None => Some(plan),
+    /// What this member knows about the load of a cluster.
+    pub(super) fn figures(&self, cluster: ClusterId) -> Figures {
+        match self.last_sample(cluster) {
+            Some(sample) => Figures::Sampled(Arc::clone(&sample.snapshot)),
+            None if self.host.read(|it| it.cluster_load(cluster).is_some()) => Figures::Awaited,
+            None => Figures::Unmeasured,
         }
+    }
+
+    /// See [`State::restricted`](crate::State::restricted).
+    pub fn within_watermarks(&self, plan: NewPlan) -> Result<Option<NewPlan>, Rejection> {
+        let figures = self.figures(plan.cluster);
+        self.host.read(|state| state.restricted(&figures, plan))
     }
 
     /// The current layout and reports of a cluster, and its balancer.

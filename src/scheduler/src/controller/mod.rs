@@ -11,8 +11,10 @@ mod log_ends;
 pub use load::Sample;
 pub use log_ends::LogEnd;
 
-use crate::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
-use crate::{Command, LoadFingerprint, LogReport, Observations, PlannerInput, Session, State};
+use crate::constraints::Targets;
+use crate::entity::{ClusterId, Liveness, Millis, Move, Node, NodeKey, ShardId};
+use crate::load::Figures;
+use crate::{Command, DownNodes, Intent, LoadFingerprint, LogReport, Observations, Session, State};
 use liveness::{
     BrokerSnapshot, ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig,
     LivenessReport, Sessions,
@@ -20,6 +22,10 @@ use liveness::{
 use log_ends::LogEnds;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Most attempts at a plan by counts, each with fewer copies to the brokers that could not take those of the one
+/// before. The later attempts leave these brokers out.
+const REPLANS_MAX: usize = 6;
 
 /// The state and the clocks of the member on which the controller runs.
 pub trait Host {
@@ -184,15 +190,21 @@ impl<H: Host> Core<H> {
 
     /// Checks liveness and derives the pending commands. `None` if this member no longer leads in `term`.
     pub fn pass(&self, term: u64) -> Option<Pass> {
-        let disks = self.disks();
+        let mut figures = self.sampled_figures();
         self.host.read(|state| {
             let report = self.check_liveness(term, state)?;
+            for cluster in state
+                .clusters()
+                .filter(|it| state.cluster_load(it.id).is_some())
+            {
+                figures.entry(cluster.id).or_insert(Figures::Awaited);
+            }
             let observed = Observations {
                 expired: report.expired,
                 caught_up: report.caught_up,
                 stepped_down: report.stepped_down,
                 away: report.away,
-                disks,
+                figures,
             };
             let mut commands = crate::checkers(state, &observed, self.host.log_time_ms());
             let (now, wait) = (self.host.now_ms(), self.unclean_wait_ms);
@@ -231,18 +243,69 @@ impl<H: Host> Core<H> {
         Some(sessions.check(now))
     }
 
+    /// The status of the work in a cluster, with what this member knows about the load.
+    pub fn intents(&self, cluster: ClusterId) -> Result<Vec<Intent>, NotLeader> {
+        let expired = self.expired_leases(cluster)?;
+        let is_expired = |broker: &Node| {
+            let mut sessions = expired.iter().map(|lease| lease.session);
+            sessions.any(|it| (it.node.node, it.epoch) == (broker.id, broker.epoch))
+        };
+        let (now, figures) = (self.host.log_time_ms(), self.figures(cluster));
+        Ok(self.host.read(|state| {
+            let down = DownNodes::of(state, cluster, is_expired);
+            state.intents(cluster, &down, &figures, now)
+        }))
+    }
+
     /// Plans for a cluster that is stable but whose counts are unbalanced. Takes seconds for a million shards.
     pub fn rebalance(&self, cluster: ClusterId) -> Option<Command> {
         let known = self.fingerprints.lock().get(&cluster).cloned();
-        let now = self.host.log_time_ms();
+        let (now, figures) = (self.host.log_time_ms(), self.figures(cluster));
         let (fingerprint, inputs) = self.host.read(|state| {
-            let fingerprint = state.stable_fingerprint(cluster, now)?;
+            let fingerprint = state.stable_fingerprint(cluster, &figures, now)?;
             let has_changed = known.as_ref() != Some(&fingerprint);
             has_changed.then(|| (fingerprint, state.planner_inputs(cluster, now)))
         })?;
-        let plan = |input: &PlannerInput| self.within_watermarks(input.rebalance()?);
-        let plan = inputs.iter().find_map(plan);
-        self.fingerprints.lock().insert(cluster, fingerprint);
+        let mut is_restricted = false;
+        let plan = inputs.into_iter().find_map(|mut input| {
+            for attempt in 0..REPLANS_MAX {
+                let mut plan = input.rebalance()?;
+                let restrict = |state: &State| {
+                    Targets::new(state, cluster, &figures).restrict(&mut plan, false)
+                };
+                let obstacles = self.host.read(restrict);
+                if obstacles.is_empty() {
+                    return Some(plan);
+                }
+                is_restricted = true;
+                if obstacles.iter().any(|(_, obstacle)| obstacle.passes()) {
+                    return None;
+                }
+                // What is left of the plan may be half of an exchange, which the next plan would undo.
+                for node in obstacles
+                    .into_iter()
+                    .map(|(node, _)| node)
+                    .collect::<BTreeSet<_>>()
+                {
+                    let arrives =
+                        |step: &&Move| matches!(step, Move::Replica { to, .. } if *to == node);
+                    let fitting = plan.moves.iter().filter(arrives).count();
+                    input.limit_copies(
+                        node,
+                        if attempt < REPLANS_MAX / 2 {
+                            fitting
+                        } else {
+                            0
+                        },
+                    );
+                }
+            }
+            None
+        });
+        // Room and reports change without a change of the state.
+        if !is_restricted {
+            self.fingerprints.lock().insert(cluster, fingerprint);
+        }
         plan.map(Command::Rebalance)
     }
 }

@@ -118,6 +118,19 @@ pub struct Caps {
     pub leaders: Option<u32>,
 }
 
+impl Labels {
+    /// Only the label of one kind of failure domain.
+    pub(crate) fn of(domain: Domain, label: &str) -> Labels {
+        let mut labels = Labels::default();
+        *match domain {
+            Domain::Host => &mut labels.host,
+            Domain::Rack => &mut labels.rack,
+            Domain::Zone => &mut labels.zone,
+        } = label.to_owned();
+        labels
+    }
+}
+
 impl Node {
     /// The state shown to users.
     pub fn state(&self) -> NodeState {

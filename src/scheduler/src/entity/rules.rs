@@ -1,6 +1,7 @@
 //! The mode of a group, and the rules for where its shards may be.
 
 use super::Labels;
+use crate::reply::Constraint;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -51,11 +52,30 @@ impl GroupOptions {
 impl Rules {
     /// Whether a broker with these labels may hold a shard.
     pub fn allows(&self, labels: &Labels) -> bool {
+        self.unmet(labels).is_none()
+    }
+
+    /// The first label that a broker must have (true) or must not have (false).
+    pub(crate) fn unmet(&self, labels: &Labels) -> Option<(&String, bool)> {
         let is_met = |rule: &String| {
             let mut alternatives = self.require.iter();
             alternatives.any(|other| name_of(other) == name_of(rule) && labels.matches(other))
         };
-        self.require.iter().all(is_met) && !self.forbid.iter().any(|rule| labels.matches(rule))
+        let lacking = self.require.iter().find(|rule| !is_met(rule));
+        let forbidden = || self.forbid.iter().find(|rule| labels.matches(rule));
+        (lacking.map(|rule| (rule, true))).or_else(|| Some((forbidden()?, false)))
+    }
+
+    /// The text of a constraint on a broker with these labels. It names the label, if that is the cause.
+    pub(crate) fn describe(&self, constraint: Constraint, labels: &Labels) -> String {
+        match self
+            .unmet(labels)
+            .filter(|_| constraint == Constraint::Labels)
+        {
+            Some((label, true)) => format!("{constraint} (it lacks {label})"),
+            Some((label, false)) => format!("{constraint} (it has {label})"),
+            None => constraint.to_string(),
+        }
     }
 
     /// Whether a broker with these labels is in a preferred zone. Without preferences, every broker is.

@@ -1,8 +1,9 @@
 //! What keeps a replica or a leadership from moving, and what an administrator can do about it.
 
 use super::IntentContext;
-use crate::constraints::TargetCheck;
+use crate::constraints::{NoTarget, Obstacle};
 use crate::entity::*;
+use crate::load::Unknown;
 use crate::reply::{Constraint, Rejection};
 
 /// A constraint and its remedy.
@@ -25,15 +26,18 @@ impl IntentContext<'_> {
     pub(super) fn first_if_all_blocked<'a>(
         &self,
         running: impl Iterator<Item = &'a Operator>,
+        kind: Kind,
         shards: impl Iterator<Item = (ShardId, Option<NodeId>)>,
     ) -> Option<Blocker> {
         let shards = shards.take(SHARDS_MAX);
         let shards = shards.map(|(id, from)| match self.state.operator_of(id) {
             Some(operator) => self.operator_blocker(operator),
-            None if self.state.options(id.group).is_assignment() => self.target_blocker(id, from),
+            None if self.state.options(id.group).is_assignment() => {
+                self.target_blocker(id, kind, from)
+            }
             None => self
                 .leader_blocker(id)
-                .or_else(|| self.target_blocker(id, from)),
+                .or_else(|| self.target_blocker(id, kind, from)),
         });
         first_of_all(running.map(|it| self.operator_blocker(it)).chain(shards))
     }
@@ -72,53 +76,85 @@ impl IntentContext<'_> {
     }
 
     /// Why no broker can take a replica of the shard in place of the one on `from`.
-    fn target_blocker(&self, id: ShardId, from: Option<NodeId>) -> Option<Blocker> {
+    pub(super) fn target_blocker(
+        &self,
+        id: ShardId,
+        kind: Kind,
+        from: Option<NodeId>,
+    ) -> Option<Blocker> {
         let (group, shard) = self.shard(id)?;
         if shard.slots().len() > usize::from(group.policy.replicas) {
             return None;
         }
-        let targets = TargetCheck::of(self.state, id, from)?;
-        let mut others = Vec::new();
-        for node in self.state.nodes(self.cluster.id) {
-            match targets.constraint(node.id) {
-                Some(Constraint::HasReplica | Constraint::Hidden) => {}
-                Some(constraint) => others.push((node.id, constraint)),
-                None if self.down.contains(node.id) => {
-                    others.push((node.id, Constraint::NotServing))
-                }
-                None => return None,
+        let mut others = match self.targets.replica(id, kind, from).err()? {
+            NoTarget::Blocked(others) => others,
+            NoTarget::Busy => {
+                return first_of_all(self.operators().map(|it| self.operator_blocker(it)));
             }
-        }
-        let named = others.iter().take(NAMED_MAX);
-        let named: Vec<_> = named
-            .map(|(node, why)| format!("broker {node}: {why}"))
-            .collect();
+        };
+        let is_obvious = |it| {
+            matches!(
+                it,
+                Obstacle::Constraint(Constraint::HasReplica | Constraint::Hidden)
+            )
+        };
+        others.retain(|(_, obstacle)| !is_obvious(*obstacle));
+        // The brokers that the replica waits for, or that lack only room, come first.
+        others.sort_by_key(|(_, obstacle)| match obstacle {
+            _ if obstacle.passes() => 0,
+            Obstacle::Constraint(Constraint::DiskFull) | Obstacle::Unknown(_) => 1,
+            _ => 2,
+        });
+        let (rules, cluster) = (&self.state.options(id.group).rules, self.cluster.id);
+        let labels = |node| Some(&self.state.node(NodeKey { cluster, node })?.labels);
+        let named = others
+            .iter()
+            .take(NAMED_MAX)
+            .map(|(node, why)| match (why, labels(*node)) {
+                (Obstacle::Constraint(why), Some(labels)) => {
+                    format!("broker {node}: {}", rules.describe(*why, labels))
+                }
+                _ => format!("broker {node}: {why}"),
+            });
+        let named: Vec<String> = named.collect();
         let why = match others.len().saturating_sub(NAMED_MAX) {
             _ if named.is_empty() => "every broker has one already".to_owned(),
             0 => named.join(", "),
             more => format!("{}, and {more} more", named.join(", ")),
         };
-        let reason = format!(
+        let mut reason = format!(
             "no broker can take a replica of shard {}: {why}",
             self.name(id)
         );
+        // Fewer replicas would not meet the rule either.
+        if let Some(unmet) = from.and_then(|it| rules.unmet(labels(it)?)) {
+            if named.is_empty() {
+                reason = format!("{reason}, and the rule for {} needs another one", unmet.0);
+            }
+            return Some((reason, label_remedy(unmet)));
+        }
         let freed = others.iter().find_map(|(node, why)| remedy(*node, *why));
         let add = freed.map_or("add a broker".to_owned(), |it| {
             format!("{it}, add a broker")
         });
         let fewer = shard.slots().len() - usize::from(from.is_some());
+        let update = format!(
+            "{add}, or update group {} to --replicas {fewer}",
+            group.name
+        );
         let remedy = match fewer {
-            0 => add,
-            _ if fewer < usize::from(group.policy.min_isr) => {
+            _ if others.first().is_some_and(|(_, why)| why.passes()) => {
+                "wait for the next load reports".to_owned()
+            }
+            _ if matches!(others.first(), Some((_, Obstacle::Unknown(_)))) => {
                 format!(
-                    "{add}, or update group {} to --replicas {fewer} --min-isr {fewer}",
-                    group.name
+                    "{add}, or copy without figures: `placement-ctl load settings --enabled false`"
                 )
             }
-            _ => format!(
-                "{add}, or update group {} to --replicas {fewer}",
-                group.name
-            ),
+            _ if kind == Kind::Disk => format!("{add}, or raise the watermarks"),
+            0 => add,
+            _ if fewer < usize::from(group.policy.min_isr) => format!("{update} --min-isr {fewer}"),
+            _ => update,
         };
         Some((reason, remedy))
     }
@@ -141,7 +177,28 @@ impl IntentContext<'_> {
     }
 }
 
-fn remedy(node: NodeId, constraint: Constraint) -> Option<String> {
+/// The remedy for a label that brokers must have (true) or must not have (false).
+pub(super) fn label_remedy((label, is_required): (&String, bool)) -> String {
+    let with = if is_required { "with" } else { "without" };
+    format!(
+        "provide enough serving brokers {with} the label {label} that have room, or change the group's rules"
+    )
+}
+
+fn remedy(node: NodeId, obstacle: Obstacle) -> Option<String> {
+    let constraint = match obstacle {
+        Obstacle::Constraint(constraint) => constraint,
+        Obstacle::SameAddress(_) => {
+            return Some(format!("restart broker {node} with an address of its own"));
+        }
+        Obstacle::Unknown(unknown) => {
+            let who = match unknown {
+                Unknown::Size => "the shard's brokers".to_owned(),
+                _ => format!("broker {node}"),
+            };
+            return Some(format!("fix the load reports of {who}"));
+        }
+    };
     Some(match constraint {
         Constraint::NotServing | Constraint::Stopping => format!("start broker {node}"),
         Constraint::Draining => format!("undrain broker {node}"),

@@ -1,12 +1,13 @@
 //! The status of repairing rule violations and of relieving full disks.
 
-use super::blockers::{Blocker, SHARDS_MAX, first_of_all};
+use super::blockers::{Blocker, SHARDS_MAX, first_of_all, label_remedy};
 use super::{Intent, IntentContext, IntentKind};
+use crate::checkers::moves::relief_candidates;
 use crate::checkers::rules::Violation;
 use crate::entity::*;
 
 /// A full disk counts as blocked if no replica has started to leave it for this many report intervals.
-const RELIEF_INTERVALS: u64 = 12;
+const RELIEF_INTERVALS: u64 = 8;
 
 impl IntentContext<'_> {
     /// One intent for each group with shards that violate its rules.
@@ -38,14 +39,26 @@ impl IntentContext<'_> {
     fn rule_blocker(&self, id: ShardId, violation: Violation) -> Option<Blocker> {
         if let Violation::Replica(node) = violation {
             let shard = std::iter::once((id, Some(node)));
-            return self.first_if_all_blocked(std::iter::empty(), shard);
+            return self.first_if_all_blocked(std::iter::empty(), Kind::Rule, shard);
         }
         let (group, shard) = self.shard(id)?;
         if self.state.leader_by_rules(group, shard).is_some() {
             return None;
         }
         let name = self.name(id);
-        let (reason, remedy) = match self.state.options(id.group).mode {
+        let (options, cluster) = (self.state.options(id.group), self.cluster.id);
+        let owner = self.state.node(NodeKey {
+            cluster,
+            node: shard.leader?.node,
+        })?;
+        if let Some(unmet) = options.rules.unmet(&owner.labels) {
+            let reason = format!(
+                "no broker that meets the rule for {} can own shard {name}",
+                unmet.0
+            );
+            return Some((reason, label_remedy(unmet)));
+        }
+        let (reason, remedy) = match options.mode {
             GroupMode::Assignment => (
                 format!("no broker that matches the rules can own shard {name}"),
                 "start or label a broker, or change the group's rules",
@@ -60,36 +73,54 @@ impl IntentContext<'_> {
 
     /// One intent for each broker above the high watermark.
     pub(super) fn full_disks(&self) -> impl Iterator<Item = Intent> {
-        let disks = self.state.scheduling.disks.iter();
-        let full = disks.filter(|(key, pressure)| {
-            key.cluster == self.cluster.id && pressure.watermark == Watermark::High
-        });
-        full.map(|(key, pressure)| {
-            let node = key.node;
+        self.state.full_disks(self.cluster.id).map(|(node, since)| {
             let title = format!("relieve the disk of broker {node}");
             let mut intent = Intent::new(IntentKind::Disk, node.0.into(), title, 1);
             intent.node = Some(node);
-            intent.blocked_by(self.relief_blocker(node, pressure.since))
+            intent.blocked_by(self.relief_blocker(node, since))
         })
     }
 
-    /// Sizes are known only to the Raft leader, so this also infers a lack of room from a lack of moves.
     fn relief_blocker(&self, node: NodeId, since: Millis) -> Option<Blocker> {
         let leaves = |it: &&Operator| it.from == Some(node) && self.shard(it.shard).is_some();
         if self.operators().any(|operator| leaves(&operator)) {
             let running = self.operators().filter(leaves);
             return first_of_all(running.map(|operator| self.operator_blocker(operator)));
         }
+        let excess = self.targets.ledger.excess(node);
+        if excess.is_some_and(|excess| excess > 0) {
+            let key = NodeKey {
+                cluster: self.cluster.id,
+                node,
+            };
+            let mut shards = relief_candidates(self.state, key, &self.targets).peekable();
+            if shards.peek().is_none() {
+                let reason =
+                    format!("broker {node} has no replica left whose move would free space");
+                return Some((
+                    reason,
+                    "free disk space, or raise the watermarks".to_owned(),
+                ));
+            }
+            let shards = shards.take(SHARDS_MAX);
+            return first_of_all(
+                shards.map(|(id, _)| self.target_blocker(id, Kind::Disk, Some(node))),
+            );
+        }
         let newest = self.state.operators().rev().find(leaves);
         let last = newest.map_or(since, |operator| operator.created.max(since));
         let interval = self.state.load_settings(self.cluster.id).report_interval_ms;
-        (self.now.saturating_sub(last) > RELIEF_INTERVALS * interval).then(|| {
-            let reason = format!(
-                "no broker has room below its low watermark for a replica of broker {node} within the rules and the \
-                 spread, or the broker has stopped reporting its load"
-            );
-            let remedy = "free disk space, add a broker, or raise the watermarks";
-            (reason, remedy.to_owned())
-        })
+        let (reason, remedy) = match excess {
+            Some(_) => (
+                "has not freed the space of the replicas that have left",
+                "check its log",
+            ),
+            None => (
+                "has no fresh load reports with its disk",
+                "start it, or fix its load reports",
+            ),
+        };
+        let is_overdue = self.now.saturating_sub(last) > RELIEF_INTERVALS * interval;
+        is_overdue.then(|| (format!("broker {node} {reason}"), remedy.to_owned()))
     }
 }

@@ -6,6 +6,7 @@ use super::smoothing::Smoother;
 use super::snapshot::Snapshot;
 use crate::command::Command;
 use crate::entity::Millis;
+use crate::mutation::mutant;
 
 /// Consecutive samples in which a cluster must be unbalanced before it gets a plan.
 const UNBALANCED_SAMPLES: u32 = 3;
@@ -20,12 +21,14 @@ pub struct Balancer {
     sampled: Option<(Millis, Millis)>,
     /// Consecutive samples in which the cluster was unbalanced.
     unbalanced: u32,
+    /// Samples since the counts were last looked at.
+    since_counts: u32,
 }
 
 impl Balancer {
     /// Adds the reports to the smoothed load. Call it once per report interval; `now` is on the clock of the reports.
     pub fn sample(&mut self, layout: Layout, reports: &Reports, now: Millis) -> Snapshot {
-        self.sampled = Some((self.sampled.map_or(now, |(first, _)| first), now));
+        self.sampled = Some((self.sampled.map_or(now, |(first, _)| first.min(now)), now));
         self.smoother.sample(&layout, reports, now);
         self.snapshot(layout, reports, now)
     }
@@ -33,15 +36,13 @@ impl Balancer {
     /// Combines a layout with the load as of the last sample.
     pub fn snapshot(&self, layout: Layout, reports: &Reports, now: Millis) -> Snapshot {
         let loads = self.smoother.loads(&layout);
-        Snapshot::new(layout, loads, reports, now)
+        let tenure = self.sampled.map_or(0, |(first, last)| last - first);
+        Snapshot::new(layout, loads, reports, (now, tenure))
     }
 
     /// The commands to propose after a sample. Planning takes up to a second for 100,000 shards.
     pub fn decide(&mut self, snapshot: &Snapshot) -> Vec<Command> {
-        let tenure = self
-            .sampled
-            .map_or(0, |(first, last)| last.saturating_sub(first));
-        let crossings = snapshot.watermark_changes(tenure);
+        let crossings = snapshot.watermark_changes();
         // A crossing changes the layout, so a plan made now would be rejected.
         if !crossings.is_empty() {
             return crossings;
@@ -65,13 +66,19 @@ impl Balancer {
             true => self.unbalanced >= REPLAN_SAMPLES,
             false => self.unbalanced >= UNBALANCED_SAMPLES,
         };
-        if !layout.may_rebalance || layout.has_active_plan && !balances {
+        let is_paused =
+            mutant!(WaitsForAbsentBroker) && layout.nodes.iter().any(|it| !it.may_follow());
+        if !layout.may_rebalance || is_paused || layout.has_active_plan && !balances {
             return None;
         }
+        // Load comes first: a shard that has moved for the counts would have to wait out its cooldown.
+        self.since_counts = (self.since_counts + 1) % UNBALANCED_SAMPLES;
+        let is_due = balances || self.unbalanced == 0 && self.since_counts == 0;
+        let counts = is_due && !layout.has_active_plan;
         if balances {
             self.unbalanced = 0;
         }
-        let plan = snapshot.automatic_plan(balances)?;
+        let plan = snapshot.automatic_plan(balances, counts)?;
         Some(Command::StoreLoadPlan(Box::new(plan)))
     }
 }

@@ -2,70 +2,81 @@
 //!
 //! - the total load divided by the total capacity, for each resource;
 //! - the same for the brokers that a rule allows, and for a failure domain that must hold a replica of every shard;
-//! - the utilization that the hottest shard causes by itself on the brokers that suit it best.
+//! - the utilization that the hottest shard causes by itself on the brokers that suit it best;
+//! - the data on a disk that belongs to no replica.
+//!
+//! Only the balanced brokers and the replicas on them count. For example, three disks of 100 hold 90 of replicas, and
+//! one of them also 70 of other data. Spread evenly, that is 160 / 300 = 53 %, but the other data cannot leave. So the
+//! replicas go to the two other disks, whose level is 90 / 200 = 45 %, and the bound is 70 %.
 
 use super::model::{Eligibility, Model, Scale};
-use super::{FULL, PERCENT, percent_of};
+use super::{BUSY, FULL, percent_of};
 use crate::entity::*;
+use crate::mutation::mutant;
 use std::collections::BTreeMap;
 
 /// How far above the bound a plan stops, in percent of it. The last percent would cost many moves.
 const SLACK_PERCENT: u32 = 1;
 
-/// A broker is busy enough to justify copies from this utilization on, even if a hot shard keeps another one higher.
-const BUSY: u64 = 80 * PERCENT;
-
 /// What the brokers can achieve.
 pub(super) struct Bound {
     /// The lower bound on the highest utilization.
+    pub(super) lowest: u64,
+    /// The same for what the shards cause.
     pub(super) peak: u64,
-    /// For each broker, the utilization if shards could be divided freely.
+    /// The highest utilization that a single large shard must cause.
+    hottest: u64,
+    /// The highest utilization now, which no goal exceeds.
+    current: u64,
+    /// For each broker, the highest utilization if shards could be divided freely.
     pub(super) levels: Vec<u64>,
+    /// The same without the disk.
+    rate_levels: Vec<u64>,
     /// The shards that exceed the capacity of every broker that may hold them, hottest first.
     pub(super) too_hot: Vec<u32>,
 }
 
-/// The load of one class of shards.
-#[derive(Clone, Copy, Default)]
-struct Demand {
-    /// Of all replicas.
-    total: Resources,
-    /// Of one replica per shard, in the role that needs less.
-    least: Resources,
-}
-
 impl Bound {
     pub(super) fn of(model: &Model<'_>) -> Bound {
-        let levels = levels(model);
-        let level = levels.iter().copied().max().unwrap_or(0);
-        let (mut peak, mut too_hot) = (level, Vec::new());
+        let by_resource = levels(model).into_iter();
+        let (levels, rate_levels): (Vec<u64>, Vec<u64>) = by_resource
+            .map(|it| (it.peak(), Resources { disk: 0, ..it }.peak()))
+            .unzip();
+        let (mut hottest, mut too_hot) = (0, Vec::new());
         for (shard, row) in (0..).zip(&model.shards) {
             // The best broker is no worse than the current one, which rules out almost every shard.
             let is_small = |node: &u32| {
                 let broker = model.broker(*node);
                 let utilization = broker.scale.utilization(model.load_on(shard, *node));
-                broker.is_member && utilization.peak() <= level.min(FULL)
+                !broker.is_member || utilization.peak() <= levels[*node as usize].min(FULL)
             };
             if row.leader.is_some() && !row.replicas.iter().all(is_small) {
                 let alone = least_utilization(model, shard);
-                peak = peak.max(alone);
+                hottest = hottest.max(alone);
                 too_hot.extend((alone > FULL).then_some((alone, shard)));
             }
         }
         too_hot.sort_unstable_by(|a, b| b.cmp(a));
+        let peak = levels.iter().copied().fold(hottest, u64::max);
+        let other_data = model.members().map(|node| other_data(model, node));
         Bound {
+            lowest: other_data.fold(peak, u64::max),
             peak,
+            hottest,
+            current: model.peak(),
             levels,
+            rate_levels,
             too_hot: too_hot.into_iter().map(|(_, shard)| shard).collect(),
         }
     }
 
     /// The utilization to aim for on a broker whose largest replica causes `largest` by itself.
     pub(super) fn goal(&self, node: u32, largest: Resources) -> Resources {
-        Resources::from_fn(|it| {
-            let achievable = self.levels[node as usize].max(largest[it].min(self.peak));
-            percent_of(achievable, 100 + SLACK_PERCENT)
-        })
+        Resources::from_fn(|it| self.aim(self.levels[node as usize], largest[it]))
+    }
+
+    fn aim(&self, level: u64, largest: u64) -> u64 {
+        percent_of(level.max(largest.min(self.hottest)), 100 + SLACK_PERCENT).min(self.current)
     }
 
     /// While a single shard sets the bound, evening out the other brokers could copy much and would not lower the
@@ -84,92 +95,193 @@ impl Bound {
         broker.may_receive && broker.utilization().peak() < self.levels[node as usize] / 2
     }
 
-    /// The [`goal`](Bound::goal) of each broker.
-    pub(super) fn goals(&self, model: &Model<'_>) -> Vec<Resources> {
+    /// The goals of each broker. Full disks do not excuse uneven rates above `idle`.
+    pub(super) fn goals(&self, model: &Model<'_>, idle: u64) -> Vec<Goals> {
         let goals = (0..).zip(&model.brokers).map(|(node, broker)| {
             let held = broker.hosted.iter().filter(|it| model.holds(**it, node));
             let largest = held.fold(Resources::default(), |largest, shard| {
                 let load = model.load_on(*shard, node);
                 Resources::from_fn(|it| largest[it].max(load[it]))
             });
-            self.goal(node, broker.scale.utilization(largest))
+            let largest = broker.scale.utilization(largest);
+            let (copies, level) = (self.goal(node, largest), self.rate_levels[node as usize]);
+            let transfers = Resources::from_fn(|it| match it {
+                Resource::Disk => copies.disk,
+                _ => self.aim(level, largest[it]).max(idle).min(copies[it]),
+            });
+            Goals { copies, transfers }
         });
         goals.collect()
     }
 }
 
+/// The utilization of a broker that is worth aiming for.
+#[derive(Clone, Copy)]
+pub(super) struct Goals {
+    /// With replica moves.
+    pub(super) copies: Resources,
+    /// With changes that copy nothing. Never higher.
+    pub(super) transfers: Resources,
+}
+
+/// The utilization of a broker's disk by data that belongs to no replica.
+fn other_data(model: &Model<'_>, node: u32) -> u64 {
+    let other = Resources {
+        disk: model.snapshot.brokers[node as usize].disk.other,
+        ..Resources::default()
+    };
+    model.broker(node).scale.utilization(other).disk
+}
+
 /// The highest utilization that a shard causes by itself, on the brokers that suit it best.
 fn least_utilization(model: &Model<'_>, shard: u32) -> u64 {
-    let (class, load) = (model.class(shard), model.load(shard));
+    let (class, load, row) = (
+        model.class(shard),
+        model.load(shard),
+        &model.shards[shard as usize],
+    );
     let ascending = |load: Resources| {
-        let allowed = model.members().filter(|it| class.is_allowed[*it as usize]);
-        let scales = allowed.map(|node| model.broker(node).scale);
+        let may_hold = |node: &u32| class.is_allowed[*node as usize] || model.holds(shard, *node);
+        let scales = model
+            .members()
+            .filter(may_hold)
+            .map(|it| model.broker(it).scale);
         let mut peaks: Vec<u64> = scales.map(|it| it.utilization(load).peak()).collect();
         peaks.sort_unstable();
         peaks
     };
-    let replicas = model.shards[shard as usize].replicas.len();
-    let leader = ascending(load.leader).first().copied();
-    let last_replica = ascending(least(load)).get(replicas - 1).copied();
+    let is_member = |node: &u32| model.broker(*node).is_member;
+    let replicas = row.replicas.iter().copied().filter(is_member).count();
+    let leader =
+        (row.leader.filter(is_member)).and_then(|_| ascending(load.leader).first().copied());
+    let last_replica =
+        (replicas.checked_sub(1)).and_then(|at| ascending(least(load)).get(at).copied());
     leader.max(last_replica).unwrap_or(0)
 }
 
+/// The load of a replica in the role that needs less.
 fn least(load: &ShardLoad) -> Resources {
     Resources::from_fn(|it| load.leader[it].min(load.follower[it]))
 }
 
-fn levels(model: &Model<'_>) -> Vec<u64> {
+/// The load of one class of shards that cannot leave a set of brokers.
+struct Demand {
+    /// On the balanced brokers.
+    total: Resources,
+    /// On those of them that the rules allow.
+    allowed: (Vec<u32>, Resources),
+    domains: Vec<ForcedDomain>,
+}
+
+/// A failure domain that must hold replicas of every shard, because the others cannot hold all.
+struct ForcedDomain {
+    nodes: Vec<u32>,
+    /// The replicas of a shard that the other domains can hold.
+    elsewhere: usize,
+    load: Resources,
+}
+
+impl Demand {
+    fn new(model: &Model<'_>, class: &Eligibility, replicas: usize) -> Demand {
+        let allowed = model.members().filter(|it| class.is_allowed[*it as usize]);
+        let allowed: Vec<u32> = allowed.collect();
+        Demand {
+            total: Resources::default(),
+            domains: forced_domains(class, &allowed, replicas),
+            allowed: (allowed, Resources::default()),
+        }
+    }
+
+    fn add(&mut self, model: &Model<'_>, shard: u32) {
+        let (class, replicas) = (model.class(shard), &model.shards[shard as usize].replicas);
+        let counts = |node: &&u32| model.broker(**node).is_member || mutant!(DeadReplicasInBound);
+        for node in replicas.iter().filter(counts) {
+            let load = model.load_on(shard, *node);
+            self.total = self.total + load;
+            if class.is_allowed[*node as usize] {
+                self.allowed.1 = self.allowed.1 + load;
+            }
+        }
+        let is_confined =
+            |node: &&u32| model.broker(**node).is_member && class.is_allowed[**node as usize];
+        let confined = replicas.iter().filter(is_confined).count();
+        for domain in &mut self.domains {
+            // A shard that a repair has put elsewhere is no load of this domain.
+            let held = replicas
+                .iter()
+                .filter(|it| domain.nodes.binary_search(it).is_ok());
+            for _ in held.take(
+                confined
+                    .saturating_sub(domain.elsewhere)
+                    .min(class.per_domain),
+            ) {
+                domain.load = domain.load + least(model.load(shard));
+            }
+        }
+    }
+}
+
+/// The utilization of each broker if shards could be divided freely.
+fn levels(model: &Model<'_>) -> Vec<Resources> {
     let layout = &model.snapshot.layout;
-    let mut demands = vec![Demand::default(); model.classes.len()];
-    for ((shard, placement), row) in (0..).zip(&model.shards).zip(&layout.shards) {
-        let demand = &mut demands[row.class as usize];
-        for node in &placement.replicas {
-            demand.total = demand.total + model.load_on(shard, *node);
-        }
-        if placement.replicas.len() >= usize::from(layout.classes[row.class as usize].replicas) {
-            demand.least = demand.least + least(model.load(shard));
-        }
+    let classes = model.classes.iter().zip(&layout.classes);
+    let demands = classes.map(|(class, row)| Demand::new(model, class, row.replicas.into()));
+    let mut demands: Vec<Demand> = demands.collect();
+    for (shard, row) in (0..).zip(&layout.shards) {
+        demands[row.class as usize].add(model, shard);
     }
     // Sets of brokers, each with the load that cannot leave it.
     let mut regions: BTreeMap<Vec<u32>, Resources> = BTreeMap::new();
-    let mut confine = |nodes: Vec<u32>, load: Resources| {
-        let confined = regions.entry(nodes).or_default();
-        *confined = *confined + load;
-    };
-    for ((class, demand), row) in model.classes.iter().zip(demands).zip(&layout.classes) {
-        let allowed = model.members().filter(|it| class.is_allowed[*it as usize]);
-        let allowed: Vec<u32> = allowed.collect();
-        for (nodes, replicas) in forced_replicas(class, &allowed, row.replicas.into()) {
-            confine(
-                nodes,
-                Resources::from_fn(|it| demand.least[it].saturating_mul(replicas)),
-            );
+    let mut total = Resources::default();
+    for demand in demands {
+        total = total + demand.total;
+        let domains = demand.domains.into_iter().map(|it| (it.nodes, it.load));
+        let mut own: BTreeMap<Vec<u32>, Resources> = domains.collect();
+        own.insert(demand.allowed.0, demand.allowed.1);
+        for (nodes, load) in own {
+            let confined = regions.entry(nodes).or_default();
+            *confined = *confined + load;
         }
-        if allowed.len() < model.members().count() {
-            confine(allowed, demand.total);
-        }
-        confine(model.members().collect(), demand.total);
     }
-    let mut levels = vec![0; model.brokers.len()];
-    for (nodes, mut load) in regions {
-        let mut capacity = Resources::default();
+    regions.insert(model.members().collect(), total);
+    let mut levels = vec![Resources::default(); model.brokers.len()];
+    for (nodes, load) in regions {
+        let level = level(model, &nodes, load);
         for node in nodes.iter().map(|node| *node as usize) {
-            capacity = capacity + model.brokers[node].capacity;
-            load.disk = load
-                .disk
-                .saturating_add(model.snapshot.brokers[node].disk_other);
-        }
-        let level = Scale::new(capacity).utilization(load).peak();
-        for node in nodes.iter().map(|node| *node as usize) {
-            levels[node] = levels[node].max(level);
+            levels[node] = Resources::from_fn(|it| levels[node][it].max(level[it]));
         }
     }
     levels
 }
 
-/// The failure domains that must hold replicas of every shard because the others cannot hold all, each with its
-/// brokers and the number of those replicas.
-fn forced_replicas(class: &Eligibility, allowed: &[u32], replicas: usize) -> Vec<(Vec<u32>, u64)> {
+/// The utilization of `nodes` if `load` is spread over them as evenly as possible.
+fn level(model: &Model<'_>, nodes: &[u32], mut load: Resources) -> Resources {
+    let mut capacity = Resources::default();
+    for broker in nodes.iter().map(|node| model.broker(*node)) {
+        capacity = capacity + broker.capacity;
+        // What is on a broker that does not measure it stays there.
+        load =
+            load - Resources::from_fn(|it| broker.used[it] * u64::from(broker.capacity[it] == 0));
+    }
+    // The replicas fill the disks like water, from the one with the least other data upwards.
+    let disks = nodes
+        .iter()
+        .filter(|node| model.broker(**node).capacity.disk > 0);
+    let mut disks: Vec<(u64, u32)> = disks.map(|it| (other_data(model, *it), *it)).collect();
+    disks.sort_unstable();
+    capacity.disk = 0;
+    for (other, node) in disks {
+        if capacity.disk > 0 && other >= Scale::new(capacity).utilization(load).disk {
+            break;
+        }
+        let broker = &model.snapshot.brokers[node as usize];
+        capacity.disk = capacity.disk.saturating_add(broker.capacity.disk);
+        load.disk = load.disk.saturating_add(broker.disk.other);
+    }
+    Scale::new(capacity).utilization(load)
+}
+
+fn forced_domains(class: &Eligibility, allowed: &[u32], replicas: usize) -> Vec<ForcedDomain> {
     let mut domains: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for node in allowed {
         let domain = class.domains[*node as usize];
@@ -177,12 +289,13 @@ fn forced_replicas(class: &Eligibility, allowed: &[u32], replicas: usize) -> Vec
     }
     let room = |nodes: &Vec<u32>| nodes.len().min(class.per_domain);
     let total: usize = domains.values().map(room).sum();
-    if total < replicas || domains.len() < 2 {
-        return Vec::new();
-    }
     let forced = domains.into_values().filter_map(|nodes| {
-        let forced = replicas.saturating_sub(total - room(&nodes)) as u64;
-        (forced > 0).then_some((nodes, forced))
+        let (elsewhere, load) = (total - room(&nodes), Resources::default());
+        (elsewhere < replicas).then_some(ForcedDomain {
+            nodes,
+            elsewhere,
+            load,
+        })
     });
     forced.collect()
 }

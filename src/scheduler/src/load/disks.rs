@@ -1,65 +1,125 @@
-//! Disk watermarks: which one each broker is above, and how many bytes it can take or must give away.
+//! Disks: which watermark each broker is above, and how many bytes it can take or must give away.
 
 use super::percent_of;
-use super::reports::Freshness;
+use super::reports::{DiskReading, Freshness, Reports};
+use super::smoothing::ReportCursors;
 use super::snapshot::{BrokerLoad, Snapshot};
-use crate::command::{Command, NewPlan};
+use crate::command::Command;
 use crate::entity::*;
-use crate::proposal::copies;
-use crate::state::State;
-use std::collections::BTreeMap;
+use crate::mutation::mutant;
 
-/// A watermark is forgotten after this many intervals without a report, or it would close the broker for ever.
+/// A cluster that is balanced by counts may have stopped reporting for good. A watermark of such a cluster is forgotten
+/// after this many intervals without a report, or it would close the broker for ever.
 const FORGET_INTERVALS: u64 = 120;
 
-/// Free space and replica sizes in a cluster, as of one snapshot.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Disks {
-    /// The newest operator that the figures reflect.
-    last_operator: OperatorId,
-    /// Only brokers with recent reports.
-    space: BTreeMap<NodeId, Space>,
-    /// Replica sizes by group and number.
-    sizes: BTreeMap<GroupId, Vec<u64>>,
+/// A broker's disk, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Disk {
+    /// According to its last report.
+    pub(super) used: u64,
+    /// The least of its last reports, which one wrong report cannot raise.
+    confirmed: u64,
+    /// The part of that which no replica accounts for, and which no move can free.
+    pub(super) other: u64,
+    /// What its replicas use now.
+    replicas: u64,
+    /// What they will add once they have caught up, as far as that is known.
+    incoming: u64,
+    /// The size of the replicas that stay. The broker may not have deleted the others yet.
+    assigned: u64,
 }
 
-/// In bytes.
+/// What a broker can take before it reaches the low watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Space {
-    /// What the broker can take before it reaches the low watermark.
-    room: u64,
-    /// What it must give away to be relieved.
-    excess: u64,
+pub(super) enum Room {
+    Bytes(u64),
+    /// Its disk is not measured, and is not expected to be.
+    Unlimited,
+    Unknown(Unknown),
+}
+
+/// Why it is not known whether a replica fits on a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unknown {
+    /// The broker, the shard or the center's leader is new.
+    #[error("waits for the first load reports")]
+    Awaited,
+    #[error("is receiving a replica of unknown size")]
+    Incoming,
+    #[error("sends no load reports")]
+    Silent,
+    #[error("reports no disk capacity")]
+    NoCapacity,
+    #[error(
+        "may have no space, since no in-sync replica sends a load report with the shard's size"
+    )]
+    Size,
+}
+
+impl Unknown {
+    /// Whether it ends without an administrator.
+    pub(crate) fn passes(self) -> bool {
+        matches!(self, Unknown::Awaited | Unknown::Incoming)
+    }
+}
+
+impl Disk {
+    pub(super) fn of(readings: &[DiskReading]) -> Disk {
+        let last = readings.last();
+        Disk {
+            used: last.map_or(0, |it| it.used),
+            confirmed: readings.iter().map(|it| it.used).min().unwrap_or(0),
+            other: readings.iter().map(|it| it.other).min().unwrap_or(0),
+            replicas: last.map_or(0, |it| it.used - it.other),
+            ..Disk::default()
+        }
+    }
 }
 
 impl BrokerLoad {
-    /// Bytes that the broker can take before it reaches the low watermark; unlimited if it does not report its disk.
-    pub(super) fn room(&self, settings: &LoadSettings) -> u64 {
-        if self.capacity.disk == 0 {
-            return u64::MAX;
-        }
-        let low = percent_of(self.capacity.disk, settings.low_watermark_percent);
-        low.saturating_sub(self.disk_used.saturating_add(self.disk_incoming))
+    pub(super) fn low(&self, settings: &LoadSettings) -> u64 {
+        percent_of(self.capacity.disk, settings.low_watermark_percent)
+    }
+
+    fn high(&self, settings: &LoadSettings) -> u64 {
+        percent_of(self.capacity.disk, settings.high_watermark_percent)
     }
 
     /// The usage at which a broker that crossed the high watermark is relieved: halfway between the watermarks.
     fn relieved(&self, settings: &LoadSettings) -> u64 {
-        let sum = settings.low_watermark_percent + settings.high_watermark_percent;
-        percent_of(self.capacity.disk, sum) / 2
+        self.low(settings).midpoint(self.high(settings))
+    }
+
+    fn measures_disk(&self) -> bool {
+        self.reports == Freshness::Fresh && self.capacity.disk > 0
+    }
+
+    /// What it must give away to be relieved; `None` if that is not known.
+    pub(super) fn excess(&self, settings: &LoadSettings) -> Option<u64> {
+        let remaining = self.disk.other.saturating_add(self.disk.assigned);
+        (self.measures_disk()).then(|| remaining.saturating_sub(self.relieved(settings)))
+    }
+
+    /// Whether the copies under way would leave it above the high watermark.
+    pub(super) fn overflows(&self, settings: &LoadSettings) -> bool {
+        let disk = self.disk;
+        let copied = (disk.other + disk.replicas).saturating_add(disk.incoming);
+        self.measures_disk() && copied > self.high(settings)
     }
 
     /// The watermark that the broker is above. It has to fall clearly below `current` to leave it.
     fn watermark(&self, current: Watermark, settings: &LoadSettings) -> Watermark {
-        let disk = self.capacity.disk;
-        let low = percent_of(disk, settings.low_watermark_percent);
-        let high = percent_of(disk, settings.high_watermark_percent);
-        let stays_high = current == Watermark::High && self.disk_used > self.relieved(settings);
-        let stays_low = current != Watermark::None && self.disk_used > low - low / 100;
-        if disk == 0 {
-            Watermark::None
-        } else if self.disk_confirmed > high || stays_high {
+        let (
+            Disk {
+                used, confirmed, ..
+            },
+            low,
+        ) = (self.disk, self.low(settings));
+        let stays_high = current == Watermark::High && used > self.relieved(settings);
+        let stays_low = current != Watermark::None && used > low - low / 100;
+        if confirmed > self.high(settings) || stays_high {
             Watermark::High
-        } else if self.disk_used > low || stays_low {
+        } else if used > low || stays_low {
             Watermark::Low
         } else {
             Watermark::None
@@ -68,19 +128,78 @@ impl BrokerLoad {
 }
 
 impl Snapshot {
-    /// The commands that record watermark crossings. `tenure` is how long this leader has collected reports.
-    pub(super) fn watermark_changes(&self, tenure: Millis) -> Vec<Command> {
+    /// Whether the first report of a broker is on its way.
+    fn awaits_reports(&self) -> bool {
+        let mut brokers = self.brokers.iter();
+        brokers.any(|it| it.is_starting && it.reports == Freshness::Missing)
+    }
+
+    /// Adds up the replicas of each broker, and derives its room.
+    pub(super) fn measure_disks(&mut self, reports: &Reports, now: Millis) {
+        let is_awaited = self.awaits_reports();
+        // In a cluster that is balanced by counts, some brokers may never report. It goes by the last figures, if any.
+        if !self.layout.load.by_load && !is_awaited {
+            let largest = self.loads.iter().map(|it| it.leader.disk).max();
+            for (measured, last) in self.measured.iter_mut().zip(&self.loads) {
+                let last = Some(last.leader.disk).filter(|size| *size > 0 || measured.has_rates);
+                measured.size = measured.size.or(last).or(largest);
+            }
+        }
+        let mut receives_unknown = vec![false; self.brokers.len()];
+        let mut cursors = ReportCursors::new(&self.layout, reports, now);
+        for (shard, measured) in self.layout.shards.iter().zip(&self.measured) {
+            for node in &shard.replicas {
+                let stored = cursors.load(*node, shard.id).unwrap_or_default().disk;
+                let (size, at) = (measured.size.unwrap_or(stored), *node as usize);
+                receives_unknown[at] |= measured.size.is_none() && shard.leader.is_some();
+                let disk = &mut self.brokers[at].disk;
+                disk.incoming = disk.incoming.saturating_add(size.saturating_sub(stored));
+                disk.assigned = disk.assigned.saturating_add(size);
+            }
+        }
+        for (at, receives_unknown) in receives_unknown.into_iter().enumerate() {
+            self.brokers[at].room = self.room(&self.brokers[at], receives_unknown, is_awaited);
+        }
+    }
+
+    fn room(&self, broker: &BrokerLoad, receives_unknown: bool, is_awaited: bool) -> Room {
+        let (disk, by_load) = (broker.disk, self.layout.load.by_load);
+        let when_copied = match broker.reports {
+            Freshness::Stale => disk.other.saturating_add(disk.assigned),
+            _ => disk.used.saturating_add(disk.incoming),
+        };
+        Room::Unknown(match broker.reports {
+            Freshness::Missing | Freshness::Stale if mutant!(UnknownIsEmpty) => {
+                return Room::Unlimited;
+            }
+            Freshness::Missing | Freshness::Stale if broker.is_starting => Unknown::Awaited,
+            Freshness::Missing if !by_load => return Room::Unlimited,
+            Freshness::Missing | Freshness::Stale if by_load => Unknown::Silent,
+            _ if broker.capacity.disk > 0 && receives_unknown => Unknown::Incoming,
+            _ if broker.capacity.disk > 0 => {
+                return Room::Bytes(broker.low(self.settings()).saturating_sub(when_copied));
+            }
+            _ if by_load && self.capacity.disk > 0 => Unknown::NoCapacity,
+            // The others may turn out to measure their disks.
+            _ if by_load && is_awaited => Unknown::Awaited,
+            _ => return Room::Unlimited,
+        })
+    }
+
+    fn is_forgotten(&self, broker: &BrokerLoad) -> bool {
+        let silence_max = FORGET_INTERVALS * self.settings().report_interval_ms;
+        !self.layout.load.by_load && broker.silence.unwrap_or(self.tenure) > silence_max
+    }
+
+    /// The commands that record watermark crossings.
+    pub(super) fn watermark_changes(&self) -> Vec<Command> {
         let (layout, settings) = (&self.layout, self.settings());
-        let silence_max = FORGET_INTERVALS * settings.report_interval_ms;
-        let brokers = layout
-            .nodes
-            .iter()
-            .zip(&self.brokers)
-            .zip(&layout.watermarks);
-        let changes = brokers.filter_map(|((node, broker), current)| {
-            let watermark = match broker.reports {
-                Freshness::Fresh => broker.watermark(*current, settings),
-                _ if broker.silence.unwrap_or(tenure) > silence_max => Watermark::None,
+        let brokers = layout.nodes.iter().zip(&self.brokers);
+        let changes = (brokers.zip(&layout.watermarks)).filter_map(|((node, broker), current)| {
+            let watermark = match broker.room {
+                _ if broker.measures_disk() => broker.watermark(*current, settings),
+                Room::Unlimited if broker.reports == Freshness::Fresh => Watermark::None,
+                _ if self.is_forgotten(broker) => Watermark::None,
                 _ => *current,
             };
             let (cluster, node) = (layout.cluster, node.id);
@@ -88,118 +207,5 @@ impl Snapshot {
             (watermark != *current).then_some(command)
         });
         changes.collect()
-    }
-
-    /// The free space and the replica sizes.
-    pub fn disks(&self) -> Disks {
-        let mut assigned = vec![0_u64; self.brokers.len()];
-        let mut sizes: BTreeMap<GroupId, Vec<u64>> = BTreeMap::new();
-        for (shard, load) in self.layout.shards.iter().zip(&self.loads) {
-            sizes
-                .entry(shard.id.group)
-                .or_default()
-                .push(load.leader.disk);
-            for node in shard.replicas.iter().map(|node| *node as usize) {
-                assigned[node] = assigned[node].saturating_add(load.leader.disk);
-            }
-        }
-        let brokers = self.layout.nodes.iter().zip(&self.brokers).zip(assigned);
-        let space = brokers.filter_map(|((node, broker), assigned)| {
-            // Replicas that have moved away count as freed, although the broker may not have deleted them yet.
-            let remaining = broker.disk_other.saturating_add(assigned);
-            let excess = match broker.reports {
-                Freshness::Fresh if broker.capacity.disk > 0 => {
-                    remaining.saturating_sub(broker.relieved(self.settings()))
-                }
-                Freshness::Fresh | Freshness::WarmingUp => 0,
-                Freshness::Stale | Freshness::Missing => return None,
-            };
-            let room = broker.room(self.settings());
-            Some((node.id, Space { room, excess }))
-        });
-        Disks {
-            last_operator: self.layout.last_operator,
-            space: space.collect(),
-            sizes,
-        }
-    }
-}
-
-impl Disks {
-    /// Drops the moves of a count-based plan that would take their target above the low watermark, and the later
-    /// moves of their shards. `None` if no move remains.
-    pub fn within_watermarks(&self, state: &State, mut plan: NewPlan) -> Option<NewPlan> {
-        let mut ledger = DiskLedger::new(state, Some(self));
-        let mut dropped = std::collections::BTreeSet::new();
-        plan.moves.retain(|step| match *step {
-            _ if dropped.contains(&step.shard()) => false,
-            Move::Replica { shard, to, .. } if !ledger.has_room(to, ledger.size(shard)) => {
-                dropped.insert(shard);
-                false
-            }
-            Move::Replica { shard, from, to } => {
-                ledger.book(shard, Some(from), Some(to));
-                true
-            }
-            Move::Leader { .. } => true,
-        });
-        plan.lower_bound = plan.lower_bound.min(copies(&plan.moves));
-        (!plan.moves.is_empty()).then_some(plan)
-    }
-}
-
-/// [`Disks`] brought up to date with the moves that have started since. Without them, every size is 0 and every broker
-/// has room.
-pub(crate) struct DiskLedger<'a> {
-    disks: Option<&'a Disks>,
-    space: BTreeMap<NodeId, Space>,
-}
-
-impl<'a> DiskLedger<'a> {
-    pub(crate) fn new(state: &State, disks: Option<&'a Disks>) -> DiskLedger<'a> {
-        let space = disks.map(|disks| disks.space.clone()).unwrap_or_default();
-        let mut ledger = DiskLedger { disks, space };
-        let is_newer = |it: &&Operator| disks.is_some_and(|disks| it.id > disks.last_operator);
-        for operator in state.operators().rev().take_while(is_newer) {
-            if matches!(operator.progress, Progress::Running | Progress::Done) {
-                ledger.book(operator.shard, operator.from, operator.to);
-            }
-        }
-        ledger
-    }
-
-    /// The size of a replica, in bytes; 0 if it is unknown or in another cluster.
-    pub(crate) fn size(&self, shard: ShardId) -> u64 {
-        let sizes = self.disks.and_then(|disks| disks.sizes.get(&shard.group));
-        let size = sizes.and_then(|sizes| sizes.get(shard.number as usize));
-        size.copied().unwrap_or_default()
-    }
-
-    pub(crate) fn has_room(&self, node: NodeId, bytes: u64) -> bool {
-        self.space
-            .get(&node)
-            .is_none_or(|space| bytes <= space.room)
-    }
-
-    /// Bytes that a broker must give away to be relieved.
-    pub(crate) fn excess(&self, node: NodeId) -> u64 {
-        self.space.get(&node).map_or(0, |space| space.excess)
-    }
-
-    /// The brokers with an [`excess`](DiskLedger::excess).
-    pub(crate) fn overfull(&self) -> impl Iterator<Item = NodeId> {
-        let overfull = self.space.iter().filter(|(_, space)| space.excess > 0);
-        overfull.map(|(node, _)| *node)
-    }
-
-    /// Accounts for a move. The source gains no room until it reports that the replica is deleted.
-    pub(crate) fn book(&mut self, shard: ShardId, from: Option<NodeId>, to: Option<NodeId>) {
-        let size = self.size(shard);
-        if let Some(source) = from.and_then(|node| self.space.get_mut(&node)) {
-            source.excess = source.excess.saturating_sub(size);
-        }
-        if let Some(target) = to.and_then(|node| self.space.get_mut(&node)) {
-            target.room = target.room.saturating_sub(size);
-        }
     }
 }

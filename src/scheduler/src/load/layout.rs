@@ -12,17 +12,23 @@ pub struct Layout {
     /// See [`Plan::base`].
     pub(super) base: u64,
     pub(super) load: ClusterLoad,
+    /// The log time of the copy.
+    pub(super) time: Millis,
     /// The newest operator that the layout reflects.
     pub(super) last_operator: OperatorId,
     /// By id.
     pub(super) nodes: Vec<Node>,
     /// One per broker.
     pub(super) watermarks: Vec<Watermark>,
+    /// See [`State::address_clashes`].
+    pub(super) clashes: BTreeMap<NodeId, NodeId>,
     pub(super) classes: Vec<Class>,
     /// By id.
     pub(super) shards: Vec<ShardLayout>,
-    /// Whether an automatic plan may start: balancing is automatic, the brokers are stable, and no approved plan runs.
+    /// Whether an automatic plan may start: balancing is automatic, and no approved plan runs.
     pub(super) may_rebalance: bool,
+    /// Whether no broker has just arrived or is expected back. Otherwise a copy might soon have to be undone.
+    pub(super) is_stable: bool,
     pub(super) has_active_plan: bool,
     /// Whether repairs, drains or manual moves are running. A plan then leaves the copying to them.
     pub(super) is_repairing: bool,
@@ -33,6 +39,7 @@ pub struct Layout {
 pub(super) struct Class {
     pub(super) options: GroupOptions,
     pub(super) spread: Domain,
+    pub(super) is_strict: bool,
     pub(super) replicas: u8,
 }
 
@@ -45,9 +52,13 @@ pub(super) struct ShardLayout {
     /// One of `replicas`.
     pub(super) leader: Option<u32>,
     pub(super) leader_epoch: u64,
+    /// The broker that leads now.
+    pub(super) current_leader: Option<u32>,
+    /// The in-sync replica that is being removed.
+    pub(super) leaving: Option<u32>,
     /// Bit `n` is set if `replicas[n]` is in sync.
     pub(super) in_sync: u64,
-    /// Whether its rates are typical: `leader` leads now, and no new replica is being copied.
+    /// Whether its rates are typical, and a plan may change it: `leader` leads now, and no replica is moving.
     pub(super) is_steady: bool,
     /// Whether all replicas are in sync and none is moving.
     pub(super) is_healthy: bool,
@@ -75,14 +86,16 @@ impl Layout {
             cluster: id,
             base: cluster.layout,
             load,
+            time: now,
+            clashes: state.address_clashes(id),
             last_operator: OperatorId(state.counters.operators),
             watermarks: nodes.iter().map(watermark).collect(),
             nodes,
             classes: Vec::new(),
             shards: Vec::new(),
             may_rebalance: state.balance(id) == Balance::Automatic
-                && plan.is_none_or(|plan| plan.state == PlanState::Automatic)
-                && state.node_entries(id).all(|it| it.is_stable(cluster, now)),
+                && plan.is_none_or(|plan| plan.state == PlanState::Automatic),
+            is_stable: state.node_entries(id).all(|it| it.is_stable(cluster, now)),
             has_active_plan: plan.is_some(),
             is_repairing: state.running().any(is_repair),
         };
@@ -98,6 +111,7 @@ impl Layout {
             let class = Class {
                 options: state.options(group.id).clone(),
                 spread: group.policy.spread,
+                is_strict: group.policy.strictness == Strictness::Strict,
                 replicas: group.policy.replicas,
             };
             let class = *numbers.entry(class).or_insert_with_key(|class| {
@@ -121,6 +135,11 @@ impl Layout {
     /// The index of a shard.
     pub(super) fn position(&self, id: ShardId) -> Option<usize> {
         self.shards.binary_search_by_key(&id, |shard| shard.id).ok()
+    }
+
+    /// The index of a broker.
+    pub(super) fn broker(&self, id: NodeId) -> Option<usize> {
+        self.nodes.binary_search_by_key(&id, |node| node.id).ok()
     }
 
     /// Whether a shard belongs to an assignment group.
@@ -149,10 +168,16 @@ impl ShardLayout {
             replicas,
             leader,
             leader_epoch: shard.leader_epoch,
+            current_leader: current,
+            leaving: (shard
+                .removing()
+                .find(|it| shard.isr().any(|node| node == *it)))
+            .and_then(index),
             in_sync,
             is_steady: staying.is_some()
                 && shard.handover.is_none()
-                && shard.adding().next().is_none(),
+                && !shard.recovering
+                && shard.slots().iter().all(|slot| slot.role == Role::Member),
             is_healthy: false,
             is_cooling: false,
         }

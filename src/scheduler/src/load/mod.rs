@@ -3,32 +3,39 @@
 //! 1. [`Reports`] holds the latest report of each broker.
 //! 2. Once per report interval the caller copies a [`Layout`] out of the placement state. [`Balancer::sample`] smooths
 //!    the reports into a load per shard, and returns a [`Snapshot`].
-//! 3. [`Balancer::decide`] turns the snapshot into commands: watermark crossings and plans. The checkers use its
-//!    [`Disks`] to size their moves.
+//! 3. [`Balancer::decide`] turns the snapshot into commands: watermark crossings and plans. The checkers choose
+//!    their targets by the same snapshot, through a `Ledger`.
 //!
 //! Planning works on a `Model`. It first gives each large replica a broker with room for it (`large`), then moves small
-//! ones off the brokers above their goal (`shed`). The goals come from the lower bound (`bound`).
+//! ones off the brokers above their goal (`shed`), and swaps those that fit nowhere (`swap`). The goals come from the
+//! lower bound (`bound`). Where that leaves room, it evens out the counts (`counts`).
 //!
 //! Utilization is in parts per million of a broker's capacity, unless a name says otherwise.
 
 mod balancer;
 mod bound;
+mod counts;
 mod disks;
 mod large;
 mod layout;
+mod ledger;
 mod model;
 mod plan;
 mod repair;
 mod reports;
+mod search;
 mod shed;
 mod smoothing;
 mod snapshot;
 mod summary;
+mod swap;
+mod what_if;
 
 pub use balancer::Balancer;
-pub(crate) use disks::DiskLedger;
-pub use disks::Disks;
+pub(crate) use disks::Unknown;
 pub use layout::Layout;
+pub use ledger::Figures;
+pub(crate) use ledger::Ledger;
 pub use reports::{Freshness, REPORT_SHARDS_MAX, Report, Reports};
 pub use snapshot::Snapshot;
 pub use summary::{HOTTEST_MAX, HotShard, LoadExplanation, NodeUsage, Summary};
@@ -36,7 +43,9 @@ pub use summary::{HOTTEST_MAX, HotShard, LoadExplanation, NodeUsage, Summary};
 /// A utilization of 100 %.
 const FULL: u64 = 1_000_000;
 /// A utilization of 1 %.
-const PERCENT: u64 = FULL / 100;
+pub(crate) const PERCENT: u64 = FULL / 100;
+/// A broker is busy from this utilization on, even if a hot shard keeps another one higher.
+pub(crate) const BUSY: u64 = 80 * PERCENT;
 
 /// `percent` percent of an amount, rounded down.
 fn percent_of(amount: u64, percent: u32) -> u64 {

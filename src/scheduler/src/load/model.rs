@@ -1,7 +1,9 @@
 //! The placement that the load planner changes, with the load of each broker and the constraints on each change.
 
 use super::FULL;
+use super::disks::Room;
 use super::layout::Class;
+use super::reports::Freshness;
 use super::snapshot::Snapshot;
 use crate::entity::*;
 use crate::proposal::racks;
@@ -42,26 +44,38 @@ pub(super) struct Model<'a> {
     pub(super) copies: BTreeMap<u32, Vec<(u32, u32)>>,
     /// The leader of each shard with `copies`, just before the first of them.
     pub(super) interim_leaders: BTreeMap<u32, Option<u32>>,
-    /// Changes made so far.
-    pub(super) steps: usize,
-    /// Whether shards in their cooldown stay where they are.
-    pub(super) respects_cooldown: bool,
+    /// The changes made so far.
+    pub(super) steps: Vec<Shift>,
+    /// Whether shards in their cooldown stay where they are, and nothing is copied while a broker is expected.
+    pub(super) is_patient: bool,
+    /// Whether a replica that leaves a broker makes room there. The moves are then safe only in several plans.
+    pub(super) counts_departures: bool,
+    /// Whether a replica may go to a failure domain that has its share, unless the spread is strict.
+    pub(super) may_crowd: bool,
+    /// Whether a broker has just arrived or is expected back.
+    pub(super) expects_broker: bool,
 }
 
 #[derive(Clone)]
 pub(super) struct Broker {
-    /// 0 for the resources that some broker does not measure.
+    /// 0 for the resources that it does not measure. It gets no more of those than it has.
     pub(super) capacity: Resources,
     pub(super) scale: Scale,
     pub(super) used: Resources,
-    /// Whether it is serving and not draining. Only such brokers are balanced.
+    /// Whether it is serving, not draining, and has fresh reports. Only such brokers are balanced.
     pub(super) is_member: bool,
+    /// Whether it is down or draining.
+    pub(super) leaves: bool,
     pub(super) may_lead: bool,
     /// Whether it takes new shards, given room.
     pub(super) may_receive: bool,
     /// Bytes that it may still receive; `None` above the low watermark. Departures do not add to it, so that the moves
     /// are safe in any order.
     room: Option<u64>,
+    /// The low watermark in bytes; `None` if its room is unknown or unlimited.
+    low: Option<u64>,
+    /// The first broker with the same address.
+    clash: Option<NodeId>,
     /// What its caps leave.
     spare_replicas: i64,
     spare_leaders: i64,
@@ -113,8 +127,11 @@ impl<'a> Model<'a> {
             shards: shards.collect(),
             copies: BTreeMap::new(),
             interim_leaders: BTreeMap::new(),
-            steps: 0,
-            respects_cooldown: false,
+            steps: Vec::new(),
+            is_patient: false,
+            counts_departures: false,
+            may_crowd: false,
+            expects_broker: !layout.is_stable || snapshot.starting().is_some(),
         };
         for (shard, row) in (0..).zip(&layout.shards) {
             for node in &row.replicas {
@@ -172,30 +189,70 @@ impl<'a> Model<'a> {
     #[inline]
     pub(super) fn is_movable(&self, shard: u32) -> bool {
         let row = &self.snapshot.layout.shards[shard as usize];
-        row.is_healthy && !(row.is_cooling && self.respects_cooldown)
+        let is_known = self.snapshot.measured[shard as usize].has_rates;
+        row.is_steady && is_known && !(row.is_cooling && self.is_patient)
     }
 
-    /// Whether the shift keeps the rules, caps, watermarks and spread.
+    /// Whether the shift keeps the rules, caps, watermarks and spread, and its effect on the target is known.
     pub(super) fn allows(&self, shift: Shift) -> bool {
+        self.allows_in_exchange(shift, 0)
+    }
+
+    /// The same, if the target gives away a replica of `freed` bytes in exchange.
+    pub(super) fn allows_in_exchange(&self, shift: Shift, freed: u64) -> bool {
         let Shift {
             shard, from, to, ..
         } = shift;
         let (class, target) = (self.class(shard), self.broker(to));
         let keeps_zone = class.is_preferred[to as usize] || !class.is_preferred[from as usize];
         let may_lead = target.may_lead && target.spare_leaders > 0 && keeps_zone;
-        if !class.is_allowed[to as usize] || self.leads(shard, from) && !may_lead {
+        if !target.is_member
+            || !class.is_allowed[to as usize]
+            || self.leads(shard, from) && !may_lead
+        {
             return false;
         }
-        if shift.is_transfer {
-            return from != to;
+        let is_possible = match shift.is_transfer {
+            true => from != to && self.is_in_sync(shard, to),
+            false => {
+                target.may_receive
+                    && target.spare_replicas > 0
+                    && !self.holds(shard, to)
+                    && (class.is_assignment || self.has_room(shift, freed) && self.may_copy(shift))
+            }
+        };
+        is_possible
+            && !(self.snapshot).is_blind(to as usize, self.used_after(shift)[1] - target.used)
+    }
+
+    /// Whether a replica is in sync, or will be once the plan has copied it.
+    fn is_in_sync(&self, shard: u32, node: u32) -> bool {
+        let row = &self.snapshot.layout.shards[shard as usize];
+        let at = row.replicas.iter().position(|it| *it == node);
+        at.is_none_or(|at| row.in_sync >> at & 1 == 1)
+    }
+
+    fn has_room(&self, Shift { shard, to, .. }: Shift, freed: u64) -> bool {
+        let (size, target) = (self.snapshot.measured[shard as usize].size, self.broker(to));
+        size.is_some_and(
+            |size| match self.counts_departures && target.low.is_some() {
+                true => size <= freed.saturating_add(target.room_after_departures().unwrap_or(0)),
+                false => target.room.is_some_and(|room| size <= room),
+            },
+        )
+    }
+
+    /// Whether any replica is too large for the room of any broker.
+    pub(super) fn lacks_room(&self) -> bool {
+        let largest = self.snapshot.measured.iter().filter_map(|it| it.size).max();
+        self.members().any(|node| self.broker(node).room < largest)
+    }
+
+    /// Lets the brokers delete the replicas that have left, as they do between two plans.
+    pub(super) fn free_departed(&mut self) {
+        for broker in self.brokers.iter_mut().filter(|it| it.low.is_some()) {
+            broker.room = broker.room_after_departures();
         }
-        let size = self.load(shard).leader.disk;
-        let has_room = class.is_assignment || target.room.is_some_and(|room| size <= room);
-        target.may_receive
-            && target.spare_replicas > 0
-            && has_room
-            && !self.holds(shard, to)
-            && (class.is_assignment || self.may_copy(shift))
     }
 
     /// Whether a replica move keeps the spread, and neither repeats nor undoes a copy.
@@ -206,11 +263,25 @@ impl<'a> Model<'a> {
         }: Shift,
     ) -> bool {
         let (layout, class) = (&self.snapshot.layout, self.class(shard));
-        let original = &layout.shards[shard as usize].replicas;
+        let row = &layout.shards[shard as usize];
         let domain = class.domains[to as usize];
         let is_spread = domain == class.domains[from as usize]
-            || self.in_domain(shard, domain) < class.per_domain;
-        is_spread && !layout.is_repairing && original.contains(&from) && !original.contains(&to)
+            || self.in_domain(shard, domain) < class.per_domain
+            || self.may_crowd && !layout.classes[row.class as usize].is_strict;
+        let clashes = self.broker(to).clash.is_some_and(|clash| {
+            let mut holders = row
+                .replicas
+                .iter()
+                .chain(&self.shards[shard as usize].replicas);
+            holders.any(|node| self.broker(*node).clash == Some(clash))
+        });
+        let waits =
+            layout.is_repairing || self.is_patient && (self.expects_broker || !row.is_healthy);
+        is_spread
+            && !clashes
+            && !waits
+            && row.replicas.contains(&from)
+            && !row.replicas.contains(&to)
     }
 
     /// The number of a shard's replicas in a failure domain.
@@ -240,7 +311,7 @@ impl<'a> Model<'a> {
         } = shift;
         let (source, target) = (from as usize, to as usize);
         [self.brokers[source].used, self.brokers[target].used] = self.used_after(shift);
-        self.steps += 1;
+        self.steps.push(shift);
         let leader = self.shards[shard as usize].leader;
         if self.leads(shard, from) {
             self.shards[shard as usize].leader = Some(to);
@@ -263,14 +334,22 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// The highest utilization of each balanced broker, in descending order.
-    pub(super) fn peaks(&self) -> Vec<u64> {
+    /// The utilization of each resource of each balanced broker, in descending order.
+    pub(super) fn ranked(&self) -> Vec<u64> {
+        let utilizations = self.members().map(|it| self.broker(it).utilization());
+        let mut all: Vec<u64> = utilizations
+            .flat_map(|own| Resource::ALL.map(|it| own[it]))
+            .collect();
+        all.sort_unstable_by(|a, b| b.cmp(a));
+        all
+    }
+
+    /// The highest of them.
+    pub(super) fn peak(&self) -> u64 {
         let peaks = self
             .members()
             .map(|it| self.broker(it).utilization().peak());
-        let mut peaks: Vec<u64> = peaks.collect();
-        peaks.sort_unstable_by(|a, b| b.cmp(a));
-        peaks
+        peaks.max().unwrap_or(0)
     }
 }
 
@@ -279,33 +358,48 @@ impl Broker {
     pub(super) fn utilization(&self) -> Resources {
         self.scale.utilization(self.used)
     }
+
+    /// `None` if it would not have left the low watermark.
+    fn room_after_departures(&self) -> Option<u64> {
+        self.low
+            .and_then(|low| (low - low / 100).checked_sub(self.used.disk))
+    }
+
+    /// Its utilization with the load `used`; 0 for the resources that this does not raise.
+    #[inline]
+    pub(super) fn raised(&self, used: Resources) -> Resources {
+        let raised = Resources::from_fn(|it| used[it] * u64::from(used[it] > self.used[it]));
+        self.scale.utilization(raised)
+    }
 }
 
 /// The brokers without their shards.
 fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
     let layout = &snapshot.layout;
-    let rows = || layout.nodes.iter().zip(&snapshot.brokers);
-    let is_member = |node: &Node| node.liveness == Liveness::Serving && !node.draining;
-    // A broker without a capacity for a resource would attract all of it.
-    let is_measured = Resources::from_fn(|resource| {
-        let mut reporting = rows().filter(|(node, it)| is_member(node) && it.silence.is_some());
-        u64::from(reporting.all(|(_, broker)| broker.capacity[resource] > 0))
-    });
-    let brokers = rows()
+    let rows = layout.nodes.iter().zip(&snapshot.brokers);
+    let brokers = rows
         .zip(&layout.watermarks)
         .map(|((node, broker), watermark)| {
-            let capacity = Resources::from_fn(|it| broker.capacity[it] * is_measured[it]);
+            let leaves = node.liveness != Liveness::Serving || node.draining;
+            let (room, low) = match broker.room {
+                Room::Bytes(room) => (room, Some(broker.low(snapshot.settings()))),
+                Room::Unlimited => (u64::MAX, None),
+                Room::Unknown(_) => (0, None),
+            };
             Broker {
-                capacity,
-                scale: Scale::new(capacity),
+                capacity: broker.capacity,
+                scale: Scale::new(broker.capacity),
                 used: Resources {
-                    disk: broker.disk_other,
+                    disk: broker.disk.other,
                     ..Resources::default()
                 },
-                is_member: is_member(node),
+                is_member: !leaves && broker.reports == Freshness::Fresh,
+                leaves,
                 may_lead: node.may_lead(),
                 may_receive: node.may_receive(),
-                room: (*watermark == Watermark::None).then(|| broker.room(snapshot.settings())),
+                room: (*watermark == Watermark::None).then_some(room),
+                low,
+                clash: layout.clashes.get(&node.id).copied(),
                 spare_replicas: node.caps.replicas.map_or(i64::MAX / 2, i64::from),
                 spare_leaders: node.caps.leaders.map_or(i64::MAX / 2, i64::from),
                 hosted: Vec::new(),

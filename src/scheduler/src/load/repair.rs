@@ -25,14 +25,19 @@ impl Model<'_> {
     /// Moves the leaderships and replicas off the brokers that are lost or draining, as the checkers would.
     pub(super) fn evacuate(&mut self) {
         for from in 0..self.brokers.len() as u32 {
-            if self.broker(from).is_member {
+            if !self.broker(from).leaves {
                 continue;
             }
             for shard in self.broker(from).hosted.clone() {
                 if let Some(shift) = self.failover(shard, from) {
                     self.apply(shift);
                 }
-                if let Some(shift) = self.coolest_move(shard, from, |_| true) {
+                let moved = [false, true].into_iter().find_map(|may_crowd| {
+                    self.may_crowd = may_crowd;
+                    self.coolest_move(shard, from, |_| true)
+                });
+                self.may_crowd = false;
+                if let Some(shift) = moved {
                     self.apply(shift);
                 }
             }
@@ -66,6 +71,6 @@ impl Model<'_> {
 
     fn target_peak(&self, shift: Shift) -> u64 {
         let [_, used] = self.used_after(shift);
-        self.broker(shift.to).scale.utilization(used).peak()
+        self.broker(shift.to).raised(used).peak()
     }
 }

@@ -57,6 +57,17 @@ impl Freshness {
             Freshness::Missing => "missing",
         }
     }
+
+    /// Why the load of a broker with such reports is not known.
+    pub(super) fn problem(self, node: NodeId) -> Option<String> {
+        let problem = match self {
+            Freshness::Fresh => return None,
+            Freshness::WarmingUp => "has sent too few load reports yet",
+            Freshness::Stale => "has stopped sending plausible load reports",
+            Freshness::Missing => "has not reported its load",
+        };
+        Some(format!("broker {node} {problem}"))
+    }
 }
 
 /// The latest reports of one cluster. A clone shares the shards, so it is cheap.
@@ -186,8 +197,9 @@ fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(
     if shards > BROKER_SHARDS_MAX {
         return Err(format!("a broker may report {BROKER_SHARDS_MAX} shards"));
     }
+    // A disk can be used beyond its capacity, which may be a quota. It is then full, and that must not be ignored.
     let (used, disk) = (report.disk_used, report.capacity.disk);
-    if used > disk && disk > 0 || used > AMOUNT_MAX {
+    if used > AMOUNT_MAX {
         return Err(format!("{used} bytes cannot be used on a disk of {disk}"));
     }
     for resource in Resource::ALL {
@@ -195,7 +207,7 @@ fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(
         if total.max(capacity) > AMOUNT_MAX {
             return Err(format!("{name}: loads and capacities must be at most 2^50"));
         }
-        if capacity > 0 && total > capacity * OVERLOAD_MAX {
+        if resource != Resource::Disk && capacity > 0 && total > capacity * OVERLOAD_MAX {
             return Err(format!(
                 "{name}: the load of {total} is more than {OVERLOAD_MAX} times the capacity of {capacity}"
             ));

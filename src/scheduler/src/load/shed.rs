@@ -1,7 +1,10 @@
 //! Moves load off the brokers that are above their goal: by leader transfers as long as they help, then by the replica
 //! moves with the most gain per byte.
+//!
+//! For example, a broker is at 60 % of its network and the goal is 40 %. Transferring two leaderships of 8 % each
+//! leaves 4 % too much. Of two replicas that both take 4 %, one of 1 GB and one of 50 GB, the small one then moves.
 
-use super::bound::Bound;
+use super::bound::{Bound, Goals};
 use super::model::{Model, Shift};
 use crate::entity::*;
 use std::cmp::Reverse;
@@ -54,7 +57,7 @@ struct Overload {
 
 struct Shedder<'m, 'a> {
     model: &'m mut Model<'a>,
-    goals: Vec<Resources>,
+    goals: Vec<Goals>,
     /// See [`Bound::harmless`].
     harmless: u64,
     /// The brokers that were nearly unused, such as new ones. They get copies from brokers below that too.
@@ -65,8 +68,8 @@ struct Shedder<'m, 'a> {
 }
 
 /// Stops once the model has `steps_max` changes.
-pub(super) fn shed(model: &mut Model<'_>, bound: &Bound, steps_max: usize) {
-    let goals = bound.goals(model);
+pub(super) fn shed(model: &mut Model<'_>, bound: &Bound, idle: u64, steps_max: usize) {
+    let goals = bound.goals(model, idle);
     let underused = model
         .members()
         .filter(|node| bound.is_underused(model, *node))
@@ -100,11 +103,16 @@ impl Shedder<'_, '_> {
         let mut overloads: Vec<Overload> =
             overloads.filter(|it| self.excess(*it, pass) > 0).collect();
         overloads.sort_by_key(|it| Reverse(self.utilization(*it)));
-        let steps = self.model.steps;
+        let steps = self.model.steps.len();
         for overload in overloads {
             self.relieve(overload, pass);
         }
-        self.model.steps > steps
+        self.model.steps.len() > steps
+    }
+
+    fn goal(&self, node: u32, pass: Pass) -> Resources {
+        let Goals { copies, transfers } = self.goals[node as usize];
+        if pass.copies { copies } else { transfers }
     }
 
     fn utilization(&self, Overload { node, resource }: Overload) -> u64 {
@@ -112,7 +120,7 @@ impl Shedder<'_, '_> {
     }
 
     fn excess(&self, overload: Overload, pass: Pass) -> u64 {
-        let goal = self.goals[overload.node as usize][overload.resource];
+        let goal = self.goal(overload.node, pass)[overload.resource];
         let threshold = if pass.copies && self.underused.is_empty() {
             self.harmless
         } else {
@@ -126,13 +134,13 @@ impl Shedder<'_, '_> {
         let mut failures = 0;
         for shard in self.candidates(overload, pass) {
             let excess = self.excess(overload, pass);
-            if excess == 0 || failures == FAILURES_MAX || self.model.steps >= self.steps_max {
+            if excess == 0 || failures == FAILURES_MAX || self.model.steps.len() >= self.steps_max {
                 return;
             }
             // Each byte on disk gains as much as it costs, so a replica larger than the excess is wasteful.
             let scale = self.model.broker(overload.node).scale;
             let size = scale.utilization(self.model.load(shard).leader).disk;
-            let allowance = self.goals[overload.node as usize].disk / 100;
+            let allowance = self.goal(overload.node, pass).disk / 100;
             if overload.resource == Resource::Disk && !pass.overshoots && size > excess + allowance
             {
                 continue;
@@ -212,7 +220,7 @@ impl Shedder<'_, '_> {
 
     /// The highest utilization that the shift raises; `None` if the pass does not accept the shift.
     fn rate(&self, shift: Shift, overload: Overload, pass: Pass) -> Option<u64> {
-        let goal = self.goals[overload.node as usize][overload.resource];
+        let goal = self.goal(overload.node, pass)[overload.resource];
         let relieved = self.utilization(overload);
         let ceiling = relieved.saturating_sub(goal / PROGRESS_DIVISOR + 1);
         let mut highest = 0;
@@ -226,7 +234,7 @@ impl Shedder<'_, '_> {
                 .into_iter()
                 .filter(|it| used[*it] > broker.used[*it])
             {
-                let excess = after[resource].saturating_sub(self.goals[node as usize][resource]);
+                let excess = after[resource].saturating_sub(self.goal(node, pass)[resource]);
                 let is_progress = after[resource] <= ceiling && goal + excess <= ceiling;
                 if excess > 0 && !(pass.overshoots && is_progress) {
                     return None;

@@ -12,6 +12,9 @@ const WINDOW: u8 = 8;
 const OUTLIERS_MAX: u8 = 3;
 /// Samples that are skipped after a leader change, because their measurement may span both roles.
 const SETTLING_SAMPLES: u8 = 2;
+/// A follower's rate that is within the leader's divided by this counts as the same. Otherwise noise would decide
+/// whether a leader transfer adds to a resource such as the inbound network.
+const SAME_RATE_DIVISOR: u64 = 20;
 /// Binary digits after the point in an average.
 const FRACTION_BITS: u32 = 8;
 
@@ -23,6 +26,8 @@ pub(super) struct Smoother(BTreeMap<GroupId, Vec<Smoothed>>);
 struct Smoothed {
     /// The largest replica, in bytes. Not smoothed: it is not noisy, and watermarks need it promptly.
     size: u64,
+    /// Whether an in-sync replica has a recent report. Otherwise `size` is an old one, or none.
+    is_sized: bool,
     leader: Rates,
     follower: Rates,
     leader_epoch: u64,
@@ -39,6 +44,15 @@ struct Rates {
     samples: [u8; 3],
     /// Consecutive outliers; negative if they were below the average.
     outliers: [i8; 3],
+}
+
+/// What has been measured of a shard.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Measured {
+    /// Of a replica, in bytes; `None` while no in-sync replica has a recent report.
+    pub(super) size: Option<u64>,
+    /// Whether the rates of its leader were ever reported.
+    pub(super) has_rates: bool,
 }
 
 /// Looks up what each broker has reported, for shards in ascending order.
@@ -82,23 +96,24 @@ impl Smoother {
         }
     }
 
-    /// The load of each shard of the layout; none for a shard that was never sampled.
-    pub(super) fn loads(&self, layout: &Layout) -> Vec<ShardLoad> {
+    /// The last known load of each shard of the layout, and how much of it has been measured.
+    pub(super) fn loads(&self, layout: &Layout) -> (Vec<ShardLoad>, Vec<Measured>) {
         let load = |shard: &ShardLayout| {
             let smoothed = self.0.get(&shard.id.group)?.get(shard.id.number as usize)?;
             // Whatever an owner stores stays behind when the shard moves.
-            let size = if layout.is_assignment(shard) {
-                0
-            } else {
-                smoothed.size
+            let (size, is_sized) = match layout.is_assignment(shard) {
+                true => (0, true),
+                false => (smoothed.size, smoothed.is_sized),
             };
-            Some(ShardLoad {
-                leader: smoothed.leader.with_size(size),
-                follower: smoothed.follower.with_size(size),
-            })
+            let [leader, own] = [smoothed.leader, smoothed.follower].map(|it| it.with_size(size));
+            let is_noise = |it| leader[it].abs_diff(own[it]) <= leader[it] / SAME_RATE_DIVISOR;
+            let follower = Resources::from_fn(|it| if is_noise(it) { leader[it] } else { own[it] });
+            let load = ShardLoad { leader, follower };
+            let (size, has_rates) = (is_sized.then_some(size), !smoothed.leader.is_empty());
+            Some((load, Measured { size, has_rates }))
         };
         let loads = layout.shards.iter().map(load);
-        loads.map(Option::unwrap_or_default).collect()
+        loads.map(Option::unwrap_or_default).unzip()
     }
 }
 
@@ -110,18 +125,22 @@ impl Smoothed {
         }
         let (mut size, mut leader) = (None, None);
         let (mut followers, mut count) = (Resources::default(), 0);
-        for (at, node) in shard.replicas.iter().enumerate() {
-            let is_in_sync = shard.in_sync >> at & 1 == 1;
-            let Some(load) = cursors.load(*node, shard.id).filter(|_| is_in_sync) else {
+        let in_sync = (0..).zip(&shard.replicas);
+        let in_sync =
+            in_sync.filter_map(|(at, node)| (shard.in_sync >> at & 1 == 1).then_some(*node));
+        for node in in_sync.chain(shard.leaving) {
+            let Some(load) = cursors.load(node, shard.id) else {
                 continue;
             };
             size = size.max(Some(load.disk));
-            if shard.leader == Some(*node) {
+            if shard.current_leader == Some(node) {
                 leader = Some(load);
             } else {
                 (followers, count) = (followers + load, count + 1);
             }
         }
+        // The only report may be that of a new replica, from before it had caught up.
+        self.is_sized = size.is_some() && (self.is_sized || self.settling == 0);
         if self.settling > 0 {
             self.settling -= 1;
             // A new replica may not have been reported yet.
@@ -129,17 +148,21 @@ impl Smoothed {
             return;
         }
         self.size = size.unwrap_or(self.size);
-        if let Some(leader) = leader.filter(|_| shard.is_steady) {
-            self.leader.add(leader);
-            if count > 0 {
-                self.follower
-                    .add(Resources::from_fn(|it| followers[it] / count));
+        let follower = (count > 0).then(|| Resources::from_fn(|it| followers[it] / count));
+        for (rates, sample) in [(&mut self.leader, leader), (&mut self.follower, follower)] {
+            // Rates that include a copy are better than none.
+            if let Some(sample) = sample.filter(|_| shard.is_steady || rates.is_empty()) {
+                rates.add(sample);
             }
         }
     }
 }
 
 impl Rates {
+    fn is_empty(&self) -> bool {
+        self.samples[0] == 0
+    }
+
     fn add(&mut self, sample: Resources) {
         let rates = [sample.bytes_in, sample.bytes_out, sample.requests];
         for (at, rate) in rates.into_iter().enumerate() {

@@ -1,9 +1,13 @@
 //! The placement and the smoothed load of a cluster at one moment: the only input of every load decision.
 
+use super::disks::{Disk, Room};
 use super::layout::Layout;
 use super::reports::{Freshness, Reports};
-use super::smoothing::ReportCursors;
+use super::smoothing::Measured;
 use crate::entity::*;
+
+/// Report intervals in which a broker is expected to have fresh reports, after it or the center's leader has started.
+const START_INTERVALS: u64 = 4;
 
 /// A cluster's placement with its load.
 #[derive(Clone, Debug)]
@@ -11,85 +15,107 @@ pub struct Snapshot {
     pub(super) layout: Layout,
     /// One per broker of the layout.
     pub(super) brokers: Vec<BrokerLoad>,
-    /// One per shard of the layout.
+    /// One per shard of the layout: the last known load. Only [`Snapshot::measured`] says whether there is one.
     pub(super) loads: Vec<ShardLoad>,
+    pub(super) measured: Vec<Measured>,
+    /// The average capacity of the brokers that state one; 0 for a resource that none of them measures.
+    pub(super) capacity: Resources,
+    /// How long this leader of the center has collected reports.
+    pub(super) tenure: Millis,
 }
 
-/// What a broker's reports say about the broker itself. Disk figures are in bytes.
+/// What a broker's reports say about the broker itself.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BrokerLoad {
     pub(super) reports: Freshness,
     /// Time since its last report.
     pub(super) silence: Option<Millis>,
+    /// Whether it serves, and has not had the time to send enough reports.
+    pub(super) is_starting: bool,
+    /// 0 for a resource that it does not measure.
     pub(super) capacity: Resources,
-    /// According to its last report.
-    pub(super) disk_used: u64,
-    /// The least of its last reports, which one wrong report cannot raise.
-    pub(super) disk_confirmed: u64,
-    /// The part of that which no replica accounts for, and which no move can free.
-    pub(super) disk_other: u64,
-    /// What its replicas will add once they have caught up.
-    pub(super) disk_incoming: u64,
+    pub(super) disk: Disk,
+    pub(super) room: Room,
 }
 
 impl Snapshot {
     pub(super) fn new(
         layout: Layout,
-        loads: Vec<ShardLoad>,
+        (loads, measured): (Vec<ShardLoad>, Vec<Measured>),
         reports: &Reports,
-        now: Millis,
+        (now, tenure): (Millis, Millis),
     ) -> Snapshot {
         let interval = layout.load.settings.report_interval_ms;
         let brokers = layout.nodes.iter().map(|node| {
             let reported = reports.of(node);
-            let disk = || reported.into_iter().flat_map(|it| &it.disk);
+            let reports = reported.map_or(Freshness::Missing, |it| it.freshness(interval, now));
+            let time = tenure.min(layout.time.saturating_sub(node.since));
             BrokerLoad {
-                reports: reported.map_or(Freshness::Missing, |it| it.freshness(interval, now)),
+                reports,
                 silence: reported.map(|it| it.age(now)),
+                is_starting: node.liveness == Liveness::Serving
+                    && reports != Freshness::Fresh
+                    && time < START_INTERVALS * interval,
                 capacity: reported.map(|it| it.capacity).unwrap_or_default(),
-                disk_used: disk().next_back().map_or(0, |it| it.used),
-                disk_confirmed: disk().map(|it| it.used).min().unwrap_or(0),
-                disk_other: disk().map(|it| it.other).min().unwrap_or(0),
-                disk_incoming: 0,
+                disk: reported.map(|it| Disk::of(&it.disk)).unwrap_or_default(),
+                room: Room::Unlimited,
             }
         });
-        let mut brokers: Vec<BrokerLoad> = brokers.collect();
-        let mut cursors = ReportCursors::new(&layout, reports, now);
-        for (shard, load) in layout.shards.iter().zip(&loads) {
-            for node in &shard.replicas {
-                let stored = cursors.load(*node, shard.id).unwrap_or_default().disk;
-                let incoming = &mut brokers[*node as usize].disk_incoming;
-                *incoming = incoming.saturating_add(load.leader.disk.saturating_sub(stored));
-            }
-        }
-        Snapshot {
+        let brokers: Vec<BrokerLoad> = brokers.collect();
+        let capacity = Resources::from_fn(|resource| {
+            let stated = brokers.iter().map(|broker| broker.capacity[resource]);
+            let (sum, count) = stated.fold((0_u64, 0), |(sum, count), capacity| {
+                (
+                    sum.saturating_add(capacity),
+                    count + u64::from(capacity > 0),
+                )
+            });
+            sum.checked_div(count).unwrap_or(0)
+        });
+        let mut snapshot = Snapshot {
             layout,
             brokers,
             loads,
-        }
+            measured,
+            capacity,
+            tenure,
+        };
+        snapshot.measure_disks(reports, now);
+        snapshot
     }
 
     pub(super) fn settings(&self) -> &LoadSettings {
         &self.layout.load.settings
     }
 
-    /// Why no load decision can be made; `None` if every serving broker has fresh reports.
+    /// Whether an amount includes a resource that other brokers measure and this one does not.
+    pub(super) fn is_blind(&self, broker: usize, amount: Resources) -> bool {
+        let own = self.brokers[broker].capacity;
+        let mut resources = Resource::ALL.into_iter();
+        resources.any(|it| own[it] == 0 && self.capacity[it] > 0 && amount[it] > 0)
+    }
+
+    /// Why no load decision can be made. Balancing by load begins only with fresh reports from every serving broker. It
+    /// then goes on without those that have none, except right after the center's leader has changed.
     pub(super) fn waiting(&self) -> Option<String> {
         let brokers = self.layout.nodes.iter().zip(&self.brokers);
-        let mut serving = brokers
-            .filter(|(node, _)| node.liveness == Liveness::Serving)
-            .peekable();
-        if serving.peek().is_none() {
+        let mut serving = brokers.filter(|(node, _)| node.liveness == Liveness::Serving);
+        if serving.clone().next().is_none() {
             return Some("no broker is serving".to_owned());
         }
-        serving.find_map(|(node, broker)| {
-            let problem = match broker.reports {
-                Freshness::Fresh => return None,
-                Freshness::WarmingUp => "has sent too few load reports yet",
-                Freshness::Stale => "has stopped sending plausible load reports",
-                Freshness::Missing => "has not reported its load",
-            };
-            Some(format!("broker {} {problem}", node.id))
-        })
+        let goes_on = self.layout.load.by_load
+            && self.tenure >= START_INTERVALS * self.settings().report_interval_ms
+            && serving
+                .clone()
+                .any(|(_, it)| it.reports == Freshness::Fresh);
+        let problem = serving.find_map(|(node, broker)| broker.reports.problem(node.id));
+        problem.filter(|_| !goes_on)
+    }
+
+    /// Why the result of a plan would be outdated in a moment.
+    pub(super) fn starting(&self) -> Option<String> {
+        let mut brokers = self.layout.nodes.iter().zip(&self.brokers);
+        let (node, broker) = brokers.find(|(_, broker)| broker.is_starting)?;
+        broker.reports.problem(node.id)
     }
 }

@@ -1,6 +1,7 @@
 //! The load of a cluster as it is shown to people.
 
 use super::bound::Bound;
+use super::disks::Room;
 use super::model::{Model, Scale};
 use super::permille;
 use super::reports::Freshness;
@@ -75,6 +76,30 @@ pub struct LoadExplanation {
     pub nodes: BTreeMap<NodeId, String>,
 }
 
+impl Summary {
+    /// The resources for which any broker states a capacity.
+    pub(crate) fn measured(&self) -> Vec<Resource> {
+        let is_measured = |it: &Resource| self.nodes.iter().any(|usage| usage.capacity[*it] > 0);
+        Resource::ALL.into_iter().filter(is_measured).collect()
+    }
+
+    /// The brokers whose load is not fully known although others report theirs, each with a sentence that says why.
+    pub fn left_out(&self) -> Vec<(&NodeUsage, String)> {
+        let measured = self.measured();
+        let problems = self.nodes.iter().filter_map(|usage| {
+            let problem = usage.reports.problem(usage.node).or_else(|| {
+                let lacking = measured.iter().filter(|it| usage.capacity[**it] == 0);
+                let names: Vec<&str> = lacking.map(|it| it.name()).collect();
+                let (node, names) = (usage.node, names.join(" and "));
+                (!names.is_empty())
+                    .then(|| format!("broker {node} reports no capacity for {names}"))
+            });
+            Some((usage, problem?))
+        });
+        problems.collect()
+    }
+}
+
 impl NodeUsage {
     /// The utilization of each resource, in thousandths; 0 where the capacity is unknown.
     pub fn permille(&self) -> Resources {
@@ -100,7 +125,7 @@ impl Snapshot {
             watermark: self.layout.watermarks[at],
             capacity: self.brokers[at].capacity,
             used: Resources {
-                disk: self.brokers[at].disk_used,
+                disk: self.brokers[at].disk.used,
                 ..model.brokers[at].used
             },
         });
@@ -112,7 +137,7 @@ impl Snapshot {
                 .map(|it| it.permille().peak())
                 .max()
                 .unwrap_or(0),
-            lower_bound_permille: bound.as_ref().map_or(0, |bound| permille(bound.peak)),
+            lower_bound_permille: bound.as_ref().map_or(0, |bound| permille(bound.lowest)),
             nodes,
             hottest: self.hottest(too_hot),
             too_hot: too_hot.len() as u64,
@@ -182,8 +207,12 @@ impl Snapshot {
             let percent = (permille(utilization.peak()) + 5) / 10;
             format!("{percent} % ({})", utilization.dominant().name())
         };
-        let now = peak(broker.used);
-        let fits = load.leader.disk <= self.brokers[node as usize].room(self.settings());
+        let now = match self.brokers[node as usize].reports {
+            Freshness::Stale => format!("{} when last reported", peak(broker.used)),
+            _ => peak(broker.used),
+        };
+        let room = self.brokers[node as usize].room;
+        let fits = !matches!(room, Room::Bytes(room) if load.leader.disk > room);
         if model.leads(shard, node) {
             format!("load {now}, of which this shard {}", peak(load.leader))
         } else if model.holds(shard, node) {
@@ -191,6 +220,8 @@ impl Snapshot {
             format!("load {now}, as leader {as_leader}")
         } else if model.class(shard).is_assignment {
             format!("load {now}, as owner {}", peak(broker.used + load.leader))
+        } else if let Room::Unknown(unknown) = room {
+            format!("load {now}, but gets no copy while it {unknown}")
         } else if fits {
             format!(
                 "load {now}, with a replica {}",

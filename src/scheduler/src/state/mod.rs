@@ -1,5 +1,6 @@
 //! The in-memory placement state and its queries. Only `apply` changes it, and it can be rebuilt from its records.
 
+mod addresses;
 mod assignment;
 mod evacuation;
 mod handovers;

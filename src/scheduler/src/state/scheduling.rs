@@ -85,6 +85,14 @@ impl State {
         pressure.map_or(Watermark::None, |pressure| pressure.watermark)
     }
 
+    /// The brokers above the high watermark, each with the time at which it crossed.
+    pub(crate) fn full_disks(&self, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Millis)> {
+        let disks = self.scheduling.disks.iter();
+        let full = disks
+            .filter(move |(key, it)| key.cluster == cluster && it.watermark == Watermark::High);
+        full.map(|(key, pressure)| (key.node, pressure.since))
+    }
+
     /// The load on which a plan was decided; `None` if it balances counts.
     pub fn plan_load(&self, plan: PlanId) -> Option<&LoadEffect> {
         self.scheduling.plans.get(&plan)

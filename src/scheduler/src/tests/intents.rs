@@ -8,7 +8,12 @@ use crate::*;
 fn intent(center: &mut Fixture, kind: IntentKind, expired: &[u32]) -> Intent {
     center.settle(10);
     let down = DownNodes::of(&center.state, CLUSTER, |node| expired.contains(&node.id.0));
-    let mut intents = center.state.intents(CLUSTER, &down, center.now);
+    let mut intents = center.state.intents(
+        CLUSTER,
+        &down,
+        &crate::load::Figures::Unmeasured,
+        center.now,
+    );
     intents.retain(|intent| intent.kind == kind);
     assert_eq!(intents.len(), 1, "{intents:?}");
     intents.remove(0)

@@ -2,21 +2,21 @@
 
 use super::fleet::{CLUSTER, Fleet, STEP_MS, log_load, zipf};
 use crate::entity::*;
-use crate::load::{Balancer, Report, Reports};
+use crate::load::{Report, Reports};
 use crate::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-const MB: u64 = 1_000_000;
-const CAPACITY: Resources = Resources {
+pub(super) const MB: u64 = 1_000_000;
+pub(super) const CAPACITY: Resources = Resources {
     disk: 10_000 * MB,
     bytes_in: 100 * MB,
     bytes_out: 100 * MB,
     requests: 100_000,
 };
-const FIRST: NodeId = NodeId(1);
+pub(super) const FIRST: NodeId = NodeId(1);
 
-fn brokers(count: u32) -> Fleet {
+pub(super) fn brokers(count: u32) -> Fleet {
     let mut fleet = Fleet::new(7);
     (0..count).for_each(|_| _ = fleet.add_broker(CAPACITY, 100));
     fleet
@@ -32,23 +32,12 @@ fn skewed_loads(fleet: &mut Fleet) -> Vec<ShardLoad> {
     loads.collect()
 }
 
-fn skewed() -> Fleet {
+pub(super) fn skewed() -> Fleet {
     let mut fleet = brokers(9);
     let loads = skewed_loads(&mut fleet);
     fleet.add_group(GroupOptions::default(), &loads);
     assert!(fleet.peak() > 480, "{}", fleet.peak());
     fleet
-}
-
-fn machine(fleet: &mut Fleet, node: NodeId) -> &mut super::fleet::Machine {
-    fleet.machines.get_mut(&node).expect("a broker")
-}
-
-fn change_settings(fleet: &mut Fleet, change: LoadSettingsChange) {
-    assert_eq!(
-        fleet.apply(Command::SetLoadSettings(CLUSTER, change)),
-        Reply::Done
-    );
 }
 
 #[test]
@@ -58,7 +47,7 @@ fn a_medium_shard_leaves_the_broker_of_the_hottest() {
     // No broker has room for the second of these until it has passed on some small shards.
     let mut hot = [46_000, 12_000].into_iter();
     for (id, load) in &mut fleet.loads {
-        let shard = fleet.state.shard(*id).expect("a shard");
+        let shard = fleet.core.host.state.shard(*id).expect("a shard");
         load.leader.requests = match shard.is_led_by(FIRST) {
             true => hot.next().unwrap_or(0),
             false => 480,
@@ -154,10 +143,10 @@ fn a_shard_stays_during_its_cooldown() {
 }
 
 #[test]
-fn missing_stale_and_absurd_reports_move_nothing() {
+fn missing_stale_and_absurd_reports_do_not_start_balancing_by_load() {
     let faults: [fn(&mut Fleet); 3] = [
-        |fleet| machine(fleet, FIRST).sends_reports = false,
-        |fleet| machine(fleet, FIRST).capacity.bytes_in = 1_000,
+        |fleet| fleet.machine(FIRST).sends_reports = false,
+        |fleet| fleet.machine(FIRST).capacity.bytes_in = 1_000,
         |fleet| {
             fleet
                 .machines
@@ -167,11 +156,10 @@ fn missing_stale_and_absurd_reports_move_nothing() {
     ];
     for (fault, seconds_before) in faults.into_iter().flat_map(|it| [(it, 0), (it, 5)]) {
         let mut fleet = skewed();
-        fleet.apply(Command::StartLoadBalancing(CLUSTER));
         fleet.run(seconds_before);
         fault(&mut fleet);
         fleet.run(300);
-        assert!(fleet.moved.is_empty() && !fleet.balance_counts());
+        assert!(fleet.moved.is_empty() && !fleet.state.is_balanced_by_load(CLUSTER));
         assert!(
             fleet
                 .sample()
@@ -189,10 +177,10 @@ fn one_wild_report_moves_nothing() {
     fleet.moved.clear();
     let usual = fleet.loads.clone();
     *fleet.loads.values_mut().next().expect("a shard") = log_load(200 * MB, 20 * MB);
-    machine(&mut fleet, FIRST).other_disk = 7_500 * MB;
+    fleet.machine(FIRST).other_disk = 7_500 * MB;
     fleet.run(5);
     fleet.loads = usual;
-    machine(&mut fleet, FIRST).other_disk = 0;
+    fleet.machine(FIRST).other_disk = 0;
     fleet.run(300);
     assert!(fleet.moved.is_empty(), "{:?}", fleet.moved);
 }
@@ -202,7 +190,7 @@ fn a_new_leader_waits_for_fresh_reports() {
     let mut fleet = skewed();
     fleet.run(25);
     assert!(fleet.state.is_balanced_by_load(CLUSTER) && fleet.moved.is_empty());
-    (fleet.reports, fleet.balancer) = (Reports::default(), Balancer::default());
+    fleet.elect_new_center_leader();
     fleet.run(20);
     assert!(fleet.moved.is_empty());
     fleet.run(5);
@@ -215,13 +203,10 @@ fn an_idle_or_disabled_cluster_is_balanced_by_counts() {
     idle.add_group(GroupOptions::default(), &[log_load(1_000, MB); 90]);
     let mut disabled = skewed();
     disabled.run(25);
-    change_settings(
-        &mut disabled,
-        LoadSettingsChange {
-            enabled: Some(false),
-            ..Default::default()
-        },
-    );
+    disabled.change_settings(LoadSettingsChange {
+        enabled: Some(false),
+        ..Default::default()
+    });
     for mut fleet in [idle, disabled] {
         fleet.add_broker(CAPACITY, 100);
         fleet.run(120);
@@ -266,10 +251,7 @@ fn implausible_reports_are_refused_and_partial_ones_need_a_full_one() {
             "at most 2^50",
         ),
         (report(&[(shard(0), rate(1)); 2], 0, false), "listed twice"),
-        (
-            report(&[], CAPACITY.disk + 1, false),
-            "cannot be used on a disk",
-        ),
+        (report(&[], u64::MAX, false), "cannot be used on a disk"),
     ] {
         assert!(record(report).is_err_and(|it| it.contains(text)), "{text}");
     }
@@ -358,7 +340,7 @@ fn a_new_broker_gets_load_as_simulated() {
 }
 
 /// Six brokers with 50 replicas of 100 MB each: half of their disks. Balancing is manual.
-fn half_full() -> Fleet {
+pub(super) fn half_full() -> Fleet {
     let mut fleet = brokers(6);
     fleet.add_group(GroupOptions::default(), &[log_load(0, 100 * MB); 100]);
     fleet.apply(Command::SetBalance {
@@ -369,19 +351,13 @@ fn half_full() -> Fleet {
 }
 
 fn disk_intent(fleet: &Fleet) -> Option<IntentState> {
-    let intents = fleet
-        .state
-        .intents(CLUSTER, &DownNodes::default(), fleet.now);
-    intents
-        .iter()
-        .find(|it| it.kind == IntentKind::Disk)
-        .map(|it| it.state)
+    fleet.intent(IntentKind::Disk).map(|it| it.state)
 }
 
 #[test]
 fn a_full_disk_is_relieved_to_between_the_watermarks() {
     let mut fleet = half_full();
-    machine(&mut fleet, FIRST).other_disk = 4_500 * MB;
+    fleet.machine(FIRST).other_disk = 4_500 * MB;
     fleet.run(60);
     let disks: Vec<u64> = fleet.utilization().values().map(|it| it.disk).collect();
     assert_eq!(disks, [850, 500, 500, 600, 500, 500]);
@@ -414,7 +390,7 @@ fn relief_and_drains_stop_at_the_targets_low_watermark() {
                 node: fleet.session(FIRST).node,
                 on: true,
             })),
-            false => machine(&mut fleet, FIRST).other_disk = 4_500 * MB,
+            false => fleet.machine(FIRST).other_disk = 4_500 * MB,
         }
         fleet.run(120);
         assert_eq!(
@@ -429,63 +405,12 @@ fn relief_and_drains_stop_at_the_targets_low_watermark() {
 }
 
 #[test]
-fn copies_are_budgeted_in_bytes() {
-    for is_plan in [false, true] {
-        let mut fleet = half_full();
-        change_settings(
-            &mut fleet,
-            LoadSettingsChange {
-                node_in_bytes: Some(250 * MB),
-                ..Default::default()
-            },
-        );
-        let node = fleet.add_broker(CAPACITY, 100);
-        fleet.run(30);
-        let snapshot = fleet.sample();
-        let mut observed = Observations::default();
-        if is_plan {
-            let (plan, effect) = snapshot.manual_plan().expect("fresh reports");
-            let plan = LoadPlan {
-                plan: plan.expect("a plan"),
-                effect,
-                is_automatic: false,
-            };
-            fleet.apply(Command::StoreLoadPlan(plan.into()));
-            fleet.apply(Command::ApprovePlan { plan: PlanId(1) });
-        } else {
-            observed.disks.insert(CLUSTER, snapshot.disks().into());
-            fleet.apply(Command::Drain {
-                node: fleet.session(FIRST).node,
-                on: true,
-            });
-        }
-        for _ in 0..3 {
-            for command in checkers(&fleet.state, &observed, fleet.now) {
-                fleet.apply(command);
-            }
-        }
-        // The limit by count is four.
-        assert_eq!(
-            fleet
-                .state
-                .running()
-                .filter(|it| it.to == Some(node.node))
-                .count(),
-            2
-        );
-    }
-}
-
-#[test]
 fn an_urgent_plan_replaces_one_that_is_still_copying() {
     let mut fleet = skewed();
-    change_settings(
-        &mut fleet,
-        LoadSettingsChange {
-            cluster_bytes: Some(1),
-            ..Default::default()
-        },
-    );
+    fleet.change_settings(LoadSettingsChange {
+        cluster_bytes: Some(1),
+        ..Default::default()
+    });
     // Copies of these equal, idle shards take minutes.
     fleet
         .loads
@@ -495,7 +420,12 @@ fn an_urgent_plan_replaces_one_that_is_still_copying() {
     fleet.run(45);
     let copying = fleet.state.active_plan(CLUSTER).expect("a plan").id;
     for (id, load) in &mut fleet.loads {
-        let is_hot = fleet.state.shard(*id).is_some_and(|it| it.is_led_by(FIRST));
+        let is_hot = fleet
+            .core
+            .host
+            .state
+            .shard(*id)
+            .is_some_and(|it| it.is_led_by(FIRST));
         load.leader.requests = if is_hot { 3_000 } else { 0 };
     }
     assert!(fleet.peak() > 850, "{}", fleet.peak());
@@ -515,8 +445,8 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Whatever the load: every invariant holds, spread and rules stay intact, no target ends above the low watermark,
-    /// and the bound is one.
+    /// Whatever the load: every invariant holds, spread and leader zones stay intact unless a disk is relieved,
+    /// no target ends above the low watermark, and the bound is one.
     #[test]
     fn balancing_keeps_the_constraints(
         machines in prop::collection::vec((1..=3_u64, 0..88_u64), 6..10),
@@ -547,14 +477,14 @@ proptest! {
         for copy in fleet.moved.iter().filter(|it| it.copied.is_some()) {
             prop_assert!(used[&copy.to].disk <= 800, "{copy:?}: {used:?}");
         }
-        prop_assert_eq!(fleet.state.rule_violations(CLUSTER), 0);
-        for group in fleet.state.groups() {
+        let was_relieved = fleet.state.operators().any(|it| it.kind == Kind::Disk);
+        prop_assert!(fleet.state.rule_violations(CLUSTER) == 0 || was_relieved);
+        for group in fleet.state.groups().filter(|_| !was_relieved) {
             let spread = Spread::of(&fleet.state, group);
             prop_assert!(!fleet.state.shards(group.id).iter().any(|it| spread.is_crowded(it)));
         }
         let bound = fleet.sample().summary().lower_bound_permille;
         prop_assert!(bound <= fleet.peak() + 1, "{bound} is above {}", fleet.peak());
-        let was_relieved = fleet.state.operators().any(|it| it.kind == Kind::Disk);
         prop_assert!(fleet.peak() <= before || was_relieved, "from {before} to {}", fleet.peak());
     }
 }

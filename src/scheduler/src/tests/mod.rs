@@ -3,6 +3,8 @@
 mod assignments;
 mod balanced;
 mod changed;
+mod closed_loop;
+mod combined;
 mod explained;
 mod failover;
 mod fixture;

@@ -155,10 +155,8 @@ fn simulate_predicts_events_and_rejects_invalid_ones() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 60, Policy::default());
     let simulate = |events: &[WhatIf]| {
-        let result = fixture
-            .state
-            .simulate(CLUSTER, Domain::Rack, fixture.now, events);
-        result.map(|(_, forecast)| forecast)
+        let simulator = crate::Simulator::new(&fixture.state, CLUSTER, Domain::Rack, fixture.now);
+        simulator.unwrap().run(events)
     };
     let lost = simulate(&[WhatIf::LoseNode(NodeId(2))]).unwrap();
     assert_eq!((lost.plan.copies(), lost.loads[1].replicas), (30, 0));

@@ -41,16 +41,8 @@ fn fleet(rules: Rules) -> (Fleet, GroupId) {
     (fleet, group)
 }
 
-fn counts(fleet: &Fleet, count: fn(NodeLoad) -> u32) -> Vec<u32> {
-    let keys = fleet.machines.keys().map(|node| fleet.session(*node).node);
-    keys.map(|key| count(fleet.state.node_load(key))).collect()
-}
-
 fn intent(fleet: &Fleet) -> Option<Intent> {
-    let intents = fleet
-        .state
-        .intents(CLUSTER, &DownNodes::default(), fleet.now);
-    intents.into_iter().find(|it| it.kind == IntentKind::Rules)
+    fleet.intent(IntentKind::Rules)
 }
 
 #[test]
@@ -98,13 +90,13 @@ fn malformed_rules_are_refused() {
 #[test]
 fn a_new_group_is_placed_by_its_rules_and_balanced_within_them() {
     let (mut fleet, _) = fleet(rules(&["tier=ssd"], &[], &["a"]));
-    assert_eq!(counts(&fleet, |it| it.replicas), [30, 30, 30, 0, 0, 0]);
-    assert_eq!(counts(&fleet, |it| it.leaders), [30, 0, 0, 0, 0, 0]);
+    assert_eq!(fleet.counts(|it| it.replicas), [30, 30, 30, 0, 0, 0]);
+    assert_eq!(fleet.counts(|it| it.leaders), [30, 0, 0, 0, 0, 0]);
     assert!(!fleet.balance_counts());
     add_broker(&mut fleet, "ssd");
     assert!(fleet.balance_counts());
-    assert_eq!(counts(&fleet, |it| it.replicas), [15, 30, 30, 0, 0, 0, 15]);
-    assert_eq!(counts(&fleet, |it| it.leaders), [15, 0, 0, 0, 0, 0, 15]);
+    assert_eq!(fleet.counts(|it| it.replicas), [15, 30, 30, 0, 0, 0, 15]);
+    assert_eq!(fleet.counts(|it| it.leaders), [15, 0, 0, 0, 0, 0, 15]);
     assert!(!fleet.balance_counts());
 }
 
@@ -117,8 +109,8 @@ fn violations_are_repaired() {
         Some(IntentState::Progressing)
     );
     fleet.run(60);
-    assert_eq!(counts(&fleet, |it| it.replicas), [0, 0, 0, 30, 30, 30]);
-    assert_eq!(counts(&fleet, |it| it.leaders), [0, 0, 0, 0, 30, 0]);
+    assert_eq!(fleet.counts(|it| it.replicas), [0, 0, 0, 30, 30, 30]);
+    assert_eq!(fleet.counts(|it| it.leaders), [0, 0, 0, 0, 30, 0]);
     assert_eq!(
         (intent(&fleet), fleet.state.rule_violations(CLUSTER)),
         (None, 0)

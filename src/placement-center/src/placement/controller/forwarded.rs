@@ -7,7 +7,7 @@ use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, Las
 use scheduler::controller::{Core, LogEnd, NotLeader};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::load::{LoadExplanation, Report, Summary};
-use scheduler::{LogReport, NewPlan, Rejection, Session, WhatIf};
+use scheduler::{Intent, LogReport, NewPlan, Rejection, Session, WhatIf};
 use serde::{Deserialize, Serialize};
 use state::placement::{decode_peer_message, encode_peer_message};
 use std::sync::Arc;
@@ -61,8 +61,10 @@ pub(crate) enum LoadRequest {
     Plan(ClusterId),
     /// Simulates events, whose labels name this kind of failure domain.
     Simulate(ClusterId, Domain, Vec<WhatIf>),
-    /// Drops the moves that would take their target above the low watermark.
+    /// See [`Core::within_watermarks`].
     WithinWatermarks(NewPlan),
+    /// See [`Core::intents`]; as of this revision or a later one. A leader of version 0.2.0 sends an empty response.
+    Intents(ClusterId, u64),
 }
 
 /// The response to the [`LoadRequest`] of the same name.
@@ -76,6 +78,7 @@ pub(crate) enum LoadResponse {
     Plan(Option<NewPlan>, LoadEffect),
     Simulate(LoadEffect),
     WithinWatermarks(Option<NewPlan>),
+    Intents(Vec<Intent>),
 }
 
 type Handled = Result<Result<LoadResponse, Rejection>, NotLeader>;
@@ -133,7 +136,11 @@ impl Controller {
             }
             LoadRequest::WithinWatermarks(plan) => {
                 let kept = self.core.within_watermarks(plan);
-                Ok(Ok(LoadResponse::WithinWatermarks(kept)))
+                Ok(kept.map(LoadResponse::WithinWatermarks))
+            }
+            LoadRequest::Intents(cluster, revision) => {
+                self.core.host.placement.reached(revision).await;
+                Ok(Ok(LoadResponse::Intents(self.core.intents(cluster)?)))
             }
             LoadRequest::Explain(cluster, shard) => {
                 let explain = move |core: &Core<Member>| {

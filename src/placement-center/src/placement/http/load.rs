@@ -56,6 +56,8 @@ struct LoadView {
     by_load: bool,
     /// Why no load decision can be made now.
     waiting: Option<String>,
+    /// For each broker whose load is not fully known, why. It gets no more of that load.
+    left_out: Vec<String>,
     /// The highest utilization of any resource on any broker, in thousandths.
     peak_permille: u64,
     /// A highest utilization that no placement can beat; 0 while `waiting`.
@@ -166,6 +168,7 @@ impl LoadView {
             nodes: nodes.collect(),
             hottest: hottest.collect(),
             settings: load.settings,
+            left_out: summary.left_out().into_iter().map(|(_, why)| why).collect(),
             waiting: summary.waiting,
         }
     }

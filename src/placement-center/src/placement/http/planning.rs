@@ -126,14 +126,20 @@ struct PlanRequest {
     spread: Domain,
 }
 
+impl Default for PlanRequest {
+    fn default() -> PlanRequest {
+        let spread = Domain::Rack;
+        PlanRequest { spread }
+    }
+}
+
 async fn make(
     State(shared): State<Shared>,
     name: Named<String>,
     request: Request,
 ) -> Result<(StatusCode, Json<CreatedPlan>), ApiError> {
     let cluster = cluster(name)?;
-    let wanted: Option<PlanRequest> = shared.optional_body(request, HINT_PLAN).await?;
-    let spread = wanted.map_or(Domain::Rack, |wanted| wanted.spread);
+    let PlanRequest { spread } = shared.optional_body(request, HINT_PLAN).await?;
     let view = |state: &scheduler::State, made: PlanResult| CreatedPlan {
         outcome: outcome(state, &made.outline, &made.plan, made.load),
         id: made.stored.as_ref().map(|plan| plan.id),

@@ -1,6 +1,7 @@
 //! Shard groups, with their modes and rules.
 
 use super::leader::Leader;
+use super::load::Load;
 use super::names::{ClusterName, find_group};
 use super::store::Store;
 use super::{Page, Result, Versioned};
@@ -10,6 +11,7 @@ use scheduler::entity::*;
 use scheduler::{Command, GroupChange, NewGroup, Rejection, ShardCounts, State};
 use serde::{Deserialize, Serialize};
 use state::placement::{Scan, count_shards};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use utoipa::ToSchema;
 
@@ -99,6 +101,7 @@ pub(crate) struct Update {
 pub(crate) struct Groups<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
+    pub(super) load: Load<'a>,
 }
 
 impl Groups<'_> {
@@ -124,26 +127,76 @@ impl Groups<'_> {
                 shards: new.shards,
                 assignment: new.assignment,
             };
-            let command = match (new.recover_id, options == GroupOptions::default()) {
-                (None, true) => Command::CreateGroup(group),
-                (None, false) => {
-                    self.store.require_scheduling().await?;
-                    Command::CreateGroupWithOptions(group, options)
+            if new.recover_id.is_none() {
+                self.store
+                    .local()
+                    .read(|state| check_addresses(state, &group))?;
+            }
+            if group.assignment.is_none()
+                && new.recover_id.is_none()
+                && let Some(assignment) = self.place_by_load(&group, &options).await?
+            {
+                let (assignment, group) = (Some(assignment), group.clone());
+                match self
+                    .propose(
+                        NewGroup {
+                            assignment,
+                            ..group
+                        },
+                        options.clone(),
+                        None,
+                    )
+                    .await
+                {
+                    // A broker has changed meanwhile.
+                    Err(ServiceError::Placement(Rejection::Node { .. })) => {}
+                    created => return created,
                 }
-                (Some(id), true) => {
-                    self.store.require_identities().await?;
-                    Command::RecoverGroup(id, group)
-                }
-                (Some(_), false) => {
-                    return Err(ServiceError::Invalid(
-                        "a group is recovered without a mode or rules; set its rules afterwards",
-                    ));
-                }
-            };
-            self.store.propose(command).await
+            }
+            self.propose(group, options, new.recover_id).await
         };
         let (id, revision) = audit_change(&what, creating).await?;
         Ok(((id, policy), revision))
+    }
+
+    /// See [`scheduler::place_by_load`].
+    async fn place_by_load(
+        self,
+        group: &NewGroup,
+        options: &GroupOptions,
+    ) -> Result<Option<Vec<Vec<NodeId>>>> {
+        let (summary, new) = (
+            self.load.summary(group.cluster, 0).await?,
+            (group.cluster, &group.policy, options),
+        );
+        let place =
+            |state: &State| scheduler::place_by_load(state, new, group.shards, summary.as_ref());
+        Ok(self.store.local().read(place)?)
+    }
+
+    async fn propose(
+        self,
+        group: NewGroup,
+        options: GroupOptions,
+        recover_id: Option<GroupId>,
+    ) -> Result<Versioned<GroupId>> {
+        let command = match (recover_id, options == GroupOptions::default()) {
+            (None, true) => Command::CreateGroup(group),
+            (None, false) => {
+                self.store.require_scheduling().await?;
+                Command::CreateGroupWithOptions(group, options)
+            }
+            (Some(id), true) => {
+                self.store.require_identities().await?;
+                Command::RecoverGroup(id, group)
+            }
+            (Some(_), false) => {
+                return Err(ServiceError::Invalid(
+                    "a group is recovered without a mode or rules; set its rules afterwards",
+                ));
+            }
+        };
+        self.store.propose(command).await
     }
 
     pub(crate) async fn get<T>(
@@ -201,10 +254,17 @@ impl Groups<'_> {
                 return Err(ServiceError::from(Rejection::StalePolicy).into());
             }
             let shards = u32::try_from(state.shards(group.id).len()).unwrap_or(u32::MAX);
+            let policy = update.policy.as_ref().map(patched);
+            // `apply` places the added shards, and knows nothing of addresses.
+            if update.shards > Some(shards) && policy.as_ref().unwrap_or(&group.policy).replicas > 1
+            {
+                let clashes = state.address_clashes(group.cluster);
+                refuse_clash(clashes.into_iter().find(|(node, first)| node != first))?;
+            }
             Ok(GroupChange {
                 group: group.id,
                 expected: group.policy.clone(),
-                policy: update.policy.as_ref().map(patched),
+                policy,
                 shards: update.shards,
                 expected_shards: precondition.as_ref().map(|_| shards),
             })
@@ -256,4 +316,29 @@ impl Groups<'_> {
         let what = format!("delete group {name:?} of {cluster}");
         self.store.administer(what, cluster, command).await
     }
+}
+
+/// Checks that an explicit assignment puts no shard on two brokers with the same address.
+fn check_addresses(state: &State, group: &NewGroup) -> Result<()> {
+    let Some(assignment) = &group.assignment else {
+        return Ok(());
+    };
+    let clashes = state.address_clashes(group.cluster);
+    refuse_clash(assignment.iter().find_map(|brokers| {
+        let mut seen = BTreeMap::new();
+        let other = |node: &NodeId| {
+            seen.insert(clashes.get(node)?, *node)
+                .filter(|it| it != node)
+                .map(|it| (*node, it))
+        };
+        brokers.iter().find_map(other)
+    }))
+}
+
+fn refuse_clash(clash: Option<(NodeId, NodeId)>) -> Result<()> {
+    clash.map_or(Ok(()), |(node, other)| {
+        let text =
+            format!("brokers {other} and {node} have the same address; restart one with its own");
+        Err(Rejection::Waiting(text).into())
+    })
 }

@@ -6,6 +6,7 @@ mod problems;
 use super::Result;
 use super::brokers::BrokerStatus;
 use super::leader::{ExpiredLeases, Leader};
+use super::load::Load;
 use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
@@ -19,6 +20,9 @@ use utoipa::ToSchema;
 
 /// Brokers that the forecast compares as the next owner of an assignment shard.
 const SUCCESSORS_MAX: usize = 8;
+
+/// The hottest shards, among which one that is too hot is looked for to name it.
+const HOTTEST_MAX: usize = 20;
 
 /// Shards scanned between yields; takes one or two milliseconds.
 const SCAN_BATCH: usize = 5_000;
@@ -168,6 +172,7 @@ impl WorstLoss {
 pub(crate) struct Health<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
+    pub(super) load: Load<'a>,
 }
 
 impl Health<'_> {
@@ -175,7 +180,7 @@ impl Health<'_> {
     pub(crate) async fn intents(self, cluster: &ClusterName) -> Result<Vec<Intent>> {
         let cluster = self.store.cluster(cluster).await?;
         let expired = self.leader.expired_leases(cluster).await?;
-        Ok(intents::of(self.store, cluster, &expired))
+        intents::of(self.load, cluster, &expired).await
     }
 
     pub(crate) async fn report(self, cluster: &ClusterName) -> Result<Report> {
@@ -207,14 +212,19 @@ impl Health<'_> {
             // Lets other tasks run, and ends the scan if the client has disconnected.
             tokio::task::yield_now().await;
         }
-        let mut intents = intents::of(self.store, cluster, &expired);
+        let mut intents = intents::of(self.load, cluster, &expired).await?;
         intents.retain(|intent| {
             matches!(
                 intent.state,
                 IntentState::Progressing | IntentState::Blocked
             )
         });
-        let problems = problems::find(&counts, &outages, &intents);
+        let mut problems = problems::find(&counts, &outages, &intents);
+        let summary = self.load.summary(cluster, HOTTEST_MAX).await?;
+        placement.read(|state| {
+            problems.extend(problems::address_clashes(state, cluster));
+            problems.extend(problems::of_load(state, cluster, summary.as_ref()));
+        });
         Ok(Report {
             healthy: problems.is_empty(),
             problems,

@@ -124,7 +124,7 @@ impl Leader<'_> {
     }
 
     /// `None` if there is no leader or it fails.
-    async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
+    pub(super) async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
         let asking = async {
             let leader = self.raft.handle.status().leader?;
             if leader == self.raft.identity.node_id {

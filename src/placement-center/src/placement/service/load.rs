@@ -10,8 +10,8 @@ use crate::placement::controller::{
 };
 use crate::raft::reply::{FromReply, replies, typed};
 use scheduler::entity::*;
-use scheduler::load::{LoadExplanation, Report, Summary};
-use scheduler::{Command, NewPlan, State, WhatIf};
+use scheduler::load::{Figures, LoadExplanation, Report, Summary};
+use scheduler::{Command, Intent, NewPlan, State, WhatIf};
 use std::time::Duration;
 
 /// Hottest shards in a summary, unless the request gives a number.
@@ -99,8 +99,9 @@ impl Load<'_> {
         view: impl FnOnce(&State, LoadStatus) -> T,
     ) -> Result<T> {
         let cluster = self.store.cluster(cluster).await?;
-        let request = LoadRequest::Summary(cluster, hottest.unwrap_or(HOTTEST_DEFAULT));
-        let summary: Option<Summary> = self.ask(cluster, request).await?.flatten();
+        let summary = self
+            .summary(cluster, hottest.unwrap_or(HOTTEST_DEFAULT))
+            .await?;
         let summary = summary.unwrap_or_else(|| Summary {
             waiting: Some("no broker has reported its load".to_owned()),
             ..Summary::default()
@@ -116,6 +117,31 @@ impl Load<'_> {
                 },
             )
         }))
+    }
+
+    /// The last sample, with at most `hottest` shards; `None` if there is none.
+    pub(super) async fn summary(
+        self,
+        cluster: ClusterId,
+        hottest: usize,
+    ) -> Result<Option<Summary>> {
+        let summary = self.ask(cluster, LoadRequest::Summary(cluster, hottest));
+        Ok(summary.await?.flatten())
+    }
+
+    /// The cluster's intents as the Raft leader sees them, which knows whether a replica fits anywhere. `None` if there
+    /// is no load to know, or the leader runs version 0.2.0.
+    pub(super) async fn intents(self, cluster: ClusterId) -> Result<Option<Vec<Intent>>> {
+        if !self.has_load_state(cluster) {
+            return Ok(None);
+        }
+        let request = LoadRequest::Intents(cluster, self.store.local().revision());
+        Ok(
+            match self.leader.ask_once(&BrokerRequest::Load(request)).await? {
+                Some(BrokerResponse::Load(Ok(LoadResponse::Intents(intents)))) => Some(intents),
+                _ => None,
+            },
+        )
     }
 
     /// Predicts the load after `events`.
@@ -147,14 +173,18 @@ impl Load<'_> {
         Ok(planned.ok_or_else(no_reports)?)
     }
 
-    /// Drops the moves that would take their target above the low watermark; `None` if none remains.
+    /// See [`State::restricted`].
     pub(super) async fn within_watermarks(self, plan: NewPlan) -> Result<Option<NewPlan>> {
         let kept = self.ask(plan.cluster, LoadRequest::WithinWatermarks(plan.clone()));
-        Ok(kept.await?.unwrap_or(Some(plan)))
+        let unmeasured = |state: &State| state.restricted(&Figures::Unmeasured, plan);
+        match kept.await? {
+            Some(kept) => Ok(kept),
+            None => Ok(self.store.local().read(unmeasured)?),
+        }
     }
 
-    /// Asks the Raft leader; `None` if the cluster has no load state. Only that state proves that the leader understands
-    /// the request.
+    /// Asks the Raft leader; `None` if the cluster has no load state. Only that state proves that the leader
+    /// understands the request.
     async fn ask<T: FromReply<LoadResponse>>(
         self,
         cluster: ClusterId,

@@ -77,7 +77,7 @@ services! {
     clusters: clusters::Clusters { store, leader }
     brokers: brokers::Brokers { store, leader }
     registration: registration::Registration { store, leader, clusters }
-    groups: groups::Groups { store, leader }
+    groups: groups::Groups { store, leader, load }
     shards: shards::Shards { store, leader, load }
     lookup: lookup::Lookup { store }
     recovery: recovery::Recovery { store, leader }
@@ -85,7 +85,7 @@ services! {
     plans: plans::Plans { store }
     planner: planning::Planner { store, load, planning }
     load: load::Load { store, leader }
-    health: health::Health { store, leader }
+    health: health::Health { store, leader, load }
 }
 
 impl<'a> Services<'a> {

@@ -9,9 +9,9 @@ use super::{Result, Versioned};
 use crate::audit::audit_change;
 use crate::error::ServiceError;
 use crate::raft::not_applied;
-use scheduler::entity::{self, ClusterId, Domain, LoadEffect};
+use scheduler::entity::{self, ClusterId, Domain, LoadEffect, Millis};
 use scheduler::planner::{self, Forecast, Plan};
-use scheduler::{Command, LoadPlan, Missing, PlannerInput, Rejection, State, WhatIf};
+use scheduler::{Command, LoadPlan, Missing, PlannerInput, Rejection, Simulator, State, WhatIf};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -126,8 +126,9 @@ impl Planner<'_> {
         view: impl FnOnce(&State, Simulation) -> T,
     ) -> Result<T> {
         let (cluster, counted) = (self.store.cluster(name).await?, events.clone());
-        let counting = self.run(cluster, spread, move |outline, _| {
-            Ok((outline.simulate(&counted)?, outline))
+        let copy = move |state: &State, now| Simulator::new(state, cluster, spread, now);
+        let counting = self.compute(cluster, copy, move |simulator| {
+            Ok((simulator.run(&counted)?, simulator.outline))
         });
         let (forecast, outline) = counting.await?;
         let mut simulation = Simulation {
@@ -144,13 +145,27 @@ impl Planner<'_> {
         Ok(self.store.local().read(|state| view(state, simulation)))
     }
 
-    /// Takes a snapshot of a cluster and runs `work` on it, on a blocking thread. `work` gets the input for the
-    /// groups without options, and those for the other groups.
+    /// Runs `work` on the planner's input for the groups without options, and those for the other groups.
     async fn run<T: Send + 'static>(
         self,
         cluster: ClusterId,
         spread: Domain,
         work: impl FnOnce(PlannerInput, Vec<PlannerInput>) -> Planned<T> + Send + 'static,
+    ) -> Result<T> {
+        let copy = move |state: &State, now| {
+            let others = state.planner_inputs_with_options(cluster, spread, now);
+            Some((PlannerInput::new(state, cluster, spread, now)?, others))
+        };
+        let working = self.compute(cluster, copy, |(outline, others)| work(outline, others));
+        working.await
+    }
+
+    /// Takes a `copy` of a cluster and runs `work` on it, on a blocking thread.
+    async fn compute<C, T: Send + 'static>(
+        self,
+        cluster: ClusterId,
+        copy: impl FnOnce(&State, Millis) -> Option<C> + Send + 'static,
+        work: impl FnOnce(C) -> Planned<T> + Send + 'static,
     ) -> Result<T> {
         let raft = self.store.raft;
         let (placement, now) = (Arc::clone(&raft.published.placement), raft.handle.time_ms());
@@ -159,17 +174,8 @@ impl Planner<'_> {
             let working = tokio::task::spawn_blocking(move || {
                 // Held until the work ends, even if the request was abandoned.
                 let _permit = permit;
-                let (outline, others) = placement.read(|state| {
-                    let outline = PlannerInput::new(state, cluster, spread, now);
-                    (
-                        outline,
-                        state.planner_inputs_with_options(cluster, spread, now),
-                    )
-                });
-                work(
-                    outline.ok_or(Rejection::Unknown(Missing::Cluster(cluster)))?,
-                    others,
-                )
+                let copy = placement.read(|state| copy(state, now));
+                work(copy.ok_or(Rejection::Unknown(Missing::Cluster(cluster)))?)
             });
             working.await
         };

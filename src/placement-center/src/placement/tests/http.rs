@@ -40,6 +40,10 @@ impl Center {
 
     /// Starts a broker; it serves when this returns.
     async fn broker(&self, kind: &str, node: u32) {
+        self.broker_at(kind, node, Vec::new()).await;
+    }
+
+    pub(super) async fn broker_at(&self, kind: &str, node: u32, addresses: Vec<String>) -> Session {
         let address = format!("http://{}", self.0.grpc);
         let client = PlacementServiceClient::connect(address).await;
         let mut client = client.expect("connect");
@@ -52,6 +56,7 @@ impl Center {
             node,
             incarnation: vec![1; 16].into(),
             alias: format!("broker-{node}"),
+            addresses,
             labels: Some(Labels {
                 rack: format!("rack-{node}"),
                 ..Labels::default()
@@ -85,6 +90,7 @@ impl Center {
         };
         let served = tokio::time::timeout(TIMEOUT, serving).await;
         served.expect("the broker serves");
+        session
     }
 
     pub(crate) async fn stop(self) {

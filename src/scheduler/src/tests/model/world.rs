@@ -423,7 +423,11 @@ impl World {
     /// Runs an automatic rebalance after a stable period.
     pub fn rebalance(&mut self) {
         self.now += 60_000;
-        if self.state.stable_fingerprint(CLUSTER, self.now).is_none() {
+        if self
+            .state
+            .stable_fingerprint(CLUSTER, &crate::load::Figures::Unmeasured, self.now)
+            .is_none()
+        {
             return;
         }
         let inputs = self.state.planner_inputs(CLUSTER, self.now);

@@ -1,9 +1,11 @@
 //! The status of long-running work: the scheduler's intents and the registry's rolling restart.
 
+use crate::placement::service::Result;
 use crate::placement::service::leader::ExpiredLeases;
-use crate::placement::service::store::Store;
+use crate::placement::service::load::Load;
 use registry::entity::{Entry, Key, Restart, RestartState};
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey};
+use scheduler::load::Figures;
 use scheduler::{Intent, IntentKind, IntentState};
 use std::ops::Bound;
 
@@ -11,7 +13,12 @@ use std::ops::Bound;
 const SHUTDOWN_GRACE: Millis = 5_000;
 const RETURN_GRACE: Millis = 60_000;
 
-pub(super) fn of(store: Store<'_>, cluster: ClusterId, expired: &ExpiredLeases) -> Vec<Intent> {
+pub(super) async fn of(
+    load: Load<'_>,
+    cluster: ClusterId,
+    expired: &ExpiredLeases,
+) -> Result<Vec<Intent>> {
+    let (store, with_load) = (load.store, load.intents(cluster).await?);
     let now = store.raft.handle.time_ms();
     let newest = store.raft.published.registry.read(|registry| {
         let restarts = registry.entries_from(cluster, Bound::Included(Key::Restart(0)));
@@ -22,15 +29,16 @@ pub(super) fn of(store: Store<'_>, cluster: ClusterId, expired: &ExpiredLeases) 
                 _ => None,
             })
     });
-    store.local().read(|state| {
-        let mut intents = state.intents(cluster, &expired.down(state), now);
+    Ok(store.local().read(|state| {
+        let by_counts = || state.intents(cluster, &expired.down(state), &Figures::Unmeasured, now);
+        let mut intents = with_load.unwrap_or_else(by_counts);
         let restart = newest.map(|(id, restart)| {
             let blocker = restart_blocker(state, cluster, &restart, &intents, now);
             rolling_restart(id, restart).blocked_by(blocker)
         });
         intents.extend(restart);
         intents
-    })
+    }))
 }
 
 fn rolling_restart(id: u64, restart: Restart) -> Intent {

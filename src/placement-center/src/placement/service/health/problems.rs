@@ -1,13 +1,17 @@
 //! Derives the problems that the CLI, `doctor` and the console show from a cluster's statistics.
 
 use super::Outages;
-use scheduler::entity::NodeId;
-use scheduler::{Intent, IntentKind, IntentState, ShardCounts};
+use crate::placement::service::names::shard_name;
+use scheduler::entity::{ClusterId, NodeId, NodeKey};
+use scheduler::load::{Freshness, Summary};
+use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 /// Maximum brokers listed in one message.
 const NAMED_MAX: usize = 10;
+/// The same, if each has a sentence of its own.
+const FINDINGS_MAX: usize = 3;
 
 /// Something that makes a cluster unhealthy.
 #[derive(Debug, Serialize, ToSchema)]
@@ -15,13 +19,14 @@ const NAMED_MAX: usize = 10;
 pub(super) struct Problem {
     severity: Severity,
     /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`,
-    /// `under_replicated` or `blocked`.
+    /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot` or `load_unknown`.
     code: &'static str,
     message: String,
     remedy: String,
 }
 
-/// `critical`: writes fail or failover has stopped. `warning`: redundancy is reduced or work is blocked.
+/// `critical`: writes fail or failover has stopped. `warning`: redundancy is reduced, work is blocked, or load is too
+/// high or unknown.
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[schema(as = ProblemSeverity)]
 #[serde(rename_all = "snake_case")]
@@ -97,12 +102,113 @@ fn blocked(intent: &Intent) -> Option<Problem> {
     if intent.state != IntentState::Blocked || intent.kind == IntentKind::Repair {
         return None;
     }
-    Some(Problem {
+    let message = format!("{} is blocked: {}", intent.title, intent.reason.as_ref()?);
+    Some(warning("blocked", message, intent.remedy.as_ref()?))
+}
+
+pub(super) fn address_clashes(state: &State, cluster: ClusterId) -> Option<Problem> {
+    let addresses = |node| {
+        state
+            .node(NodeKey { cluster, node })
+            .into_iter()
+            .flat_map(|it| &it.addresses)
+    };
+    let clashes = state
+        .address_clashes(cluster)
+        .into_iter()
+        .filter(|(node, first)| node != first);
+    let clashes = clashes.map(|(node, first)| {
+        let shared = addresses(node).find(|own| addresses(first).any(|it| it == *own));
+        let address = shared.or(addresses(node).next()).map_or("", String::as_str);
+        format!("brokers {first} and {node} have the same address, {address}")
+    });
+    let remedy =
+        "restart one of them with an address of its own; until then no shard is placed on both";
+    Some(warning("address_clash", listed(clashes.collect())?, remedy))
+}
+
+/// `summary` is the last sample of the cluster's load, if there is one.
+pub(super) fn of_load(
+    state: &State,
+    cluster: ClusterId,
+    summary: Option<&Summary>,
+) -> Vec<Problem> {
+    let by_load = state.is_balanced_by_load(cluster);
+    let Some(summary) = summary else {
+        let message = "the center's leader has no load reports yet".to_owned();
+        return Vec::from_iter(
+            by_load.then(|| warning("load_unknown", message, "wait for the next reports")),
+        );
+    };
+    let reporting = || {
+        summary
+            .nodes
+            .iter()
+            .filter(|it| it.reports == Freshness::Fresh)
+    };
+    let overloaded = reporting().filter_map(|usage| {
+        let (node, permille) = (usage.node, usage.permille());
+        let (percent, resource) = (permille.peak().div_ceil(10), permille.dominant().name());
+        (percent > 100)
+            .then(|| format!("broker {node} is at {percent} % of its capacity for {resource}"))
+    });
+    let too_hot = (summary.too_hot > 0).then(|| {
+        let hottest = summary.hottest.iter().find(|it| it.too_hot);
+        let such_as = hottest.map(|it| format!(", such as {}", shard_name(state, it.shard)));
+        let (count, such_as) = (summary.too_hot, such_as.unwrap_or_default());
+        format!("shards that exceed the capacity of every broker: {count}{such_as}")
+    });
+    // A cluster in which no broker reports is simply balanced by counts.
+    let expects_reports =
+        by_load || state.load_settings(cluster).enabled && reporting().next().is_some();
+    let left_out = summary
+        .left_out()
+        .into_iter()
+        .filter(|(it, _)| it.reports != Freshness::WarmingUp);
+    let effect = match summary.waiting {
+        Some(_) => "load is not balanced",
+        None => "left out of load balancing",
+    };
+    let unknown = listed(left_out.map(|(_, why)| why).collect()).filter(|_| expects_reports);
+    let unknown = unknown.map(|why| format!("{effect}: {why}"));
+    let found = [
+        (
+            "overloaded",
+            listed(overloaded.collect()),
+            "`placement-ctl load show` shows what placement can achieve; add brokers, or throttle the clients",
+        ),
+        (
+            "too_hot",
+            too_hot,
+            "throttle its clients, spread its keys over more shards, or add a larger broker",
+        ),
+        (
+            "load_unknown",
+            unknown,
+            "check the broker's log for rejected load reports, and its configured capacities",
+        ),
+    ];
+    let found = found.into_iter();
+    (found.filter_map(|(code, message, remedy)| Some(warning(code, message?, remedy)))).collect()
+}
+
+fn warning(code: &'static str, message: String, remedy: &str) -> Problem {
+    Problem {
         severity: Severity::Warning,
-        code: "blocked",
-        message: format!("{} is blocked: {}", intent.title, intent.reason.as_ref()?),
-        remedy: intent.remedy.clone()?,
-    })
+        code,
+        message,
+        remedy: remedy.to_owned(),
+    }
+}
+
+/// The first few of some findings; `None` if there is none.
+fn listed(findings: Vec<String>) -> Option<String> {
+    let named = findings[..findings.len().min(FINDINGS_MAX)].join("; ");
+    match findings.len().saturating_sub(FINDINGS_MAX) {
+        _ if findings.is_empty() => None,
+        0 => Some(named),
+        more => Some(format!("{named}; and {more} more")),
+    }
 }
 
 fn brokers(before: &str, ids: &[NodeId]) -> Option<String> {

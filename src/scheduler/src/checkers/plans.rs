@@ -1,0 +1,100 @@
+//! Advances the active plan. `AdvancePlan` starts moves by the replicated state alone, which has no disk usage and, for
+//! a plan that balances counts, no sizes. So it is proposed only if all that it could start is safe.
+
+use crate::apply::advance::WINDOW;
+use crate::command::{Command, MoveRequest};
+use crate::constraints::{Obstacle, Targets};
+use crate::entity::*;
+use crate::state::State;
+use std::collections::BTreeSet;
+
+pub(super) fn propose_step(
+    state: &State,
+    cluster: ClusterId,
+    targets: &Targets<'_>,
+    commands: &mut Vec<Command>,
+) {
+    let Some(plan) = state
+        .active_plan(cluster)
+        .filter(|it| state.can_advance(it))
+    else {
+        return;
+    };
+    match first_obstacle(state, plan, targets.clone()) {
+        Some((_, obstacle)) if obstacle.passes() => {}
+        // No command cancels an automatic plan, but a change of a broker does. The next plan then avoids this one.
+        Some((node, _))
+            if plan.state == PlanState::Automatic && state.cluster_load(cluster).is_some() =>
+        {
+            let mark = |watermark| Command::SetWatermark(NodeKey { cluster, node }, watermark);
+            commands.extend([Watermark::Low, Watermark::None].map(mark));
+        }
+        obstacle => match safe_copies(state, plan, targets.clone()) {
+            (_, true) if obstacle.is_none() => {
+                commands.push(Command::AdvancePlan { plan: plan.id })
+            }
+            // The plan drops these as obsolete once it advances again.
+            (moves, _) => commands.extend(moves.into_iter().map(Command::StartMove)),
+        },
+    }
+}
+
+/// The copies that the next `AdvancePlan` considers, as shard, source and target.
+fn next_copies<'a>(
+    state: &'a State,
+    plan: &'a Plan,
+) -> impl Iterator<Item = (ShardId, NodeId, NodeId)> + 'a {
+    let mut seen = BTreeSet::new();
+    let firsts = plan
+        .moves
+        .iter()
+        .take(WINDOW)
+        .filter(move |it| seen.insert(it.shard()));
+    firsts.filter_map(|step| {
+        let Move::Replica { shard, from, to } = *step else {
+            return None;
+        };
+        let is_possible = state.shard(shard)?.slot(from).is_some()
+            && state.replica_constraint(shard, Some(from), to).is_none();
+        is_possible.then_some((shard, from, to))
+    })
+}
+
+/// The first target that has no room for its next copies any more, or does not say.
+pub(crate) fn first_obstacle(
+    state: &State,
+    plan: &Plan,
+    mut targets: Targets<'_>,
+) -> Option<(NodeId, Obstacle)> {
+    next_copies(state, plan).find_map(|(shard, from, to)| {
+        let obstacle = targets.copy_obstacle(shard, to);
+        targets.ledger.book_move(shard, Some(from), Some(to));
+        Some((to, obstacle?))
+    })
+}
+
+/// The copies that can start now, and whether the byte budgets allow all that `AdvancePlan` would start.
+fn safe_copies(state: &State, plan: &Plan, mut targets: Targets<'_>) -> (Vec<MoveRequest>, bool) {
+    let (mut moves, mut is_within_budgets) = (Vec::new(), true);
+    for (shard, from, to) in next_copies(state, plan) {
+        let step = Move::Replica { shard, from, to };
+        let waits = state.must_wait(plan.id, &step, &targets.usage, false);
+        if waits || targets.copy_obstacle(shard, to).is_some() {
+            continue;
+        }
+        if !targets.has_budget(shard, to) {
+            is_within_budgets = false;
+            continue;
+        }
+        targets.book(shard, Some(from), Some(to));
+        moves.extend(state.shard(shard).map(|current| MoveRequest {
+            shard,
+            expected: current.shard_epoch,
+            kind: state.kind_of_move(shard, from),
+            from: Some(from),
+            to: Some(to),
+            plan: Some(plan.id),
+        }));
+    }
+    (moves, is_within_budgets)
+}

@@ -1,0 +1,276 @@
+//! The last sample of a cluster's load, brought up to date with what has moved since. The checkers decide by it.
+
+use super::disks::{Room, Unknown};
+use super::model::Scale;
+use super::reports::Freshness;
+use super::snapshot::{BrokerLoad, Snapshot};
+use super::{FULL, PERCENT};
+use crate::entity::*;
+use crate::state::State;
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What the Raft leader knows about the load of a cluster.
+#[derive(Clone, Debug, Default)]
+pub enum Figures {
+    /// No broker has ever reported its load. Every replica fits everywhere, and counts decide.
+    #[default]
+    Unmeasured,
+    /// This leader has not taken a sample yet.
+    Awaited,
+    /// The last sample.
+    Sampled(Arc<Snapshot>),
+}
+
+/// The bytes that have started to move to and from a broker since the sample.
+#[derive(Clone, Copy, Default)]
+struct Booked {
+    arriving: u64,
+    is_size_unknown: bool,
+    leaving: u64,
+}
+
+/// What a broker has now.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Tally {
+    used: Resources,
+    pub(crate) replicas: u32,
+    pub(crate) leaders: u32,
+}
+
+#[derive(Clone)]
+pub(crate) struct Ledger<'a> {
+    state: &'a State,
+    cluster: ClusterId,
+    figures: &'a Figures,
+    booked: BTreeMap<NodeId, Booked>,
+    /// Computed when first needed, because it visits every shard.
+    tallies: OnceCell<BTreeMap<NodeId, Tally>>,
+    /// The average of the measured shards, which stands in for the others.
+    typical: OnceCell<ShardLoad>,
+}
+
+impl<'a> Ledger<'a> {
+    pub(crate) fn new(state: &'a State, cluster: ClusterId, figures: &'a Figures) -> Ledger<'a> {
+        let mut ledger = Ledger {
+            state,
+            cluster,
+            figures,
+            booked: BTreeMap::new(),
+            tallies: OnceCell::new(),
+            typical: OnceCell::new(),
+        };
+        let last = ledger.snapshot().map(|it| it.layout.last_operator);
+        let newer = state.operators().rev();
+        for operator in newer.take_while(|it| last.is_some_and(|last| it.id > last)) {
+            let group = state.group(operator.shard.group);
+            let is_here = group.is_some_and(|group| group.cluster == cluster);
+            if is_here && matches!(operator.progress, Progress::Running | Progress::Done) {
+                ledger.book_move(operator.shard, operator.from, operator.to);
+            }
+        }
+        ledger
+    }
+
+    fn snapshot(&self) -> Option<&'a Snapshot> {
+        match self.figures {
+            Figures::Sampled(snapshot) => Some(snapshot),
+            Figures::Unmeasured | Figures::Awaited => None,
+        }
+    }
+
+    fn broker(&self, node: NodeId) -> Option<(&'a BrokerLoad, &'a LoadSettings)> {
+        let snapshot = self.snapshot()?;
+        let broker = &snapshot.brokers[snapshot.layout.broker(node)?];
+        Some((broker, snapshot.settings()))
+    }
+
+    fn booked(&self, node: NodeId) -> Booked {
+        self.booked.get(&node).copied().unwrap_or_default()
+    }
+
+    /// The size of a replica, in bytes.
+    pub(crate) fn size(&self, shard: ShardId) -> Option<u64> {
+        let snapshot = self.snapshot()?;
+        snapshot.measured[snapshot.layout.position(shard)?].size
+    }
+
+    /// Whether a new replica would leave a broker below the low watermark.
+    pub(crate) fn has_room(&self, node: NodeId, shard: ShardId) -> Result<bool, Unknown> {
+        if matches!(self.figures, Figures::Unmeasured) {
+            return Ok(true);
+        }
+        let (broker, _) = self.broker(node).ok_or(Unknown::Awaited)?;
+        let (size, booked) = (self.size(shard), self.booked(node));
+        let mut in_sync = self.state.shard(shard).into_iter().flat_map(Shard::isr);
+        match (broker.room, size) {
+            (Room::Unlimited, _) | (_, Some(0)) => Ok(true),
+            (Room::Unknown(Unknown::Silent), _) if !self.is_silent(node) => Err(Unknown::Awaited),
+            (Room::Unknown(unknown), _) => Err(unknown),
+            (Room::Bytes(0), _) => Ok(false),
+            _ if booked.is_size_unknown => Err(Unknown::Incoming),
+            (Room::Bytes(room), Some(size)) => Ok(booked.arriving.saturating_add(size) <= room),
+            _ if in_sync.all(|node| self.is_silent(node)) => Err(Unknown::Size),
+            _ => Err(Unknown::Awaited),
+        }
+    }
+
+    /// Whether a broker sends no reports, although it has served long enough before the sample.
+    fn is_silent(&self, node: NodeId) -> bool {
+        let cluster = self.cluster;
+        let since = self
+            .state
+            .node(NodeKey { cluster, node })
+            .map(|it| it.since);
+        self.snapshot().is_some_and(|snapshot| {
+            let at = snapshot.layout.broker(node);
+            let at = at.filter(|at| Some(snapshot.layout.nodes[*at].since) == since);
+            let is_unreported =
+                |it: &BrokerLoad| matches!(it.reports, Freshness::Missing | Freshness::Stale);
+            (at.map(|at| &snapshot.brokers[at]))
+                .is_some_and(|it| is_unreported(it) && !it.is_starting)
+        })
+    }
+
+    /// Bytes that a broker must give away to be relieved; `None` if that is not known.
+    pub(crate) fn excess(&self, node: NodeId) -> Option<u64> {
+        let (broker, settings) = self.broker(node)?;
+        Some((broker.excess(settings)?).saturating_sub(self.booked(node).leaving))
+    }
+
+    /// Whether an operator copies to a disk that has since filled, so that it would end above the high watermark.
+    pub(crate) fn overflows(&self, operator: &Operator) -> bool {
+        let is_sampled = (self.snapshot()).is_some_and(|it| operator.id <= it.layout.last_operator);
+        let target = operator.to.and_then(|node| self.broker(node));
+        is_sampled
+            && self.size(operator.shard) != Some(0)
+            && target.is_some_and(|(broker, settings)| broker.overflows(settings))
+    }
+
+    /// Whether choices go by load, and not only by counts.
+    pub(crate) fn is_by_load(&self) -> bool {
+        self.snapshot().is_some() && self.state.is_balanced_by_load(self.cluster)
+    }
+
+    /// The load of a shard, or of a typical one if it was never measured.
+    pub(crate) fn load(&self, shard: ShardId) -> ShardLoad {
+        let Some(snapshot) = self.snapshot() else {
+            return ShardLoad::default();
+        };
+        match snapshot.layout.position(shard) {
+            Some(at) if snapshot.measured[at].has_rates => snapshot.loads[at],
+            _ => *self.typical.get_or_init(|| typical_load(snapshot)),
+        }
+    }
+
+    /// What the leadership of a shard adds to the broker that takes it over.
+    pub(crate) fn leadership(&self, shard: ShardId) -> Resources {
+        let load = self.load(shard);
+        match self.state.options(shard.group).mode {
+            GroupMode::Replicated => load.leader - load.follower,
+            GroupMode::Assignment => load.leader,
+        }
+    }
+
+    /// The utilization that an amount causes on an average broker, in parts per million.
+    pub(crate) fn weigher(&self) -> impl Fn(Resources) -> u64 + use<> {
+        let scale = Scale::new(self.snapshot().map(|it| it.capacity).unwrap_or_default());
+        move |amount| scale.utilization(amount).peak()
+    }
+
+    pub(crate) fn tally(&self, node: NodeId) -> Tally {
+        let tallies = self.tallies.get_or_init(|| self.count());
+        tallies.get(&node).copied().unwrap_or_default()
+    }
+
+    fn count(&self) -> BTreeMap<NodeId, Tally> {
+        let brokers = self.state.node_entries(self.cluster).map(|entry| {
+            let other = self.broker(entry.node.id).map(|(it, _)| it.disk.other);
+            let tally = Tally {
+                used: Resources {
+                    disk: other.unwrap_or(0),
+                    ..Resources::default()
+                },
+                replicas: entry.node_load.replicas,
+                leaders: entry.node_load.leaders,
+            };
+            (entry.node.id, tally)
+        });
+        let mut tallies: BTreeMap<NodeId, Tally> = brokers.collect();
+        let shards = self
+            .is_by_load()
+            .then(|| self.state.walk(self.cluster, None));
+        for (cursor, shard) in shards.into_iter().flatten() {
+            let load = self.load(cursor.shard);
+            for slot in shard.slots() {
+                let leads = shard.is_led_by(slot.node);
+                let load = if leads { load.leader } else { load.follower };
+                (tallies.entry(slot.node)).and_modify(|it| it.used = it.used + load);
+            }
+        }
+        tallies
+    }
+
+    /// The highest utilization that `added` would raise on a broker. All idle brokers rank equal, so that counts decide
+    /// among them, and one whose utilization is unknown ranks as full.
+    pub(crate) fn utilization_with(&self, node: NodeId, added: Resources) -> u64 {
+        let Some(snapshot) = self.snapshot().filter(|_| self.is_by_load()) else {
+            return 0;
+        };
+        let known = snapshot.layout.broker(node);
+        let Some(at) = known.filter(|at| !snapshot.is_blind(*at, added)) else {
+            return FULL;
+        };
+        let used = self.tally(node).used + added;
+        let raised = Resources::from_fn(|it| used[it] * u64::from(added[it] > 0));
+        let utilization = Scale::new(snapshot.brokers[at].capacity).utilization(raised);
+        (utilization.peak()).max(u64::from(snapshot.settings().idle_percent) * PERCENT)
+    }
+
+    /// Accounts for a replica move. The source gains no room until it reports that the replica is deleted.
+    pub(crate) fn book_move(&mut self, shard: ShardId, from: Option<NodeId>, to: Option<NodeId>) {
+        let size = self.size(shard);
+        if let Some(source) = from.map(|node| self.booked.entry(node).or_default()) {
+            source.leaving = source.leaving.saturating_add(size.unwrap_or(0));
+        }
+        let Some(to) = to else { return };
+        let target = self.booked.entry(to).or_default();
+        target.arriving = target.arriving.saturating_add(size.unwrap_or(0));
+        target.is_size_unknown |= size.is_none();
+        if self.tallies.get().is_some() {
+            self.add(to, self.load(shard).follower, (1, 0));
+        }
+    }
+
+    /// Accounts for a new leader or owner, which was chosen by its [`tally`](Ledger::tally).
+    pub(crate) fn book_leader(&mut self, shard: ShardId, to: NodeId) {
+        let replicas = u32::from(self.state.options(shard.group).is_assignment());
+        self.add(to, self.leadership(shard), (replicas, 1));
+    }
+
+    fn add(&mut self, node: NodeId, load: Resources, (replicas, leaders): (u32, u32)) {
+        if let Some(tally) = self.tallies.get_mut().and_then(|it| it.get_mut(&node)) {
+            tally.used = tally.used + load;
+            tally.replicas += replicas;
+            tally.leaders += leaders;
+        }
+    }
+}
+
+fn typical_load(snapshot: &Snapshot) -> ShardLoad {
+    let shards = snapshot.loads.iter().zip(&snapshot.measured);
+    let known = shards.filter_map(|(load, measured)| measured.has_rates.then_some(load));
+    let count = known.clone().count().max(1) as u64;
+    let average = |role: fn(&ShardLoad) -> Resources| {
+        let total = known
+            .clone()
+            .map(role)
+            .fold(Resources::default(), |sum, it| sum + it);
+        Resources::from_fn(|it| total[it] / count)
+    };
+    ShardLoad {
+        leader: average(|load| load.leader),
+        follower: average(|load| load.follower),
+    }
+}

@@ -1,0 +1,103 @@
+//! Predicts the load after hypothetical events.
+
+use super::bound::Bound;
+use super::disks::{Disk, Room};
+use super::model::Model;
+use super::plan::effect;
+use super::reports::Freshness;
+use super::search::minimize_peak;
+use super::snapshot::{BrokerLoad, Snapshot};
+use crate::entity::*;
+use crate::reply::{Missing, Rejection};
+use crate::simulate::WhatIf;
+
+impl Snapshot {
+    /// Predicts the load after `events`, the repairs that they cause, and a rebalance. `spread` is the kind of failure
+    /// domain that their labels name. An added broker has the average capacity for its weight, and no other labels.
+    ///
+    /// # Errors
+    /// When an event names an unknown broker or label, or while the center waits for reports.
+    pub fn simulate(&self, spread: Domain, events: &[WhatIf]) -> Result<LoadEffect, Rejection> {
+        self.check_fresh()?;
+        let mut changed = self.clone();
+        changed.layout.is_repairing = false;
+        for event in events {
+            changed.happen(spread, event)?;
+        }
+        let mut model = Model::new(&changed);
+        model.evacuate();
+        model.restore_spread();
+        let bound = Bound::of(&model);
+        minimize_peak(&mut model, &bound, 0, usize::MAX);
+        Ok(effect(&Model::new(self), &model, &bound))
+    }
+
+    fn happen(&mut self, spread: Domain, event: &WhatIf) -> Result<(), Rejection> {
+        let nodes = self.layout.nodes.iter_mut();
+        let lose = |node: &mut Node| node.liveness = Liveness::Removed;
+        match event {
+            WhatIf::LoseNode(id) => match nodes.filter(|node| node.id == *id).map(lose).count() {
+                0 => Err(Rejection::Unknown(Missing::Node(*id))),
+                _ => Ok(()),
+            },
+            WhatIf::LoseDomain(label) => {
+                match nodes
+                    .filter(|node| node.domain(spread) == Some(label))
+                    .map(lose)
+                    .count()
+                {
+                    0 => Err(Rejection::Invalid(format!(
+                        "no broker has the label {label:?}"
+                    ))),
+                    _ => Ok(()),
+                }
+            }
+            WhatIf::AddNode { label, weight } => self.add_node(spread, label, *weight),
+        }
+    }
+
+    fn add_node(&mut self, spread: Domain, label: &str, weight: u32) -> Result<(), Rejection> {
+        let (mut total, mut weights) = (Resources::default(), 0);
+        let mut example = None;
+        for (at, (node, broker)) in self.layout.nodes.iter().zip(&self.brokers).enumerate() {
+            if broker.silence.is_some() && !self.is_blind(at, self.capacity) {
+                (total, weights) = (total + broker.capacity, weights + u128::from(node.weight));
+                example = Some((node, broker));
+            }
+        }
+        if weight == 0 {
+            return Err(Rejection::Invalid("a weight must be at least 1".to_owned()));
+        }
+        let unknown = || Rejection::Waiting("no broker reports all capacities".to_owned());
+        let (node, broker) = example.ok_or_else(unknown)?;
+        let labels = Labels::of(spread, label);
+        let share = |it| u128::from(total[it]) * u128::from(weight) / weights;
+        let mut broker = BrokerLoad {
+            capacity: Resources::from_fn(|it| u64::try_from(share(it)).unwrap_or(u64::MAX)),
+            reports: Freshness::Fresh,
+            disk: Disk::default(),
+            ..*broker
+        };
+        broker.room = match broker.capacity.disk {
+            0 => Room::Unlimited,
+            _ => Room::Bytes(broker.low(self.settings())),
+        };
+        let node = Node {
+            // The id only makes a broker without a label a failure domain of its own.
+            id: NodeId(u32::MAX - self.brokers.len() as u32),
+            labels,
+            weight,
+            caps: Caps::default(),
+            liveness: Liveness::Serving,
+            cordoned: false,
+            draining: false,
+            stopping: false,
+            maintenance: None,
+            ..node.clone()
+        };
+        self.layout.nodes.push(node);
+        self.layout.watermarks.push(Watermark::None);
+        self.brokers.push(broker);
+        Ok(())
+    }
+}

@@ -1,0 +1,103 @@
+//! The closed-loop simulation: the real controller and state machine under a simulated fleet. Each seed draws a fleet
+//! and a series of overlapping events, and the outcome is judged by what the brokers really have.
+
+mod checks;
+mod events;
+mod search;
+
+use super::fleet::{CLUSTER, Fleet};
+use crate::entity::Millis;
+use crate::{Mutation, plant};
+use checks::Observer;
+
+/// How long the fleet is left alone after the last event.
+const SETTLE_SECONDS: u64 = 900;
+/// Nothing may move in the last of them.
+const QUIET_SECONDS: u64 = 300;
+
+/// A fleet under observation.
+struct Simulation {
+    fleet: Fleet,
+    observer: Observer,
+    /// What has happened, for the report of a violation.
+    events: Vec<(Millis, events::Event)>,
+}
+
+impl Simulation {
+    fn run(&mut self, seconds: u64) -> Result<(), String> {
+        (0..seconds).try_for_each(|_| {
+            self.fleet.run(1);
+            self.observer.check_second(&self.fleet)
+        })
+    }
+
+    fn play(&mut self) -> Result<(), String> {
+        self.run(40)?;
+        for _ in 0..2 + self.fleet.random.below(10) {
+            let event = events::happen(&mut self.fleet);
+            self.observer.note(&self.fleet, &event);
+            self.events.push((self.fleet.now, event));
+            let longest = [1, 10, 60, 200][self.fleet.random.below(4) as usize];
+            let pause = self.fleet.random.below(longest);
+            self.run(pause)?;
+        }
+        let stopped = self.fleet.now;
+        // A cluster that is balanced by counts forgets the watermark of a silent broker after ten minutes.
+        let by_load = self.fleet.state.is_balanced_by_load(CLUSTER);
+        self.run(SETTLE_SECONDS + if by_load { 0 } else { 600 })?;
+        checks::check_settled(&self.fleet, stopped)
+    }
+}
+
+/// Simulates one seed. The error describes the first violation.
+fn simulate(seed: u64) -> Result<(), String> {
+    let mut simulation = Simulation {
+        fleet: events::draw_fleet(seed),
+        observer: Observer::default(),
+        events: Vec::new(),
+    };
+    simulation.play().map_err(|violation| {
+        let Simulation { fleet, events, .. } = simulation;
+        let (now, utilization) = (fleet.now, fleet.utilization());
+        format!("seed {seed}, at {now} ms: {violation}\n{events:?}\n{utilization:?}")
+    })
+}
+
+fn check_seeds(default_count: u64) {
+    let variable = |name| std::env::var(name).ok().map(|it| it.parse().expect(name));
+    let first = variable("SIM_FIRST").unwrap_or(0);
+    let seeds = first..first + variable("SIM_SEEDS").unwrap_or(default_count);
+    let violations: Vec<String> = seeds.filter_map(|seed| simulate(seed).err()).collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn placement_stays_right_in_a_sample_of_seeds() {
+    check_seeds(60);
+}
+
+#[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
+fn placement_stays_right_in_thousands_of_seeds() {
+    check_seeds(5_000);
+}
+
+#[test]
+fn every_fault_that_is_put_back_is_found() {
+    let expected = [
+        "a move takes a disk over the watermark",
+        "a greedy search reaches",
+        "possible work is blocked",
+        "progressing without progress",
+        "is above a peak",
+    ];
+    for (mutation, expected) in Mutation::OF_LOAD.into_iter().zip(expected) {
+        plant(Some(mutation));
+        let mut violations = (0..500).filter_map(|seed| Some((seed, simulate(seed).err()?)));
+        let found = violations.find(|(_, violation)| violation.contains(expected));
+        let (seed, _) = found.unwrap_or_else(|| panic!("{mutation:?} survives"));
+        plant(None);
+        assert_eq!(simulate(seed), Ok(()), "{mutation:?}");
+        println!("{mutation:?}: seed {seed}");
+    }
+}
