@@ -153,24 +153,29 @@ async fn registry_watch_delivers_changes_once_in_order() -> Result<()> {
             };
         }
     });
+    // A member that has restarted keeps no history from before, so the watcher must not fall behind by a restart.
+    let watching = tokio::spawn(async move {
+        let mut last = 0;
+        while last < COUNT {
+            let response = timeout(DEADLINE, watcher.next()).await??;
+            let Update::Changed {
+                event: Event::Set(entry),
+                ..
+            } = response
+            else {
+                anyhow::bail!("{response:?}");
+            };
+            if let Some(entry::Entry::Counter(counter)) = entry.entry {
+                ensure!(counter.value == last + 1, "{} after {last}", counter.value);
+                last = counter.value;
+            }
+        }
+        Ok(())
+    });
     for _ in 0..2 {
         bounce_leader(&mut cluster, &client).await?;
     }
-    let mut last = 0;
-    while last < COUNT {
-        let response = timeout(DEADLINE, watcher.next()).await??;
-        let Update::Changed {
-            event: Event::Set(entry),
-            ..
-        } = response
-        else {
-            anyhow::bail!("{response:?}");
-        };
-        if let Some(entry::Entry::Counter(counter)) = entry.entry {
-            ensure!(counter.value == last + 1, "{} after {last}", counter.value);
-            last = counter.value;
-        }
-    }
+    watching.await??;
     counting.await?;
     Ok(())
 }
