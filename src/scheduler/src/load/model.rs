@@ -50,6 +50,8 @@ pub(super) struct Model<'a> {
     pub(super) is_patient: bool,
     /// Whether a replica that leaves a broker makes room there. The moves are then safe only in several plans.
     pub(super) counts_departures: bool,
+    /// Whether the steps gain nothing by themselves, and make room for those of a later plan.
+    pub(super) only_makes_room: bool,
     /// Whether a replica may go to a failure domain that has its share, unless the spread is strict.
     pub(super) may_crowd: bool,
     /// Whether a broker has just arrived or is expected back.
@@ -130,6 +132,7 @@ impl<'a> Model<'a> {
             steps: Vec::new(),
             is_patient: false,
             counts_departures: false,
+            only_makes_room: false,
             may_crowd: false,
             expects_broker: !layout.is_stable || snapshot.starting().is_some(),
         };

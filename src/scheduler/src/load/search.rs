@@ -53,15 +53,15 @@ pub(super) fn balanced<'a>(
     let mut urgent = model.clone();
     urgent.is_patient = false;
     let urgent = attempt(&urgent).filter(|urgent| {
-        let only_makes_room = urgent.counts_departures && patient.is_none();
-        only_makes_room || relieves(reached, urgent, OVERLOAD, thresholds)
+        urgent.only_makes_room && patient.is_none()
+            || relieves(reached, urgent, OVERLOAD, thresholds)
     });
     urgent.or(patient)
 }
 
 /// Whether the peak falls by half the tolerance, or another utilization above `floor` by three times that while no
 /// higher one rises much. They are compared by rank, because a shard that is too hot or a disk full of other data may
-/// keep the peak where it is. As every plan is better by this one order, none undoes another.
+/// keep the peak where it is. Judging all plans by this one order keeps them from undoing each other.
 fn relieves(before: &Model<'_>, after: &Model<'_>, floor: u64, thresholds: Thresholds) -> bool {
     let ranks = before.ranked().into_iter().zip(after.ranked());
     let mut ranks =
@@ -157,7 +157,7 @@ fn with_room_made<'a>(
         last.free_departed();
         left = replay(&mut last, left, highest);
     }
-    first.counts_departures = true;
+    first.only_makes_room = true;
     let frees_disk =
         (first.members()).any(|it| first.broker(it).used.disk < before.broker(it).used.disk);
     (frees_disk && last.peak() <= wanted).then_some(first)

@@ -1,7 +1,7 @@
 //! What-if forecasts for node failures, rack failures, added nodes and weight changes.
 
 use super::failover_load::{FailoverLoad, FailoverSimulator};
-use super::plan::{Plan, plan};
+use super::plan::Plan;
 use super::problem::{Invalid, Node, Problem};
 
 /// A hypothetical event.
@@ -40,26 +40,6 @@ pub struct Forecast {
     pub loads: Vec<Load>,
     /// The effect of losing one more node after the plan.
     pub failover_load: FailoverLoad,
-}
-
-/// Applies `events` to a problem and plans for the result.
-///
-/// # Errors
-/// When the problem is invalid, or an event names an unknown node or rack.
-pub fn forecast(problem: &Problem, events: &[Event]) -> Result<Forecast, Invalid> {
-    let mut changed = problem.clone();
-    for event in events {
-        changed.happen(*event)?;
-    }
-    let plan = plan(&changed)?;
-    let done = plan
-        .apply(&changed)
-        .expect("a plan fits the problem that it was made for");
-    Ok(Forecast {
-        loads: loads(&done),
-        failover_load: failover_load(&done),
-        plan,
-    })
 }
 
 impl Problem {

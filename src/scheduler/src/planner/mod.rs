@@ -35,7 +35,7 @@ pub use blocked::{Blocked, Constraint};
 pub use eligibility::RejectReason;
 pub use explain::Evaluation;
 pub use failover_load::{FailoverLoad, FailoverSimulator};
-pub use forecast::{Event, Forecast, Load, failover_load, forecast, loads};
+pub use forecast::{Event, Forecast, Load, failover_load, loads};
 pub use lookup::shard_of;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
 pub use place::{Candidate, NewGroup, Rejection, place};

@@ -56,7 +56,7 @@ struct LoadView {
     by_load: bool,
     /// Why no load decision can be made now.
     waiting: Option<String>,
-    /// For each broker whose load is not fully known, why. It gets no more of that load.
+    /// For each broker whose load is not fully known, why. Plans give it no more of that load.
     left_out: Vec<String>,
     /// The highest utilization of any resource on any broker, in thousandths.
     peak_permille: u64,

@@ -165,13 +165,15 @@ impl Groups<'_> {
         group: &NewGroup,
         options: &GroupOptions,
     ) -> Result<Option<Vec<Vec<NodeId>>>> {
-        let (summary, new) = (
-            self.load.summary(group.cluster, 0).await?,
-            (group.cluster, &group.policy, options),
-        );
+        let (cluster, local) = (group.cluster, self.store.local());
+        let summary = match local.read(|state| state.is_balanced_by_load(cluster)) {
+            true => self.load.summary(cluster, 0).await?,
+            false => None,
+        };
+        let new = (cluster, &group.policy, options);
         let place =
             |state: &State| scheduler::place_by_load(state, new, group.shards, summary.as_ref());
-        Ok(self.store.local().read(place)?)
+        Ok(local.read(place)?)
     }
 
     async fn propose(

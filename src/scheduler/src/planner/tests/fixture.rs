@@ -58,3 +58,20 @@ pub fn settled(problem: &Problem) -> (Plan, Problem) {
     assert_eq!(again.moves, [], "a second plan finds more to do");
     (plan, after)
 }
+
+/// Applies `events` to a problem and plans for the result.
+pub(super) fn forecast(problem: &Problem, events: &[Event]) -> Result<Forecast, Invalid> {
+    let mut changed = problem.clone();
+    for event in events {
+        changed.happen(*event)?;
+    }
+    let plan = plan(&changed)?;
+    let done = plan
+        .apply(&changed)
+        .expect("a plan fits the problem that it was made for");
+    Ok(Forecast {
+        loads: loads(&done),
+        failover_load: failover_load(&done),
+        plan,
+    })
+}
