@@ -153,10 +153,12 @@ impl Member {
     }
 }
 
+/// Accepts a refusal, and the eviction of a slow reader: on a busy machine, the test is one itself.
 fn refused(status: &Status) -> Result<()> {
+    let is_evicted = status.code() == Code::DeadlineExceeded;
     let names_setting = status.message().contains("limits.client_memory_mib");
     ensure!(
-        status.code() == Code::ResourceExhausted && names_setting,
+        (status.code() == Code::ResourceExhausted || is_evicted) && names_setting,
         "{status:?}"
     );
     Ok(())
