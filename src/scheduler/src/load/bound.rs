@@ -97,13 +97,16 @@ impl Bound {
 
     /// The goals of each broker. Full disks do not excuse uneven rates above `idle`.
     pub(super) fn goals(&self, model: &Model<'_>, idle: u64) -> Vec<Goals> {
-        let goals = (0..).zip(&model.brokers).map(|(node, broker)| {
-            let held = broker.hosted.iter().filter(|it| model.holds(**it, node));
-            let largest = held.fold(Resources::default(), |largest, shard| {
-                let load = model.load_on(*shard, node);
-                Resources::from_fn(|it| largest[it].max(load[it]))
-            });
-            let largest = broker.scale.utilization(largest);
+        // By shard and not by broker, which would miss the CPU cache for every replica.
+        let mut largest = vec![Resources::default(); model.brokers.len()];
+        for (shard, row) in (0..).zip(&model.shards) {
+            for node in &row.replicas {
+                let (load, largest) = (model.load_on(shard, *node), &mut largest[*node as usize]);
+                *largest = Resources::from_fn(|it| largest[it].max(load[it]));
+            }
+        }
+        let goals = (0..).zip(largest).map(|(node, largest)| {
+            let largest = model.broker(node).scale.utilization(largest);
             let (copies, level) = (self.goal(node, largest), self.rate_levels[node as usize]);
             let transfers = Resources::from_fn(|it| match it {
                 Resource::Disk => copies.disk,

@@ -58,6 +58,8 @@ struct Overload {
 struct Shedder<'m, 'a> {
     model: &'m mut Model<'a>,
     goals: Vec<Goals>,
+    /// [`Model::is_movable`] by shard. Every pass asks it for every replica, and this fits in the CPU cache.
+    is_movable: Vec<bool>,
     /// See [`Bound::harmless`].
     harmless: u64,
     /// The brokers that were nearly unused, such as new ones. They get copies from brokers below that too.
@@ -74,7 +76,9 @@ pub(super) fn shed(model: &mut Model<'_>, bound: &Bound, idle: u64, steps_max: u
         .members()
         .filter(|node| bound.is_underused(model, *node))
         .collect();
+    let shards = 0..model.shards.len() as u32;
     let mut shedder = Shedder {
+        is_movable: shards.map(|shard| model.is_movable(shard)).collect(),
         model,
         goals,
         harmless: bound.harmless(),
@@ -167,7 +171,15 @@ impl Shedder<'_, '_> {
             return Vec::new();
         }
         let hosted = model.broker(node).hosted.iter().copied();
-        let movable = hosted.filter(|shard| model.holds(*shard, node) && model.is_movable(*shard));
+        let movable = hosted.filter(|shard| {
+            let may_give = match pass.copies {
+                true => model.holds(*shard, node),
+                false => model.leads(*shard, node),
+            };
+            may_give && self.is_movable[*shard as usize]
+        });
+        // Collected first: a loop without the loads lets the CPU fetch many shards at once.
+        let movable = movable.collect::<Vec<u32>>().into_iter();
         let rated = movable.filter_map(|shard| {
             let (load, own) = (model.load(shard), model.load_on(shard, node)[resource]);
             let (gain, bytes) = match (pass.copies, model.class(shard).is_assignment) {
