@@ -2,7 +2,7 @@
 
 use super::QUIET_SECONDS;
 use super::events::Event;
-use super::search::greedy_peaks;
+use super::search::{fair_share, greedy_peaks};
 use crate::entity::*;
 use crate::tests::fleet::{CLUSTER, Fleet, Process};
 use crate::{Intent, IntentKind, IntentState};
@@ -171,7 +171,7 @@ pub(super) fn check_settled(fleet: &Fleet, stopped: Millis) -> Result<(), String
     // What clients would send is unknown while they are slowed down.
     if fleet.state.is_balanced_by_load(CLUSTER) && !(fleet.saturates && reached > 900) {
         ensure!(
-            peak <= IDLE_PERMILLE.max(reached * (100 + GAP_PERCENT) / 100),
+            peak <= IDLE_PERMILLE.max(reached.max(fair_share(fleet)) * (100 + GAP_PERCENT) / 100),
             "the peak stays at {peak}, but a greedy search reaches {reached}"
         );
     }

@@ -59,7 +59,15 @@ fn simulate(seed: u64) -> Result<(), String> {
     simulation.play().map_err(|violation| {
         let Simulation { fleet, events, .. } = simulation;
         let (now, utilization) = (fleet.now, fleet.utilization());
-        format!("seed {seed}, at {now} ms: {violation}\n{events:?}\n{utilization:?}")
+        let brokers = fleet.machines.iter().map(|(node, it)| {
+            format!(
+                "{node}: {:?} {:?}\n",
+                fleet.broker(*node).labels,
+                it.capacity
+            )
+        });
+        let brokers: String = brokers.collect();
+        format!("seed {seed}, at {now} ms: {violation}\n{events:?}\n{utilization:?}\n{brokers}")
     })
 }
 

@@ -69,6 +69,30 @@ pub(super) fn greedy_peaks(fleet: &Fleet) -> (u64, u64) {
     (before, search.busiest().map_or(0, |(peak, _)| peak))
 }
 
+/// The utilization if each resource were spread evenly over the brokers that report it, in thousandths. The search
+/// leaves out brokers that do not report every resource, and gets below this only if those are the busier ones.
+pub(super) fn fair_share(fleet: &Fleet) -> u64 {
+    let used = fleet.used();
+    let share = |resource| {
+        let reporting = fleet.machines.iter().filter(|(node, it)| {
+            fleet.serves(**node)
+                && !fleet.broker(**node).draining
+                && it.sends_reports
+                && it.unmeasured != Some(resource)
+        });
+        let load: u64 = reporting
+            .clone()
+            .map(|(node, _)| used[node][resource])
+            .sum();
+        load * 1_000
+            / reporting
+                .map(|(_, it)| it.capacity[resource])
+                .sum::<u64>()
+                .max(1)
+    };
+    Resources::from_fn(share).peak()
+}
+
 struct Search<'a> {
     fleet: &'a Fleet,
     /// The leader and the replicas of each shard.
