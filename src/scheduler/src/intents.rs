@@ -14,7 +14,7 @@ use crate::mutation::mutant;
 use crate::state::{NodeEntry, State};
 use blockers::Blocker;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
 
 /// Work that was accepted and takes time.
@@ -226,7 +226,12 @@ impl IntentContext<'_> {
 
     fn replica_counts(&self) -> impl Iterator<Item = Intent> {
         let mut groups: BTreeMap<GroupId, (usize, Vec<ShardId>)> = BTreeMap::new();
-        for id in self.state.urgent() {
+        // A shard is not urgent while its last replica is being added.
+        let growing = self
+            .operators()
+            .filter(|it| it.from.is_none())
+            .map(|it| it.shard);
+        for id in self.state.urgent().chain(growing).collect::<BTreeSet<_>>() {
             let Some((group, shard)) = self.shard(id) else {
                 continue;
             };
