@@ -35,15 +35,15 @@ CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
 NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
-SCRIPTS += $(wildcard example/redis/*.sh tests/agent/*.sh tests/release/*.sh)
+SCRIPTS += $(wildcard example/*/*.sh tests/agent/*.sh tests/release/*.sh)
 PYTHON := $(wildcard example/*/*.py tests/*/*.py)
-# The tests of example/redis run the binaries of PROFILE.
-REDIS_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
+# The tests of the examples run the binaries of PROFILE.
+EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
-	advisories clean
+	advisories clean agent-test postgres-test
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -154,7 +154,14 @@ chart-test: test-programs ## run the Helm chart and the Compose file in namespac
 
 redis-test: test-programs ## test failover, drain and replacement of Redis under the agent; installs Redis
 	@bin/setup.sh redis
-	@$(REDIS_TESTS) tests/redis/lifecycle.py $(ARGS)
+	@$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS)
+
+postgres-test: test-programs ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
+	@bin/setup.sh postgres
+	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
+
+agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas and on a busy machine
+	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ARGS),agent::long::)
 
 workflow-test: ## check the hosted workflows; installs actionlint from conda-forge
 	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
@@ -197,7 +204,7 @@ bench-control: setup ## benchmark placement: failover, heartbeats, planner, load
 
 bench-redis: test-programs ## compare the failover of Redis under the agent and under Sentinel; takes minutes
 	@bin/setup.sh redis
-	@$(REDIS_TESTS) tests/redis/compare.py $(ARGS)
+	@$(EXAMPLE_TESTS) tests/redis/compare.py $(ARGS)
 
 deny: ## check the licenses and sources of the dependencies
 	@bin/cargo-tool.sh "$(TOOLS)" deny

@@ -49,13 +49,14 @@ protos() {
     done
 }
 
-# examples DIRECTORY: installs the Redis and Python examples.
+# examples DIRECTORY: installs the Redis, PostgreSQL and Python examples.
 examples() {
     local file
-    for file in example/redis/{agent.toml,redis.conf,client.py} example/python/worker.py; do
+    for file in example/redis/{agent.toml,redis.conf,client.py} example/postgres/agent.toml example/python/worker.py; do
         copy "$file" "$1/${file#example/}"
     done
     install --mode=755 example/redis/redis.sh "$1/redis/"
+    install --mode=755 example/postgres/postgres.sh "$1/postgres/"
 }
 
 # completions BASH ZSH FISH: writes the completion files of these shells.

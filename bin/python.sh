@@ -41,6 +41,6 @@ mkdir -p "$(dirname "$directory")"
 ) 9>"$directory.lock" >&2
 
 export PATH=$directory/bin:$PATH PYTHONDONTWRITEBYTECODE=1
-export PYTHONPATH=$directory/generated:$root/example/redis MYPYPATH=$directory/generated
+export PYTHONPATH=$directory/generated:$root/example/redis:$root/tests/redis MYPYPATH=$directory/generated
 export RUFF_CACHE_DIR=$directory/cache/ruff MYPY_CACHE_DIR=$directory/cache/mypy
 exec "$@"

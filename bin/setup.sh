@@ -40,11 +40,14 @@ missing_packages() {
   if [ -n "$wanted" ]; then
     python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv
   fi
-  # `redis` adds the dependencies of example/redis and its tests, and `lint` those of `make check`.
+  # `redis` and `postgres` add the dependencies of these examples and their tests, and `lint` those of `make check`.
   if [ "$wanted" = redis ]; then
     command -v redis-server >/dev/null || echo redis-server
     command -v redis-sentinel >/dev/null || echo redis-sentinel
     command -v curl >/dev/null || echo curl
+    command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+  elif [ "$wanted" = postgres ]; then
+    compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || echo postgresql
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
   elif [ "$wanted" = lint ]; then
     command -v shellcheck >/dev/null || echo shellcheck
@@ -120,7 +123,7 @@ say "installing ${packages[*]}"
   apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
 
 # These packages start a server. The tests need only the binaries.
-for service in nginx etcd prometheus redis-server redis-sentinel; do
+for service in nginx etcd postgresql prometheus redis-server redis-sentinel; do
   if [[ " ${packages[*]} " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
     "${as_root[@]}" systemctl disable --now "$service"
   fi

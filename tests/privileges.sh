@@ -29,6 +29,10 @@ has_memory_cgroups() {
     "$(dirname "$0")/cgroup.sh" 64 true
 }
 
+is_root() {
+    [[ $(id -u) -eq 0 ]]
+}
+
 # need PROBE DESCRIPTION TEST...: skips the tests unless the probe succeeds.
 need() {
     "$1" >/dev/null 2>&1 && return
@@ -37,6 +41,7 @@ need() {
 }
 
 need has_loop_devices "root and loop devices" disks:: write_stalled_on_full_disk disk_images_contain power_cut_stops
+need is_root "root" another_user
 need has_memory_cgroups "a memory cgroup" within_the_limit
 need has_namespaces "network namespaces" documents::
 need has_overlay_root "root, namespaces and overlayfs" deb_installs

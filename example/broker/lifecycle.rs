@@ -53,6 +53,9 @@ pub struct Serve {
     /// `placement-ctl shard recover`.
     #[arg(long)]
     not_durable: bool,
+    /// Keep leading while the center is unreachable. Acknowledged records stay safe, but reads can be stale.
+    #[arg(long)]
+    keep_roles: bool,
     /// Join the cluster with this UUID although the data belongs to another cluster or broker.
     #[arg(long, value_name = "UUID")]
     adopt: Option<String>,
@@ -86,6 +89,9 @@ impl Serve {
             });
         if !self.not_durable {
             registration = registration.durable();
+        }
+        if self.keep_roles {
+            registration = registration.keep_roles();
         }
         if let Some(uuid) = &self.adopt {
             registration = registration.adopt(uuid);

@@ -77,7 +77,7 @@ pub async fn report_log_ends(broker: Arc<Broker>, registered: Arc<Registered>) {
 }
 
 fn due(broker: &Broker, view: &ClusterView, lag: Duration) -> Vec<Report> {
-    if !broker.lease.holds() {
+    if !broker.lease.is_exclusive() {
         return Vec::new();
     }
     let now = Instant::now();
@@ -176,7 +176,11 @@ async fn propose(
         let response = registered
             .report_isr(id, leader_epoch, base, isr.clone())
             .await;
-        let decision = decision(&response);
+        let decision = match decision(&response) {
+            // A fenced broker is refused whatever became of an earlier attempt, and with --keep-roles it still leads.
+            Decision::Made(None) if !broker.lease.is_exclusive() => Decision::Unknown,
+            decision => decision,
+        };
         log_failure("an ISR", response.err());
         match decision {
             Decision::Made(accepted) => return broker.resolve_proposal(id, base, accepted),

@@ -51,22 +51,29 @@ stop() {
 
 # Flushed as a primary, which starts a new replication history. As a replica it would later resume from its old offset.
 drop() {
-    send "REPLICAOF NO ONE" "CLIENT KILL TYPE replica" FLUSHALL "REPLICAOF 127.0.0.1 0"
+    send "REPLICAOF NO ONE" "CLIENT KILL TYPE replica" "FLUSHALL ASYNC" "REPLICAOF 127.0.0.1 0"
 }
 
 status() {
-    printf '%s\n' "INFO replication" "HGET placement epoch" | redis-cli -s redis.sock | awk -F '[:,=\r]' '
+    printf '%s\n' "INFO "{replication,persistence,keyspace} "HGET placement epoch" |
+        redis-cli -s redis.sock | awk -F '[:,=\r]' '
         /^slave[0-9]+:/ && $7 == "online" { followers = followers separator "\"" $3 ":" $5 "\": " $9; separator = ", " }
+        /^db[0-9]+:|^loading:1/ { has_data = 1 }
         /^[0-9]+$/ { epoch = $1 }
         { info[$1] = $2 }
         END {
             if (!("role" in info)) { print "Redis gave no replication state" > "/dev/stderr"; exit 1 }
-            shard = ENVIRON["PLACEMENT_SHARDS"]
-            if (shard == "") exit
-            if (shard ~ /[\n"\\]/) { print "Redis holds one shard, with a plain name" > "/dev/stderr"; exit 1 }
-            printf "{\"shards\": {\"%s\": {\"leading\": %s, ", shard, info["role"] == "master" ? "true" : "false"
-            printf "\"position\": %s, \"epoch\": %s, ", info["master_repl_offset"], epoch == "" ? 0 : epoch
-            printf "\"followers\": {%s}}}}\n", followers
+            if (ENVIRON["PLACEMENT_SHARDS"] ~ /["\\]/) { print "the group needs a plain name" > "/dev/stderr"; exit 1 }
+            # There are two while a new shard waits for the drop of the last.
+            count = split(ENVIRON["PLACEMENT_SHARDS"], shards, "\n")
+            printf "{\"shards\": {"
+            for (at = 1; at <= count; at++) {
+                printf "\"%s\": {\"leading\": %s, ", shards[at], info["role"] == "master" ? "true" : "false"
+                printf "\"has_data\": %s, ", has_data ? "true" : "false"
+                printf "\"position\": %s, \"epoch\": %s, ", info["master_repl_offset"], epoch == "" ? 0 : epoch
+                printf "\"followers\": {%s}}%s", followers, at < count ? ", " : ""
+            }
+            print "}}"
         }'
 }
 

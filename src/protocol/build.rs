@@ -16,11 +16,12 @@ const ETCD: [&str; 4] = [
 ];
 
 /// The native client API.
-const NATIVE: [&str; 4] = [
+const NATIVE: [&str; 5] = [
     "proto/placement/v1/coordination.proto",
     "proto/placement/v1/kv.proto",
     "proto/placement/v1/placement.proto",
     "proto/placement/v1/scheduling.proto",
+    "proto/placement/v1/shards.proto",
 ];
 
 /// Messages that only members exchange or store. Not exposed by reflection.

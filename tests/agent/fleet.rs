@@ -2,17 +2,35 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
-use harness::{Options, Server, binary, wait};
+use harness::{Cluster, Options, Server, binary, wait};
 use tempfile::TempDir;
 
 /// Timeout for any step on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(90);
+
+/// Functions for `run.sh`: `work` does steps for a few minutes, and `await FILE` waits as long for a file.
+const PRELUDE: &str = r#"
+work() { for _ in {1..1500}; do echo "0 $PLACEMENT_SHARD $PLACEMENT_EPOCH $PLACEMENT_NODE" >>work; sleep 0.1; done; }
+await() { for _ in {1..300}; do [[ -e $1 ]] && return; sleep 0.5; done; false; }
+"#;
+
+/// `run.sh` once per shard, and as every hook of a program that does nothing.
+pub const WORKER: &str = "program = { command = [\"./run.sh\"], per_shard = true }\n";
+pub const HOOKS: &str = r#"
+program.command = ["sleep", "1800"]
+hooks.lead = ["./run.sh"]
+hooks.follow = ["./run.sh"]
+hooks.stop = ["./run.sh"]
+hooks.drop = ["./run.sh"]
+hooks.status = ["./run.sh"]
+"#;
 
 /// A line of the shared file: `TIME SHARD EPOCH NODE`.
 #[derive(Clone, Debug)]
@@ -22,10 +40,30 @@ pub struct Step {
     pub node: u32,
 }
 
-pub struct Fleet {
+/// One member or several.
+pub trait Center {
+    fn members(&self) -> Vec<&Server>;
+}
+
+impl Center for Server {
+    fn members(&self) -> Vec<&Server> {
+        vec![self]
+    }
+}
+
+impl Center for Cluster {
+    fn members(&self) -> Vec<&Server> {
+        self.ids()
+            .into_iter()
+            .flat_map(|id| self.member(id))
+            .collect()
+    }
+}
+
+pub struct Fleet<C = Server> {
     // Dropped before the center and the directory.
     processes: BTreeMap<u32, Process>,
-    pub center: Server,
+    pub center: C,
     dir: TempDir,
 }
 
@@ -36,11 +74,74 @@ impl Fleet {
             config: "[placement]\nfence_percent = 100\n".to_owned(),
             ..Options::default()
         };
+        Fleet::under(Server::start(harness::Kind::Center, options)?)
+    }
+
+    /// Starts agents with a configuration that may name `./run.sh`, a Bash script with this text.
+    pub fn with_script(agents: u32, configuration: &str, script: &str) -> Result<Fleet> {
+        let mut fleet = Fleet::new()?;
+        fs::write(
+            fleet.path("run.sh"),
+            format!("#!/bin/bash\n{PRELUDE}\n{script}"),
+        )?;
+        fs::set_permissions(fleet.path("run.sh"), PermissionsExt::from_mode(0o755))?;
+        fleet.configure(configuration)?;
+        for node in 1..=agents {
+            let [port] = harness::ports::several()?;
+            fleet.start_agent(node, &[&format!("--address=127.0.0.1:{port}")])?;
+        }
+        fleet.wait_serving(agents as usize)?;
+        Ok(fleet)
+    }
+}
+
+impl<C: Center> Fleet<C> {
+    pub fn under(center: C) -> Result<Fleet<C>> {
         Ok(Fleet {
             processes: BTreeMap::new(),
-            center: Server::start(harness::Kind::Center, options)?,
+            center,
             dir: TempDir::new_in(binary::scratch()?)?,
         })
+    }
+
+    pub fn touch(&self, name: &str) -> Result<()> {
+        Ok(fs::write(self.path(name), "")?)
+    }
+
+    /// The output of all agents.
+    pub fn logs(&self) -> String {
+        let output = |node: &u32| format!("--- {node}\n{}", self.read(&format!("node{node}.out")));
+        self.processes.keys().map(output).collect()
+    }
+
+    /// Waits until `holds` is true of a resource of the brokers' cluster, and returns that.
+    pub fn wait_for(
+        &self,
+        path: &str,
+        holds: impl Fn(&serde_json::Value) -> bool,
+    ) -> Result<serde_json::Value> {
+        let found = wait::until(path, DEADLINE, || self.center_json(path).filter(&holds));
+        found.with_context(|| {
+            format!(
+                "{:.2000}\n{:.8000}",
+                self.center_json(path).unwrap_or_default().to_string(),
+                self.logs()
+            )
+        })
+    }
+
+    /// Waits until a shard is in a state, and returns its leader.
+    pub fn wait_for_state(&self, shard: &str, state: &str, detail: &str) -> Result<u32> {
+        let shown = self.wait_for(&format!("shards/{shard}"), |it| {
+            it["state"] == state && it["detail"].to_string().contains(detail)
+        })?;
+        Ok(shown["leader"].as_u64().unwrap_or(0) as u32)
+    }
+
+    /// The process id in a file, once it is there.
+    pub fn pid(&self, name: &str) -> Result<u32> {
+        self.wait_for_text(name, "\n")?;
+        Ok(self.read(name).trim().parse()?)
     }
 
     pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
@@ -51,8 +152,13 @@ impl Fleet {
     pub fn configure(&self, text: &str) -> Result<()> {
         let script = binary::workspace().join("tests/agent/program.sh");
         let text = text.replace("SCRIPT", &format!("{script:?}"));
-        let center = self.center.endpoint();
-        let text = format!("center = [\"{center}\"]\ncluster = \"worker:main\"\n{text}");
+        let center: Vec<String> = self
+            .center
+            .members()
+            .iter()
+            .map(|it| it.endpoint())
+            .collect();
+        let text = format!("center = {center:?}\ncluster = \"worker:main\"\n{text}");
         Ok(fs::write(self.path("placement-agent.toml"), text)?)
     }
 
@@ -79,8 +185,8 @@ impl Fleet {
     /// Runs `placement-ctl` until it succeeds. The arguments are separated by spaces.
     pub fn ctl(&self, arguments: &str) -> Result<String> {
         let mut ctl = Command::new(binary::placement_ctl()?);
-        ctl.args(["--endpoint", &self.center.endpoint()])
-            .args(["--http-endpoint", &self.center.http_endpoint()])
+        ctl.args(["--endpoint", &self.center.members()[0].endpoint()])
+            .args(["--http-endpoint", &self.center.members()[0].http_endpoint()])
             .args(arguments.split(' '));
         let mut last = None;
         let output = wait::until(arguments, DEADLINE, || {
@@ -105,7 +211,7 @@ impl Fleet {
     pub fn center_json(&self, path: &str) -> Option<serde_json::Value> {
         get_json(&format!(
             "{}/v1/clusters/worker:main/{path}",
-            self.center.http_url()
+            self.center.members()[0].http_url()
         ))
     }
 
@@ -153,8 +259,7 @@ impl Fleet {
             let last: BTreeMap<String, Step> = steps.map(|it| (it.shard.clone(), it)).collect();
             (last.len() == shards).then(|| last.into_values().collect())
         });
-        let output = |node: &u32| format!("--- {node}\n{}", self.read(&format!("node{node}.out")));
-        found.with_context(|| self.processes.keys().map(output).collect::<String>())
+        found.with_context(|| self.logs())
     }
 
     /// Checks that no owner of a shard did a step after the first step of its successor.
@@ -180,4 +285,27 @@ impl Fleet {
 
 pub fn get_json(url: &str) -> Option<serde_json::Value> {
     ureq::get(url).call().ok()?.body_mut().read_json().ok()
+}
+
+pub fn signal(name: &str, pid: u32) -> Result<()> {
+    ensure!(
+        Command::new(binary::require("kill")?)
+            .args([format!("-{name}"), pid.to_string()])
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
+/// The parent of a process; `None` if it has exited.
+pub fn parent(pid: u32) -> Option<u32> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+    fields.next().filter(|state| *state != "Z")?;
+    fields.next()?.parse().ok()
+}
+
+/// Lets time pass, in which something must not happen.
+pub fn outlast(seconds: u64) {
+    let _ = wait::until("the end", Duration::from_secs(seconds), || None::<()>);
 }

@@ -12,7 +12,8 @@ use serde_json::Value;
 
 use super::fleet::{DEADLINE, Fleet};
 
-const SUPERVISED: &str = r#"
+pub const SUPERVISED: &str = r#"
+timing.hook_ms = 2000
 program.command = [SCRIPT, "server"]
 [hooks]
 lead = [SCRIPT, "hook"]
@@ -22,7 +23,7 @@ status = [SCRIPT, "hook"]
 "#;
 
 /// Starts agents and one shard, and returns its owner.
-fn start(agents: u32) -> Result<(Fleet, u32)> {
+pub fn start(agents: u32) -> Result<(Fleet, u32)> {
     let mut fleet = Fleet::new()?;
     fleet.configure(SUPERVISED)?;
     (1..=agents).try_for_each(|node| fleet.start_agent(node, &[]))?;

@@ -1,8 +1,14 @@
-//! `placement-agent` and the Python worker as real processes, with shell scripts as their programs. Redis has its own
-//! tests in tests/redis.
+//! `placement-agent` and the Python worker as real processes, with shell scripts as their programs. Redis and
+//! PostgreSQL have their own tests, in tests/redis and tests/postgres.
 
 mod access;
+mod center;
+mod data;
 mod fleet;
+mod guarantees;
 mod hooks;
+mod isolation;
 mod linking;
+mod long;
+mod readiness;
 mod workers;

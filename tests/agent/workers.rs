@@ -8,7 +8,7 @@ use harness::{binary, ports, wait};
 
 use super::fleet::{DEADLINE, Fleet, get_json};
 
-const PER_SHARD: &str =
+pub const PER_SHARD: &str =
     "program = { command = [SCRIPT, \"worker\", \"{shard}\"], per_shard = true }\n";
 const SHARDS: usize = 4;
 

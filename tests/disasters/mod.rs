@@ -3,5 +3,6 @@
 mod health;
 mod identity;
 mod intents;
+mod kept_roles;
 mod power;
 mod rig;

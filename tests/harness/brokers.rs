@@ -24,7 +24,8 @@ pub struct Brokers {
     // Dropped before the directory.
     processes: BTreeMap<u32, Process>,
     racks_and_ports: BTreeMap<u32, (String, u16)>,
-    center: String,
+    /// The members that brokers and clients started from now on connect to, separated by commas.
+    pub center: String,
     /// The cluster name to register under; [`CLUSTER`] by default.
     pub cluster: String,
     /// Extra flags for brokers started from now on.

@@ -1,5 +1,6 @@
 """Tests example/redis under confirmed writes. Each test runs in namespaces of its own, side by side."""
 
+import os
 import shutil
 import signal
 import subprocess
@@ -12,6 +13,7 @@ from pathlib import Path
 
 import client
 from rig import (
+    BRIDGE,
     NODES,
     AgentRig,
     Writer,
@@ -19,6 +21,7 @@ from rig import (
     confirming_writer,
     isolated,
     lost_writes,
+    run,
     send_signal,
     set_and_wait,
     until,
@@ -110,6 +113,61 @@ def empty_replica_is_not_elected_after_all_have_stopped(rig: AgentRig, writer: W
     assert not lost_writes(rig, writer)
 
 
+def existing_data_is_kept_and_adopted(rig: AgentRig, writer: Writer) -> None:
+    rig.ctl("group", "delete", "cache")
+    until("the drops", lambda: not list(rig.directory.glob("host*/placement-shards/*.json")))
+    writer.written.clear()
+    source = rig.local(2)
+    source.config_set("replica-read-only", "no")
+    source.mset({f"old:{number}": "x" for number in range(1000)})
+    source.config_set("replica-read-only", "yes")
+    rig.create_group()
+    until("the reason", lambda: "--adopt-from 2" in rig.ctl("cluster", "health"))
+    rig.ctl("group", "delete", "cache")
+    until("the drops", lambda: not list(rig.directory.glob("host*/placement-shards/*.json")))
+    writer.written.clear()
+    writer.written.update({f"old:{number}": 0 for number in range(1000)})
+    rig.create_group("--adopt-from", "2")
+    rig.wait_in_sync(NODES)
+    rig.processes[2].kill()
+    rig.wait_in_sync([1, 3])
+
+
+def busy_replica_is_not_restarted(rig: AgentRig, _: Writer) -> None:
+    busy = followers(rig)[0]
+    pids = rig.pids(busy, "redis-server")
+    rig.local(busy).execute_command("DEBUG", "SLEEP", "10")  # type: ignore[no-untyped-call]
+    rig.wait_in_sync(NODES)
+    assert rig.pids(busy, "redis-server") == pids
+
+
+def kept_roles_outlast_the_center(rig: AgentRig, writer: Writer) -> None:
+    primary, epoch = client.connect(address(rig.primary())), rig.shard()["leader_epoch"]
+    rig.center.kill()
+    for second in range(int(os.environ.get("OUTAGE_SECONDS", "15"))):
+        time.sleep(1)
+        client.set_confirmed(primary, f"outage:{second}", "x")
+        writer.written[f"outage:{second}"] = time.monotonic()
+    rig.start_center()
+    rig.wait_in_sync(NODES)
+    assert rig.shard()["leader_epoch"] == epoch
+
+
+def kept_roles_lose_nothing_when_the_primary_is_cut_off_from_the_center(rig: AgentRig, _: Writer) -> None:
+    old = rig.primary()
+    local = rig.local(old)
+    stale = Writer("stale", lambda key: client.set_confirmed(local, key, "x"))
+    run("ip", "-n", f"host{old}", "route", "add", "blackhole", BRIDGE)
+    run("ip", "route", "add", "blackhole", f"10.77.0.{old}")
+    rig.wait_in_sync([node for node in NODES if node != old])
+    assert local.set("unconfirmed", "x"), "it has kept its role"
+    run("ip", "-n", f"host{old}", "route", "del", "blackhole", BRIDGE)
+    run("ip", "route", "del", "blackhole", f"10.77.0.{old}")
+    rig.wait_in_sync(NODES)
+    stale.stop()
+    assert stale.written and not lost_writes(rig, stale)
+
+
 TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
     test.__name__: test
     for test in (
@@ -120,12 +178,16 @@ TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
         write_is_unconfirmed_while_an_electable_replica_lacks_it,
         replica_promoted_by_hand_is_restarted,
         empty_replica_is_not_elected_after_all_have_stopped,
+        existing_data_is_kept_and_adopted,
+        busy_replica_is_not_restarted,
+        kept_roles_outlast_the_center,
+        kept_roles_lose_nothing_when_the_primary_is_cut_off_from_the_center,
     )
 }
 
 
 def run_inside(name: str, directory: Path) -> None:
-    rig = AgentRig(directory)
+    rig = AgentRig(directory, "keep_roles = true\n" if name.startswith("kept_roles") else "")
     writer = confirming_writer(rig)
     until("confirmed writes", lambda: len(writer.written) > 20)
     TESTS[name](rig, writer)

@@ -81,8 +81,8 @@ def set_and_wait(primary: Redis, key: str) -> int:
     return int(pipeline.execute()[1])
 
 
-class Rig(ABC):
-    """What both systems have in common. Files go into `directory`."""
+class Hosts:
+    """Hosts on a bridge. Files go into `directory`."""
 
     def __init__(self, directory: Path) -> None:
         if run("ip", "link", "show", "up"):
@@ -93,17 +93,6 @@ class Rig(ABC):
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "switch", "up", "type", "bridge")
         run("ip", "address", "add", f"{BRIDGE}/24", "dev", "switch")
-
-    @abstractmethod
-    def find_primary(self) -> str:
-        """Asks for the primary's address, as a client does."""
-
-    @abstractmethod
-    def set_confirmed(self, primary: Redis, key: str) -> None:
-        """Writes a key, and raises unless it is confirmed."""
-
-    def primary(self) -> int:
-        return int(until("a primary", self.find_primary).split(":")[0].rpartition(".")[2])
 
     def add_host(self, node: int) -> None:
         host, link = f"host{node}", f"link{node}"
@@ -134,6 +123,61 @@ class Rig(ABC):
         """A host that is cut off loses its packets silently."""
         run("ip", "link", "set", f"link{node}", *(["master", "switch"] if is_connected else ["nomaster"]))
 
+
+class Agents(Hosts):
+    """The files of an example, and a center of one member with its default timeouts."""
+
+    EXAMPLE, GROUP, PORT = "redis", "cache", PORT
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        self.example = Path(shutil.copytree(ROOT / "example" / self.EXAMPLE, directory / "example"))
+        self.start_center()
+        until("the center", lambda: self.ctl("cluster", "create", f"{self.EXAMPLE}:demo"))
+
+    def start_center(self) -> None:
+        center = [str(BINARIES / "placement-center"), "--addr", BRIDGE, "--data-path", "center", "--log-path", "logs"]
+        # Only this rig's hosts reach the bridge, and they fail faster than the fence rate limit expects.
+        self.center = self.spawn("center", [*center, "--insecure-listen", "--placement-fence-percent=100"])
+
+    def add(self, node: int, rack: str) -> None:
+        self.add_host(node)
+        self.start(node, rack)
+
+    def start(self, node: int, rack: str) -> None:
+        flags = {"conf": "example/agent.toml", "center": f"{BRIDGE}:8871", "node": node, "rack": rack}
+        flags |= {"address": f"10.77.0.{node}:{self.PORT}", "data": f"host{node}"}
+        self.spawn_on(node, [str(BINARIES / "placement-agent"), *(f"--{key}={it}" for key, it in flags.items())])
+
+    def ctl(self, *arguments: str) -> str:
+        return run(str(BINARIES / "placement-ctl"), "--endpoint", f"{BRIDGE}:8871", *arguments)
+
+    def request(self, path: str, put: object = None) -> Any:
+        request = urllib.request.Request(f"http://{BRIDGE}:8971/v1/clusters/{self.EXAMPLE}:demo/{path}".rstrip("/"))
+        if put is not None:
+            request.method, request.data = "PUT", json.dumps(put).encode()
+            request.add_header("content-type", "application/json")
+        with urllib.request.urlopen(request, timeout=10) as response:
+            return json.load(response)
+
+    def shard(self) -> Any:
+        return self.request(f"shards/{self.GROUP}/0")
+
+
+class Rig(Hosts, ABC):
+    """What Redis under the agent and under Sentinel have in common."""
+
+    @abstractmethod
+    def find_primary(self) -> str:
+        """Asks for the primary's address, as a client does."""
+
+    @abstractmethod
+    def set_confirmed(self, primary: Redis, key: str) -> None:
+        """Writes a key, and raises unless it is confirmed."""
+
+    def primary(self) -> int:
+        return int(until("a primary", self.find_primary).split(":")[0].rpartition(".")[2])
+
     def local(self, node: int) -> Redis:
         """A client on the host itself, which no partition separates from its Redis. It waits out a pause."""
         path = str(self.directory / f"host{node}/redis.sock")
@@ -142,44 +186,21 @@ class Rig(ABC):
         )
 
 
-class AgentRig(Rig):
-    """The files of example/redis, and a center of one member with its default timeouts."""
+class AgentRig(Agents, Rig):
+    """Three instances of example/redis. `settings` are further keys of their agents."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, settings: str = "") -> None:
         super().__init__(directory)
-        example = shutil.copytree(ROOT / "example/redis", directory / "example")
-        with (example / "redis.conf").open("a") as conf:
-            conf.write("protected-mode no\n")
-        center = [str(BINARIES / "placement-center"), "--addr", BRIDGE, "--data-path", "center", "--log-path", "logs"]
-        self.spawn("center", [*center, "--insecure-listen"])  # Only this rig's hosts reach the bridge.
-        until("the center", lambda: self.ctl("cluster", "create", "redis:demo"))
+        with (self.example / "redis.conf").open("a") as conf:
+            conf.write("protected-mode no\nenable-debug-command local\n")
+        (self.example / "agent.toml").write_text(settings + (self.example / "agent.toml").read_text())
         for node in NODES:
             self.add(node, f"rack{node}")
-        until("the group", lambda: self.ctl("group", "create", "cache", "--shards", "1", "--strictness", "strict"))
+        self.create_group()
         self.wait_in_sync(NODES)
 
-    def add(self, node: int, rack: str) -> None:
-        self.add_host(node)
-        self.start(node, rack)
-
-    def start(self, node: int, rack: str) -> None:
-        flags = {"conf": "example/agent.toml", "center": f"{BRIDGE}:8871", "node": node, "rack": rack}
-        flags |= {"address": address(node), "data": f"host{node}"}
-        self.spawn_on(node, [str(BINARIES / "placement-agent"), *(f"--{key}={it}" for key, it in flags.items())])
-
-    def ctl(self, *arguments: str) -> str:
-        return run(str(BINARIES / "placement-ctl"), "--endpoint", f"{BRIDGE}:8871", *arguments)
-
-    def request(self, path: str, put: object = None) -> Any:
-        request = urllib.request.Request(f"http://{BRIDGE}:8971/v1/clusters/redis:demo/{path}".rstrip("/"))
-        if put is not None:
-            request.method, request.data = "PUT", json.dumps(put).encode()
-            request.add_header("content-type", "application/json")
-        with urllib.request.urlopen(request, timeout=10) as response:
-            return json.load(response)
-
-    def shard(self) -> Any:
-        return self.request("shards/cache/0")
+    def create_group(self, *flags: str) -> None:
+        until("the group", lambda: self.ctl("group", "create", "cache", "--shards=1", "--strictness=strict", *flags))
 
     def wait_in_sync(self, nodes: Iterable[int]) -> None:
         """Waits until exactly these nodes are in sync, and a write is confirmed."""

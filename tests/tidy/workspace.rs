@@ -6,11 +6,12 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 14] = [
+const DIRECTION: [(&str, &[&str]); 15] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
     ("network", &[]),
+    ("input", &[]),
     ("placement-client", &["network", "protocol"]),
     ("registry", &["scheduler"]),
     ("consensus", &["storage"]),
@@ -19,6 +20,7 @@ const DIRECTION: [(&str, &[&str]); 14] = [
         "placement-center",
         &[
             "consensus",
+            "input",
             "network",
             "protocol",
             "registry",
@@ -32,8 +34,11 @@ const DIRECTION: [(&str, &[&str]); 14] = [
         "state",
         &["consensus", "protocol", "registry", "scheduler", "storage"],
     ),
-    ("ctl", &["network", "placement-center", "protocol", "state"]),
-    ("agent", &["placement-client"]),
+    (
+        "ctl",
+        &["input", "network", "placement-center", "protocol", "state"],
+    ),
+    ("agent", &["input", "placement-client"]),
     ("cmd", &["agent", "ctl", "placement-center"]),
     (
         "simulator",

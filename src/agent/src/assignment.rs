@@ -75,6 +75,7 @@ impl Assignment {
                 },
                 group_id: id.group,
                 is_replicated: !is_assignment_group(group),
+                is_only_copy: false,
             },
             shard: shard.clone(),
             min_isr,

@@ -2,7 +2,8 @@
 
 use crate::config::{Config, Overrides};
 use crate::error::Error;
-use crate::{guard, lifecycle, logger, process};
+use crate::guard::supervise;
+use crate::{lifecycle, logger, process};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -37,16 +38,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Internal {
-    /// See `guard::run`.
+    /// See `guard`.
     #[command(hide = true)]
-    Guard {
-        #[arg(last = true, required = true)]
-        command: Vec<String>,
-    },
+    Guard(supervise::Options),
     /// See `process::exec`.
     #[command(hide = true)]
     Exec {
         parent: i32,
+        #[arg(long)]
+        user: Option<String>,
         #[arg(last = true, required = true)]
         command: Vec<String>,
     },
@@ -66,9 +66,16 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
         }
     };
     match arguments.internal {
-        Some(Internal::Guard { command }) => return fail(&guard::run(&command), 1),
-        Some(Internal::Exec { parent, command }) => {
-            return fail(&process::exec(parent, &command), 127);
+        Some(Internal::Guard(options)) => {
+            let result = supervise::run(&options).map_err(Error::system("guard the program"));
+            return result.map_or_else(|error| fail(&error, 1), |()| 0);
+        }
+        Some(Internal::Exec {
+            parent,
+            user,
+            command,
+        }) => {
+            return fail(&process::exec(parent, user.as_deref(), &command), 127);
         }
         None => {}
     }
@@ -76,7 +83,14 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
         .and_then(|config| Ok((config.client()?, config)));
     match loaded {
         Err(error) => fail(&error, EXIT_USAGE),
-        Ok(_) if arguments.check_config => {
+        Ok((_, config)) if arguments.check_config => {
+            let mistakes = config.mistakes();
+            if !mistakes.is_empty() {
+                return fail(
+                    &Error::file(&arguments.conf, mistakes.join("\n  ")),
+                    EXIT_USAGE,
+                );
+            }
             println!("{} is valid", arguments.conf.display());
             0
         }
@@ -86,12 +100,15 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
 
 fn serve(config: Config, client: placement_client::Client) -> Result<(), Error> {
     logger::install();
-    // One thread, so that an agent that is stuck, as on a full standard error, stops its heartbeats too.
-    let runtime = Builder::new_current_thread()
+    for mistake in config.mistakes() {
+        log::warn!("{mistake}");
+    }
+    // The workers run only the client. With two, its heartbeats do not wait while it applies a large layout.
+    let runtime = Builder::new_multi_thread()
+        .worker_threads(2)
         .enable_all()
         .build()
         .map_err(Error::system("start the runtime"))?;
-    // Processes are started from this thread only: the parent-death signal follows the thread, not the process.
     let result = LocalSet::new().block_on(&runtime, Box::pin(lifecycle::run(config, client)));
     runtime.shutdown_background();
     result

@@ -1,48 +1,63 @@
-//! The configuration file: parsing, validation, and the client and registration that it describes.
+//! The configuration file: parsing, and the client and registration that it describes.
+
+mod checks;
+mod lenient;
+mod timing;
 
 use crate::error::Error;
 use crate::hook::{Hook, Kind};
-use crate::values::{self, Values};
+use crate::values::Values;
+use input::{encoding, spelling};
 use placement_client::broker::Registration;
 use placement_client::cluster::{Caps, ClusterName, Labels, cluster};
 use placement_client::{Client, Options, Tls};
-use serde::{Deserialize, Deserializer};
-use std::collections::HashMap;
+use serde::Deserialize;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use timing::Timing;
 
 /// Deadline of a call to the center. Until it has passed, an unanswered call may still take effect.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Of the configuration, certificates and passwords.
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The file. `config/placement-agent.toml` documents every key.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
+    #[serde(deserialize_with = "lenient::list")]
     center: Vec<String>,
     pub cluster: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "lenient::number")]
     pub node: u32,
     #[serde(default)]
     pub data: PathBuf,
     address: Option<String>,
     pub listen: Option<SocketAddr>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "lenient::text")]
     rack: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "lenient::text")]
     zone: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "lenient::text")]
     host: String,
     #[serde(default)]
     labels: HashMap<String, String>,
+    #[serde(default, deserialize_with = "lenient::number")]
     weight: Option<u32>,
-    max_replicas: Option<u32>,
-    #[serde(default)]
-    durable: bool,
+    #[serde(default, deserialize_with = "lenient::number")]
+    pub max_replicas: Option<u32>,
+    #[serde(default, deserialize_with = "lenient::switch")]
+    pub durable: bool,
+    #[serde(default, deserialize_with = "lenient::switch")]
+    keep_roles: bool,
+    #[serde(default, deserialize_with = "lenient::text")]
+    pub user: Option<String>,
     pub program: Option<Program>,
     #[serde(default)]
-    hooks: Hooks,
+    hooks: BTreeMap<Kind, Hook>,
     #[serde(default)]
     pub timing: Timing,
     tls: Option<TlsFiles>,
@@ -57,42 +72,10 @@ pub struct Config {
 #[serde(deny_unknown_fields)]
 pub struct Program {
     pub command: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "lenient::switch")]
     pub per_shard: bool,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Hooks {
-    lead: Option<Hook>,
-    follow: Option<Hook>,
-    stop: Option<Hook>,
-    drop: Option<Hook>,
-    status: Option<Hook>,
-}
-
-/// Deadlines and intervals.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Timing {
-    /// Deadline of one hook.
-    #[serde(rename = "hook_ms", deserialize_with = "milliseconds")]
-    pub hook: Duration,
-    /// Pause between two runs of the status hook.
-    #[serde(rename = "status_ms", deserialize_with = "milliseconds")]
-    pub status: Duration,
-    /// How long `status` or `lead` may keep failing.
-    #[serde(rename = "failure_ms", deserialize_with = "milliseconds")]
-    pub failure: Duration,
-    /// How far a follower may lag and still be in sync.
-    #[serde(rename = "lag_ms", deserialize_with = "milliseconds")]
-    pub lag: Duration,
-    /// Time to stop leading a shard.
-    #[serde(rename = "stop_ms", deserialize_with = "milliseconds")]
-    pub stop: Duration,
-    /// Time for the handover at shutdown, and again for the program to exit.
-    #[serde(rename = "shutdown_ms", deserialize_with = "milliseconds")]
-    pub shutdown: Duration,
+    #[serde(default, deserialize_with = "lenient::signal")]
+    pub stop_signal: Option<i32>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -134,35 +117,18 @@ pub struct Overrides {
     listen: Option<SocketAddr>,
 }
 
-impl Default for Timing {
-    fn default() -> Timing {
-        Timing {
-            hook: Duration::from_secs(2),
-            status: Duration::from_millis(500),
-            failure: Duration::from_secs(3),
-            lag: Duration::from_secs(10),
-            stop: Duration::from_secs(2),
-            shutdown: Duration::from_secs(10),
-        }
-    }
-}
-
-fn milliseconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    match u32::deserialize(deserializer) {
-        Ok(count @ 1..) => Ok(Duration::from_millis(count.into())),
-        _ => Err(serde::de::Error::custom(
-            "expected a whole number of milliseconds, at least 1 and without quotes",
-        )),
-    }
-}
-
 impl Config {
     /// Reads and validates the file.
     pub fn load(path: &Path, overrides: Overrides) -> Result<Config, Error> {
         let absolute = |path: &Path| std::path::absolute(path).map_err(|it| Error::file(path, it));
-        let text = std::fs::read_to_string(path).map_err(|error| Error::file(path, error))?;
-        let mut config: Config = toml::from_str(&text)
-            .map_err(|error| Error::file(path, error.to_string().trim_end()))?;
+        let path = &spelling::expanded(path);
+        let text = read(path)?;
+        let mut config: Config = toml::from_str(&text).map_err(|error| {
+            Error::file(
+                path,
+                error.to_string().trim_end().to_owned() + &encoding::lookalike_hint(&text),
+            )
+        })?;
         config.directory = absolute(path)?;
         config.directory.pop();
         config.center = overrides.center.unwrap_or(config.center);
@@ -171,107 +137,46 @@ impl Config {
         config.rack = overrides.rack.unwrap_or(config.rack);
         config.listen = overrides.listen.or(config.listen);
         if let Some(data) = overrides.data {
-            config.data = absolute(&data)?;
+            config.data = absolute(&spelling::expanded(&data))?;
         }
         config
             .check_broker()
+            .and_then(|()| config.resolve_paths())
             .and_then(|()| config.check_commands())
             .map_err(|message| Error::file(path, message))?;
-        config.data = config.directory.join(&config.data);
         Ok(config)
     }
 
-    fn check_broker(&self) -> Result<(), String> {
-        let has_port = |address: &String| {
-            let parts = address.rsplit_once(':');
-            parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
-                && !address.contains(char::is_whitespace)
-        };
-        let ClusterName { kind, name } = self.cluster_name();
-        let problem = if self.node == 0 {
-            "set `node` or --node to the broker's id, from 1"
-        } else if self.data.as_os_str().is_empty() {
-            "set `data` or --data to the broker's data directory"
-        } else if kind.is_empty() || name.is_empty() {
-            "`cluster` must be KIND:NAME, such as \"redis:cache\""
-        } else if !self.address.iter().all(has_port) {
-            "`address` must be HOST:PORT"
-        } else if self.address.is_none() && self.hooks.follow.is_some() {
-            "with a `follow` hook, set `address` or --address to where followers reach the program"
-        } else if self.listen.is_some_and(|it| !it.ip().is_loopback()) {
-            "`listen` must be a loopback address, because it has no access control"
-        } else if self.weight == Some(0) {
-            "`weight` must be at least 1"
-        } else if (self.tls.as_ref()).is_some_and(|tls| tls.cert.is_some() != tls.key.is_some()) {
-            "set both `tls.cert` and `tls.key`, or neither"
-        } else {
-            return Ok(());
-        };
-        Err(problem.to_owned())
-    }
-
-    fn check_commands(&self) -> Result<(), String> {
-        let has = |kind| self.hook(kind).is_some();
-        let is_per_shard = self.shard_command().is_some();
-        if is_per_shard && Kind::OF_SHARDS.into_iter().any(has) {
-            return Err("with `program.per_shard`, the only hook is `status`".to_owned());
-        }
-        if !(is_per_shard || has(Kind::Lead) && has(Kind::Stop)) {
-            return Err(
-                "set `hooks.lead` and `hooks.stop`, or a `program` with `per_shard = true`".into(),
+    /// Makes the paths absolute, and expands `~` in them and in the names of commands.
+    fn resolve_paths(&mut self) -> Result<(), String> {
+        let mut paths = vec![&mut self.data];
+        paths.extend(self.login.iter_mut().map(|it| &mut it.password_file));
+        if let Some(tls) = &mut self.tls {
+            paths.extend(
+                std::iter::once(&mut tls.ca)
+                    .chain(&mut tls.cert)
+                    .chain(&mut tls.key),
             );
         }
-        if has(Kind::Follow) && !has(Kind::Status) {
-            return Err("`hooks.follow` needs `hooks.status`, which reports who is in sync".into());
+        for path in paths.into_iter().filter(|it| it.is_relative()) {
+            *path = spelling::path_from(&self.directory, &path.to_string_lossy())?;
         }
-        if let Some(program) = &self.program {
-            let shard = if is_per_shard { values::SHARD } else { &[] };
-            self.check_command("program.command", &program.command, shard)?;
-        }
-        for kind in Kind::OF_SHARDS.into_iter().chain([Kind::Status]) {
-            if let Some(Hook::Command(command)) = self.hook(kind) {
-                self.check_command(&format!("hooks.{kind}"), command, &kind.values())?;
-            }
+        let hooks = self.hooks.values_mut().filter_map(|hook| match hook {
+            Hook::Command(command) => command.first_mut(),
+            Hook::Http(_) => None,
+        });
+        let names = hooks.chain(self.program.as_mut().and_then(|it| it.command.first_mut()));
+        for name in names.filter(|it| spelling::is_unexpanded(Path::new(it))) {
+            *name = spelling::path_from(&self.directory, name)?
+                .display()
+                .to_string();
         }
         Ok(())
     }
 
-    /// Checks that the executable exists, and that the arguments name only `values` and those of the broker.
-    fn check_command(&self, key: &str, command: &[String], values: &[&str]) -> Result<(), String> {
-        let program = command.first().ok_or(format!("`{key}` is empty"))?;
-        let is_executable = |path: PathBuf| {
-            let metadata = self.directory.join(path).metadata();
-            metadata.is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
-        };
-        if program.contains('/') {
-            if !is_executable(program.into()) {
-                let directory = self.directory.display();
-                return Err(format!(
-                    "`{key}`: {program:?} is not an executable file (relative paths start at {directory})"
-                ));
-            }
-        } else {
-            let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-            if !std::env::split_paths(&path).any(|it| is_executable(it.join(program))) {
-                return Err(format!(
-                    "`{key}`: {program:?} is not on the PATH; write a local file as \"./NAME\", and each argument \
-                     as a string of its own"
-                ));
-            }
-        }
-        values::check_placeholders(command, &[values::BROKER, values].concat())
-            .map_err(|message| format!("`{key}`: {message}"))
-    }
-
     /// The hook of this kind, if one is configured.
     pub fn hook(&self, kind: Kind) -> Option<&Hook> {
-        match kind {
-            Kind::Lead => self.hooks.lead.as_ref(),
-            Kind::Follow => self.hooks.follow.as_ref(),
-            Kind::Stop => self.hooks.stop.as_ref(),
-            Kind::Drop => self.hooks.drop.as_ref(),
-            Kind::Status => self.hooks.status.as_ref(),
-        }
+        self.hooks.get(&kind)
     }
 
     /// The command that runs once for all shards.
@@ -322,15 +227,14 @@ impl Config {
         if self.durable {
             registration = registration.durable();
         }
+        if self.keep_roles {
+            registration = registration.keep_roles();
+        }
         Ok(registration)
     }
 
     /// Reads the certificates and the password, and creates the client. Does not connect.
     pub fn client(&self) -> Result<Client, Error> {
-        let read = |path: &PathBuf| {
-            let path = self.directory.join(path);
-            std::fs::read_to_string(&path).map_err(|error| Error::file(&path, error))
-        };
         let mut options = Options::new(&self.center).deadline(CALL_TIMEOUT);
         if let Some(files) = &self.tls {
             let mut tls = Tls::new(read(&files.ca)?);
@@ -348,6 +252,10 @@ impl Config {
         }
         Ok(options.client()?)
     }
+}
+
+fn read(path: &Path) -> Result<String, Error> {
+    encoding::read(path, FILE_BYTES_MAX).map_err(|error| Error::file(path, error))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Serves the assignments and the lease as JSON on loopback: `GET /v1/assignments`.
 
 use crate::config::Config;
+use crate::readiness;
 use crate::session::Session;
 use crate::slot::Slot;
 use bytes::Bytes;
@@ -61,14 +62,17 @@ impl Published {
 
     fn json(&self) -> Value {
         let session = self.session.borrow().upgrade();
-        let remaining = session.as_ref().map(|it| it.lease.remaining());
+        let remaining = session
+            .as_ref()
+            .filter(|it| it.lease.is_exclusive())
+            .map(|it| it.lease.remaining());
         let remaining = remaining.unwrap_or_default();
         let shards: Vec<Value> = match &session {
             Some(session) => session
                 .slots
                 .borrow()
                 .values()
-                .map(|it| shard(it))
+                .map(|it| shard(session, it))
                 .collect(),
             None => Vec::new(),
         };
@@ -77,13 +81,15 @@ impl Published {
             "node": self.node,
             "registered": session.is_some(),
             "lease": {"valid": !remaining.is_zero(), "remaining_ms": remaining.as_millis()},
+            "keeping_roles": session.as_ref().is_some_and(|it| it.lease.allows_leading() && remaining.is_zero()),
             "shards": shards,
             "error": *self.error.borrow(),
         })
     }
 }
 
-fn shard(slot: &Slot) -> Value {
+fn shard(session: &Session, slot: &Slot) -> Value {
+    let (state, detail) = readiness::of(session, slot);
     let assignment = slot.assignment.borrow();
     let shard = assignment.as_ref().map(|it| &it.shard);
     json!({
@@ -91,6 +97,8 @@ fn shard(slot: &Slot) -> Value {
         "assigned": shard.is_some(),
         "leader": shard.map(|it| it.leader).filter(|leader| *leader != 0),
         "role": slot.role.get(),
+        "state": state,
+        "detail": Some(detail).filter(|it| !it.is_empty()),
         "epoch": slot.epoch.get(),
         "error": *slot.error.borrow(),
     })

@@ -55,3 +55,10 @@ impl Error {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(pub String);
+
+impl Failure {
+    /// Names the shard that it is about.
+    pub fn of(self, shard: &impl std::fmt::Display) -> Failure {
+        Failure(format!("{shard}: {self}"))
+    }
+}

@@ -1,39 +1,103 @@
 //! The lease as the agent uses it: leading ends before the lease does, because stopping a program takes time.
 
-use placement_client::broker::LeadershipLease;
+use crate::guard::Link;
+use placement_client::broker::{Broker, LeadershipLease};
 use std::cell::Cell;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
+use std::{io, thread};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+/// Interval between readings of the lease, which signals no changes.
+pub const TICK: Duration = Duration::from_millis(20);
 /// The last of this many parts of a lease is left for stopping: half a second with the center's defaults.
 const PARTS: u32 = 5;
+/// An agent that has not read the lease for this long is stuck, as on a full standard error, and gives it up.
+const STUCK_AFTER: Duration = Duration::from_secs(10);
 
 /// The broker's lease. The client renews it in the background.
 #[derive(Debug)]
 pub struct Lease {
     granted: LeadershipLease,
-    /// The latest end seen. The center elects no successor before it, even if it has revoked the lease.
+    /// The end at the last reading.
     end: Cell<Instant>,
     /// The length of a lease. Falls gradually: a short one may be a late response, or a new setting of the center.
     length: Cell<Duration>,
     /// Whether leading was allowed at the last reading.
     allows_leading: watch::Sender<bool>,
+    /// The agent is exiting, and leads nothing more.
+    is_given_up: Cell<bool>,
+    guards: Arc<Mutex<Guards>>,
+}
+
+/// The guards that kill their processes when the lease ends.
+#[derive(Debug)]
+struct Guards {
+    /// By the address of the link.
+    links: HashMap<usize, Weak<Link>>,
+    /// The latest end seen. The center elects no successor before it, even if it has revoked the lease.
+    deadline: Instant,
+    /// When the agent's main thread was last seen to run.
+    alive_at: Instant,
 }
 
 impl Lease {
     pub fn new(granted: LeadershipLease) -> Lease {
+        let now = Instant::now();
         Lease {
             granted,
-            end: Cell::new(Instant::now()),
+            end: Cell::new(now),
             length: Cell::default(),
             allows_leading: watch::Sender::new(false),
+            is_given_up: Cell::new(false),
+            guards: Arc::new(Mutex::new(Guards {
+                links: HashMap::new(),
+                deadline: now,
+                alive_at: now,
+            })),
+        }
+    }
+
+    /// Starts a thread that passes renewals on to the guards, for as long as the lease and the broker exist. If it
+    /// fails, they kill their processes.
+    pub fn start_forwarding(&self, broker: &Arc<Broker>) -> io::Result<()> {
+        let (guards, broker) = (Arc::downgrade(&self.guards), Arc::downgrade(broker));
+        let forward = move || {
+            let (guards, broker) = guards.upgrade().zip(broker.upgrade())?;
+            let mut guards = lock(&guards);
+            guards.renew(&broker.lease());
+            broker.suspend_heartbeats(guards.alive_at.elapsed() > STUCK_AFTER);
+            Some(())
+        };
+        let forwarding = move || {
+            while forward().is_some() {
+                thread::park_timeout(TICK);
+            }
+        };
+        thread::Builder::new()
+            .name("lease".to_owned())
+            .spawn(forwarding)
+            .map(drop)
+    }
+
+    /// Reads the lease at every tick, which wakes the subscribers and shows that the agent is not stuck.
+    pub async fn keep_reading(&self) -> std::convert::Infallible {
+        loop {
+            self.remaining();
+            lock(&self.guards).alive_at = Instant::now();
+            tokio::time::sleep(TICK).await;
         }
     }
 
     /// How much longer the program may lead; zero once it has to stop. Wakes the subscribers if that is news.
     pub fn remaining(&self) -> Duration {
-        let end = self.granted.expires().map(Instant::from_std);
+        let end = self
+            .granted
+            .expires()
+            .map(Instant::from_std)
+            .filter(|_| !self.is_given_up.get());
         let left = end.map_or(Duration::ZERO, |end| end - Instant::now());
         if let Some(end) = end.filter(|end| *end > self.end.get()) {
             self.end.set(end);
@@ -50,16 +114,61 @@ impl Lease {
         !self.remaining().is_zero()
     }
 
-    /// When a program that still leads has to be killed.
-    pub fn deadline(&self) -> Instant {
-        self.remaining();
-        self.end.get()
+    /// Whether the center stands behind the lease; not so while roles are only kept.
+    pub fn is_exclusive(&self) -> bool {
+        self.allows_leading() && self.granted.is_exclusive()
     }
 
-    /// Follows [`Lease::allows_leading`], as often as the session reads it.
+    /// Ends leading for good. The renewals go on, so that stopping can take its time.
+    pub fn give_up(&self) {
+        self.is_given_up.set(true);
+    }
+
+    /// Sets whether a guard kills its processes when the lease ends.
+    pub fn bind(&self, link: &Arc<Link>, is_bound: bool) {
+        let (mut guards, key) = (lock(&self.guards), Arc::as_ptr(link).addr());
+        guards.renew(&self.granted);
+        let before = match is_bound {
+            true => guards.links.insert(key, Arc::downgrade(link)),
+            false => guards.links.remove(&key),
+        };
+        if before.is_some() != is_bound {
+            link.set_deadline(is_bound.then_some(guards.deadline));
+        }
+    }
+
+    /// Follows [`Lease::allows_leading`].
     pub fn subscribe(&self) -> watch::Receiver<bool> {
         self.allows_leading.subscribe()
     }
+}
+
+impl Guards {
+    fn renew(&mut self, granted: &LeadershipLease) {
+        let now = Instant::now();
+        if let Some(end) = granted
+            .expires()
+            .map(Instant::from_std)
+            .filter(|it| *it > self.deadline)
+        {
+            self.deadline = end;
+            self.links.retain(|_, link| {
+                link.upgrade()
+                    .inspect(|it| it.set_deadline(Some(end)))
+                    .is_some()
+            });
+        } else if self.deadline <= now {
+            // In case a guard is paused.
+            self.links
+                .drain()
+                .filter_map(|(_, link)| link.upgrade())
+                .for_each(|link| link.kill());
+        }
+    }
+}
+
+fn lock(guards: &Mutex<Guards>) -> MutexGuard<'_, Guards> {
+    guards.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -74,13 +183,18 @@ mod tests {
         let (now, hour) = (Instant::now(), Duration::from_secs(3600));
         granted.renew(now.into_std(), hour);
         assert!((hour * 7 / 10..hour * 8 / 10).contains(&lease.remaining()));
-        let deadline = lease.deadline();
+        let read_deadline = || {
+            let mut guards = lock(&lease.guards);
+            guards.renew(&granted);
+            guards.deadline
+        };
+        let deadline = read_deadline();
         assert!(deadline > now + hour * 9 / 10);
 
         granted.end();
         assert!(!lease.allows_leading());
         granted.renew(now.into_std(), hour / 10);
         assert!(granted.holds() && !lease.allows_leading());
-        assert_eq!(lease.deadline(), deadline);
+        assert_eq!(read_deadline(), deadline);
     }
 }

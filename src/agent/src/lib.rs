@@ -4,12 +4,11 @@
 //! Three rules keep two programs from leading one shard:
 //!
 //! 1. A shard counts as led from before its `lead` hook starts until its `stop` hook has succeeded (`slot`).
-//! 2. The center learns that a change was applied only when no shard that the change took away counts as led
-//!    (`session`).
+//! 2. The center learns that a shard was given up only when it no longer counts as led (`session`, `readiness`).
 //! 3. While any shard counts as led, a separate process kills the program when the lease ends (`guard`).
 //!
-//! Everything here runs on one thread, so state does not change between two `await`s. Only the client's heartbeats and
-//! watch run on another.
+//! The shards are driven on one thread, so state does not change between two `await`s. What keeps the lease never waits
+//! for that thread: the client's heartbeats run on the runtime's workers, and `lease` passes renewals on to the guards.
 
 mod cli;
 mod config;
@@ -19,6 +18,7 @@ mod session;
 
 mod assignment;
 mod isr;
+mod readiness;
 mod reports;
 mod shard;
 mod slot;
@@ -26,11 +26,13 @@ mod slot;
 mod endpoint;
 mod lease;
 mod load;
+mod program;
 mod records;
 mod status;
 
 mod guard;
 mod hook;
+mod pacing;
 mod process;
 mod values;
 

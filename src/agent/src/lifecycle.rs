@@ -7,22 +7,29 @@ use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::endpoint::{self, Published};
 use crate::error::{Error, Failure};
-use crate::guard::Guarded;
-use crate::hook::{self, HookError, Kind};
-use crate::records::{Record, Records};
+use crate::hook::{Call, HookError, Kind};
+use crate::lease::TICK;
+use crate::pacing::Pacer;
+use crate::process;
+use crate::program::Program;
+use crate::records::Records;
 use crate::session::{Session, Tasks};
+use crate::shard::Held;
 use crate::slot::Slot;
 use crate::status::{self, Sample};
+use futures::future::join_all;
 use placement_client::Client;
 use placement_client::broker::{Broker, DataDirectory, ShutdownEnd};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Time to hand over the shards of a failed program. If that is not enough, they fail over when the lease ends.
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
+/// How long an exiting agent waits for the processes that it has killed.
+const EXIT_TIME: Duration = Duration::from_secs(5);
 /// A starting program may fail its hooks for this long before that is logged.
 const STARTUP_GRACE: Duration = Duration::from_secs(1);
 
@@ -51,7 +58,8 @@ enum End {
 
 /// Runs the agent until a signal stops it.
 pub async fn run(config: Config, client: Client) -> Result<(), Error> {
-    let records = Records::open(&config.data)?;
+    let records = Records::open(&config.data, config.user.as_deref())?;
+    let reaping = process::become_reaper().map_err(Error::system("track child processes"))?;
     let agent = Agent {
         directory: DataDirectory::open(&config.data)?,
         records,
@@ -63,15 +71,19 @@ pub async fn run(config: Config, client: Client) -> Result<(), Error> {
     if agent.config.program.is_none() {
         log::warn!("there is no `program` to kill: only the stop hook prevents a second leader");
     }
-    let Some(address) = agent.config.listen else {
-        return agent.run().await;
-    };
-    let listener = TcpListener::bind(address).await;
-    let listener = listener.map_err(Error::system(format!("listen on {address}")))?;
-    tokio::select! {
-        never = endpoint::serve(listener, agent.published.clone()) => match never {},
-        result = agent.run() => result,
+    let mut listener = None;
+    if let Some(address) = agent.config.listen {
+        let bound = TcpListener::bind(address).await;
+        listener = Some(bound.map_err(Error::system(format!("listen on {address}")))?);
     }
+    let published = agent.published.clone();
+    let result = tokio::select! {
+        Some(never) = async { Some(endpoint::serve(listener?, published).await) } => match never {},
+        never = reaping => match never {},
+        result = Box::pin(agent.run()) => result,
+    };
+    let _ = timeout(EXIT_TIME, process::all_ended()).await;
+    result
 }
 
 impl Agent {
@@ -97,47 +109,59 @@ impl Agent {
 
     async fn run_program(&mut self) -> Result<End, Error> {
         let config = self.config.clone();
-        let start = |command| Guarded::start(command, &config.values(), &config.directory, None);
-        let program = config.server_command().map(start).transpose();
-        let program = program
-            .map_err(Error::system("start the program"))?
-            .map(Rc::new);
-        let held = self.records.list()?;
+        let program = Rc::new(Program::default());
+        program
+            .start(&config, None, None)
+            .await
+            .map_err(Error::system("start the program"))?;
+        let records = self.records.list()?.into_iter();
+        let mut held: Vec<Held> = records
+            .map(|record| Held {
+                record,
+                is_stopped: false,
+            })
+            .collect();
 
         let registering = async {
-            let sample = prepare(&config, &held, &self.published).await;
+            let sample = prepare(&config, &mut held, &self.published).await;
             let (client, directory) = (&self.client, &self.directory);
             let broker = register(&config, client, directory, &held, &self.published).await?;
             Ok::<_, Error>(Some((sample, broker)))
         };
         let registered = tokio::select! {
-            registered = registering => registered?,
+            registered = Box::pin(registering) => registered?,
             () = self.signals.next() => None,
-            Some(reason) = async { Some(program.as_ref()?.ended().await) } => {
-                log::error!("the program {reason}");
-                return Ok(End::Failed(Failure(format!("the program {reason}"))));
+            failure = program.ended() => {
+                log::error!("{failure}");
+                return Ok(End::Failed(failure));
             }
         };
         let mut end = End::Shutdown;
         if let Some((sample, broker)) = registered {
-            let records = self.records.clone();
-            let session = Session::new(config.clone(), records, broker, program.clone(), sample);
+            let session = Session::start(
+                config.clone(),
+                self.records.clone(),
+                broker,
+                program.clone(),
+                sample,
+            );
+            let session = session.map_err(Error::system("start a thread"))?;
             self.published.set_session(&session);
-            end = self.serve(&session, held).await?;
+            end = tokio::select! {
+                end = Box::pin(self.serve(&session, held)) => end?,
+                never = session.lease.keep_reading() => match never {},
+            };
         }
-        if let (End::Shutdown, Some(program)) = (&end, program) {
-            tokio::select! {
-                has_exited = program.terminate(config.timing.shutdown) => if !has_exited {
-                    log::error!("killed the program, which did not exit after SIGTERM");
-                },
-                () = self.signals.next() => return Err(Error::Interrupted),
-            }
+        if matches!(end, End::Shutdown) {
+            self.signals
+                .unless_repeated(program.stop(config.timing.shutdown))
+                .await?;
         }
         Ok(end)
     }
 
     /// Serves until the session ends, then makes sure that the program no longer leads.
-    async fn serve(&mut self, session: &Rc<Session>, held: Vec<Record>) -> Result<End, Error> {
+    async fn serve(&mut self, session: &Rc<Session>, held: Vec<Held>) -> Result<End, Error> {
         let mut tasks = Tasks::new();
         let end = tokio::select! {
             failure = session.serve(&mut tasks, held) => Ok(End::Failed(failure)),
@@ -145,44 +169,75 @@ impl Agent {
             result = shut_down(session, &mut self.signals) => result.map(|()| End::Shutdown),
         };
         tasks.shutdown().await;
-        if let Ok(End::Failed(failure)) = &end {
-            log::error!("{failure}; giving up all shards");
+        session.lease.give_up();
+        match &end {
+            Ok(End::Shutdown) => {
+                session.bind_program(false);
+                return end;
+            }
+            Err(Error::Interrupted) if self.config.program.is_some() => return end,
+            Ok(End::Failed(failure)) => log::error!("{failure}; giving up all shards"),
+            Err(_) => {}
         }
-        let stopped = match (&session.program, &end) {
-            (Some(_), Ok(End::Shutdown)) | (None, _) => session.step_down().await,
-            (Some(program), _) => {
-                program.kill();
-                Ok(())
-            }
-        };
-        match (stopped, &session.program) {
-            (Ok(()), _) if matches!(end, Ok(End::Failed(_))) => hand_over(session).await,
-            (Ok(()), _) => {}
-            (Err(failure), Some(program)) => {
-                program.kill();
-                log::error!("{failure}; killed the program");
-            }
-            (Err(failure), None) if self.signals.is_stopping => {
-                return Err(Error::MayLead(failure));
-            }
-            (Err(failure), None) => log::error!("{failure}; THE PROGRAM MAY STILL LEAD"),
+        match self
+            .signals
+            .unless_repeated(stop_everything(session))
+            .await?
+        {
+            Ok(()) if end.is_ok() => hand_over(session).await,
+            Ok(()) => {}
+            Err(failure) if self.signals.is_stopping => return Err(Error::MayLead(failure)),
+            Err(failure) => log::error!("{failure}; THE PROGRAM MAY STILL LEAD"),
         }
         end
     }
 }
 
-/// Waits until the program is healthy and has stopped every shard that it had. Returns its status.
-async fn prepare(config: &Config, held: &[Record], published: &Published) -> Sample {
-    let names: Vec<String> = held.iter().map(|it| it.name.to_string()).collect();
-    let attempt = async || -> Result<Sample, HookError> {
-        // First, because a program that outlived the last agent may still lead.
-        for record in held {
-            let values = Slot::new(record.name.clone()).values(config, 0);
-            hook::run(config, Kind::Stop, &values, config.timing.stop).await?;
-        }
-        status::sample(config, names.clone(), config.timing.hook).await
-    };
+/// Returns when no shard is led and no process is left.
+async fn stop_everything(session: &Session) -> Result<(), Failure> {
+    if let Some(program) = session.program.running() {
+        program.kill().await;
+    } else if session.config.server_command().is_none() {
+        session.step_down().await?;
+    }
+    session
+        .slots
+        .borrow()
+        .values()
+        .for_each(|slot| drop(slot.daemons.take()));
+    process::all_ended().await;
+    Ok(())
+}
+
+/// Waits until the program is healthy and leads none of the shards that it had. Returns its status.
+async fn prepare(config: &Config, held: &mut [Held], published: &Published) -> Sample {
+    let names: Vec<String> = held.iter().map(|it| it.record.name.to_string()).collect();
     let (started, mut backoff) = (Instant::now(), Backoff::short());
+    let mut attempt = async || -> Result<Sample, HookError> {
+        // First, because a program that outlived the last agent may still lead.
+        let stopped = stop_all(config, held).await;
+        let sample =
+            status::sample(config, names.clone(), config.timing.deadline(Kind::Status)).await;
+        // One that the agent has just started does not, so a shard whose hook fails need not hold up the others.
+        let is_idle = |it: &Held| {
+            it.is_stopped
+                || sample.as_ref().is_ok_and(|sample| {
+                    sample
+                        .status
+                        .shard(&it.record.name)
+                        .is_none_or(|it| it.leading != Some(true))
+                })
+        };
+        let may_go_on = config.program.is_some()
+            && started.elapsed() >= config.timing.failure
+            && held.iter().any(|it| it.is_stopped)
+            && held.iter().all(is_idle);
+        if may_go_on {
+            sample
+        } else {
+            stopped.and(sample)
+        }
+    };
     loop {
         match attempt().await {
             Ok(sample) => return sample,
@@ -194,14 +249,32 @@ async fn prepare(config: &Config, held: &[Record], published: &Published) -> Sam
     }
 }
 
+async fn stop_all(config: &Config, held: &mut [Held]) -> Result<(), HookError> {
+    let pacer = Pacer::default();
+    let stopping = held
+        .iter_mut()
+        .filter(|it| !it.is_stopped)
+        .map(async |held| {
+            let turn = pacer.turn().await;
+            let mut call = Call::new(
+                config,
+                Kind::Stop,
+                &Slot::new(held.record.name.clone()).values(config, 0),
+            );
+            call.limit = config.timing.stop;
+            turn.run(call.run()).await.map(|_| held.is_stopped = true)
+        });
+    join_all(stopping).await.into_iter().collect()
+}
+
 async fn register(
     config: &Config,
     client: &Client,
     directory: &DataDirectory,
-    held: &[Record],
+    held: &[Held],
     published: &Published,
 ) -> Result<Broker, Error> {
-    let has_replicas = held.iter().any(|record| record.is_replicated);
+    let has_replicas = held.iter().any(|it| it.record.is_replicated);
     let registration = config.registration()?.directory(directory, has_replicas);
     let waiting = |reason: &placement_client::Error| {
         published.set_error(reason);
@@ -223,17 +296,26 @@ async fn shut_down(session: &Session, signals: &mut Signals) -> Result<(), Error
     signals.next().await;
     log::info!("handing over; a second signal stops the agent immediately");
     let limit = session.config.timing.shutdown;
-    let end = tokio::select! {
-        end = session.broker.shut_down_within(limit, drop) => end?,
-        () = signals.next() => return Err(Error::Interrupted),
-    };
-    match end {
+    match signals
+        .unless_repeated(session.broker.shut_down_within(limit, drop))
+        .await??
+    {
         ShutdownEnd::NoSuccessor(shards) => log::warn!("no broker can take over {shards} shards"),
         ShutdownEnd::TimedOut => log::warn!("the handover did not finish within {limit:?}"),
         ShutdownEnd::CenterUnreachable(error) => log::warn!("no handover: {error}"),
         _ => log::info!("handed over"),
     }
-    Ok(())
+    session.lease.give_up();
+    let stopped = async {
+        if session.may_lead() {
+            while session.may_lead() {
+                sleep(TICK).await;
+            }
+            // The successors start as soon as the center knows.
+            let _ = session.broker.shut_down_within(HANDOVER_TIME, drop).await;
+        }
+    };
+    signals.unless_repeated(stopped).await
 }
 
 /// Lets the center elect new leaders without waiting for the lease, now that the program has certainly stopped.
@@ -246,11 +328,27 @@ async fn hand_over(session: &Session) {
 
 impl Signals {
     fn listen() -> std::io::Result<Signals> {
+        // Sent when a terminal closes, and by log rotation. The handler stays installed.
+        drop(signal(SignalKind::hangup())?);
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             is_stopping: false,
         })
+    }
+
+    /// Runs `work`, unless a second signal arrives.
+    async fn unless_repeated<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Error> {
+        let repeated = async {
+            if !self.is_stopping {
+                self.next().await;
+            }
+            self.next().await;
+        };
+        tokio::select! {
+            result = work => Ok(result),
+            () = repeated => Err(Error::Interrupted),
+        }
     }
 
     /// Cancel safe.

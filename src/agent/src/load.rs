@@ -46,14 +46,25 @@ pub async fn report(session: &Session) -> Infallible {
 }
 
 fn latest(session: &Session) -> Option<LoadReport> {
-    let sample = session.status.borrow().clone();
+    // The figures of a program that does not respond are unknown.
+    let sample = Some(session.status.borrow().clone())
+        .filter(|_| session.status_error.borrow().is_none())?;
     let mut report = LoadReport::new(sample.status.capacity?.into());
-    report.disk_used_bytes = sample.status.load.unwrap_or_default().disk_used_bytes;
     let slots = session.slots.borrow();
     report.shards.extend(slots.values().filter_map(|slot| {
         let load = sample.status.shard(&slot.name)?.load?;
         Some((slot.id.get()?, load.into()))
     }));
+    // Without a figure for the whole disk, it holds at least the shards.
+    let sizes = slots
+        .keys()
+        .filter_map(|name| Some(sample.status.shard(name)?.load?.disk_bytes));
+    let reported = sample
+        .status
+        .load
+        .map(|it| it.disk_used_bytes)
+        .filter(|used| *used > 0);
+    report.disk_used_bytes = reported.unwrap_or_else(|| sizes.fold(0, u64::saturating_add));
     Some(report)
 }
 

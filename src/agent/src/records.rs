@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use tokio::sync::Semaphore;
+
+/// Writes in progress. Each takes a blocking thread, which are also needed to start processes.
+static WRITES: Semaphore = Semaphore::const_new(16);
 
 /// One shard. A group that is deleted and created again has the same name and another id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,9 +20,16 @@ pub struct Record {
     pub group_id: u32,
     /// Whether the program keeps data for it.
     pub is_replicated: bool,
+    /// The program had the data before the center knew of it, and no other replica has been in sync since.
+    #[serde(default)]
+    pub is_only_copy: bool,
 }
 
 impl Record {
+    fn file_name(&self) -> String {
+        format!("{}-{}.json", self.group_id, self.name.number)
+    }
+
     pub fn id(&self) -> ShardId {
         ShardId {
             group: self.group_id,
@@ -32,10 +43,19 @@ impl Record {
 pub struct Records(PathBuf);
 
 impl Records {
-    /// Creates the directory, and the data directory, if needed.
-    pub fn open(data: &Path) -> Result<Records, Error> {
+    /// Creates the directory, and the data directory, if needed. An empty data directory is given to `user`.
+    pub fn open(data: &Path, user: Option<&str>) -> Result<Records, Error> {
         let path = data.join("placement-shards");
-        fs::create_dir_all(&path).map_err(|error| Error::file(data, error))?;
+        let create = || {
+            fs::create_dir_all(data)?;
+            if let Some(user) = user.map(crate::process::find_user).transpose()?
+                && fs::read_dir(data)?.next().is_none()
+            {
+                std::os::unix::fs::chown(data, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            }
+            fs::create_dir_all(&path)
+        };
+        create().map_err(|error| Error::file(data, error))?;
         Ok(Records(path))
     }
 
@@ -56,7 +76,7 @@ impl Records {
     /// Stores a record atomically and durably.
     pub async fn add(&self, record: &Record) -> Result<(), Failure> {
         let content = record.clone();
-        self.change(record, move |path| {
+        self.change(record.file_name(), move |path| {
             let temporary = path.with_extension("new");
             let mut file = File::create(&temporary)?;
             file.write_all(&serde_json::to_vec(&content)?)?;
@@ -68,16 +88,31 @@ impl Records {
 
     /// Removes a record durably.
     pub async fn remove(&self, record: &Record) -> Result<(), Failure> {
-        self.change(record, |path| fs::remove_file(path)).await
+        self.change(record.file_name(), |path| fs::remove_file(path))
+            .await
+    }
+
+    /// Notes that the program has reported this position for a replica that was just dropped.
+    pub async fn mark_empty(&self, position: u64) -> Result<(), Failure> {
+        self.change(format!("{position}.empty"), |path| {
+            File::create(path).map(drop)
+        })
+        .await
+    }
+
+    /// See [`Records::mark_empty`].
+    pub fn is_marked_empty(&self, position: u64) -> bool {
+        self.0.join(format!("{position}.empty")).exists()
     }
 
     async fn change(
         &self,
-        record: &Record,
+        name: String,
         change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), Failure> {
         let directory = self.0.clone();
-        let path = directory.join(format!("{}-{}.json", record.group_id, record.name.number));
+        let path = directory.join(name);
+        let _permit = WRITES.acquire().await;
         let writing = tokio::task::spawn_blocking(move || {
             change(&path)?;
             File::open(directory)?.sync_all()

@@ -16,8 +16,12 @@ pub async fn run(session: &Session, slot: &Slot, isr: &RefCell<Isr>) -> Infallib
     let mut stopped_since = None;
     loop {
         sleep(session.config.timing.status).await;
+        let permit = session.calls.acquire().await;
         let assignment = slot.assignment.borrow().clone();
-        let Some(assignment) = assignment.filter(|it| it.record.is_replicated) else {
+        // Data that is not this shard's must not win an election.
+        let Some(assignment) =
+            assignment.filter(|it| it.record.is_replicated && slot.id.get() == it.shard.id)
+        else {
             continue;
         };
         let is_leaderless = assignment.shard.leader == 0 && slot.role.get() == Role::Stopped;
@@ -29,6 +33,11 @@ pub async fn run(session: &Session, slot: &Slot, isr: &RefCell<Isr>) -> Infallib
         } else {
             Ok(())
         };
+        drop(permit);
+        if result.is_err() && isr.borrow().proposal().is_some() {
+            // Retry only when this attempt can no longer take effect, so that the next response settles both.
+            sleep(CALL_TIMEOUT).await;
+        }
         // `Aborted`: the shard has changed, and the next round sees that.
         if let Some(error) = result.err().filter(|it| it.code() != Some(Code::Aborted)) {
             log::warn!("{}: a report to the center failed: {error}", slot.name);
@@ -90,11 +99,8 @@ async fn propose(
         return Ok(());
     };
     // A leader that has a lease is refused only after the shard epoch has matched, so no earlier attempt was accepted.
-    if error.code() == Some(Code::FailedPrecondition) && session.lease.allows_leading() {
+    if error.code() == Some(Code::FailedPrecondition) && session.lease.is_exclusive() {
         isr.borrow_mut().withdraw(proposal);
-    } else {
-        // Retry only when this attempt can no longer take effect, so that the next response settles both.
-        sleep(CALL_TIMEOUT).await;
     }
     Err(error)
 }

@@ -5,7 +5,9 @@ use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::error::Failure;
 use crate::guard::Guarded;
-use crate::hook::{self, Kind};
+use crate::hook::{Call, Kind};
+use crate::readiness::Condition;
+use crate::session::Session;
 use crate::values::Values;
 use placement_client::cluster::ShardId;
 use std::cell::{Cell, RefCell};
@@ -18,7 +20,7 @@ use tokio::time::{Instant, sleep};
 #[derive(Debug)]
 pub struct Slot {
     pub name: ShardName,
-    pub assignment: watch::Sender<Option<Assignment>>,
+    pub assignment: watch::Sender<Option<Rc<Assignment>>>,
     /// The shard that the program holds under this name.
     pub id: Cell<Option<ShardId>>,
     /// What the program was last told successfully.
@@ -33,6 +35,18 @@ pub struct Slot {
     pub process: RefCell<Option<Rc<Guarded>>>,
     /// The last error, until something succeeds.
     pub error: RefCell<Option<String>>,
+    /// The last line that the running hook has printed.
+    pub progress: RefCell<String>,
+    /// Processes that its `lead` and `follow` hooks have left running, until it is stopped.
+    pub daemons: RefCell<Vec<Guarded>>,
+    /// Whether its task has brought it to its role, and the leader epoch of that role.
+    pub condition: Cell<(Condition, u64)>,
+    /// Since when the program leads it without interruption.
+    pub leading_since: watch::Sender<Option<Instant>>,
+    /// What the `ready` hook says about that leadership, and why.
+    pub probed: RefCell<(Condition, String)>,
+    /// While it [blocks its successor](Slot::blocks_successor): the last revision before that, and since when.
+    pub deposed: Cell<Option<(u64, Instant)>>,
 }
 
 /// What the program does with a shard.
@@ -56,6 +70,12 @@ impl Slot {
             is_in_doubt: Cell::new(false),
             process: RefCell::default(),
             error: RefCell::default(),
+            progress: RefCell::default(),
+            daemons: RefCell::default(),
+            condition: Cell::default(),
+            leading_since: watch::Sender::default(),
+            probed: RefCell::default(),
+            deposed: Cell::default(),
         }
     }
 
@@ -77,6 +97,15 @@ impl Slot {
         may_lead.is_some() && may_lead != led.map(|it| it.record.group_id)
     }
 
+    /// Whether the center wants this broker to lead it.
+    pub fn should_lead(&self) -> bool {
+        self.assignment.borrow().as_ref().is_some_and(|it| it.leads)
+    }
+
+    pub fn set_condition(&self, condition: Condition) {
+        self.condition.update(|(_, epoch)| (condition, epoch));
+    }
+
     /// Records a success, and logs it if the role is new.
     pub fn set_role(&self, role: Role, description: impl Display) {
         let had_error = self.error.take().is_some();
@@ -93,40 +122,63 @@ impl Slot {
         }
     }
 
-    /// Stops the program from leading, within `timing.stop_ms`.
+    /// Stops the program from leading, within `timing.stop_ms`. It is offline afterwards if the hook has asked for
+    /// that.
     ///
     /// # Errors
-    /// The program may still lead, and has to be killed.
-    pub async fn step_down(&self, config: &Config) -> Result<(), Failure> {
-        let (name, limit) = (&self.name, config.timing.stop);
+    /// The program may still lead, or may have lost data.
+    pub async fn step_down(&self, session: &Session) -> Result<(), Failure> {
+        let (name, config) = (&self.name, &session.config);
+        self.leading_since.send_replace(None);
         let process = self.process.borrow().clone();
         if let Some(process) = process {
-            if !process.terminate(limit).await {
-                let limit = limit.as_millis();
-                log::error!("{name}: killed the program, {limit} ms after SIGTERM");
+            if !process.terminate(config.timing.stop).await {
+                log::error!("{name}: killed the program, which did not exit after SIGTERM");
             }
             self.process.take();
+        } else if self.is_in_doubt.get()
+            && config.server_command().is_some()
+            && !session.leads_other_than(self)
+        {
+            return Err(Failure(
+                "the program may still act on a lead hook that did not finish".to_owned(),
+            ));
+        } else {
+            let turn = session.pacer(Kind::Stop).turn().await;
+            turn.run(self.run_stop_hook(session)).await?;
         }
-        if self.is_in_doubt.get() && config.server_command().is_some() {
-            let problem = "the program may still act on a lead hook that did not finish";
-            return Err(Failure(format!("{name}: {problem}")));
-        }
-        let values = self.values(config, self.epoch.get());
-        let (deadline, mut backoff) = (Instant::now() + limit, Backoff::short());
-        let mut left = limit;
-        while let Err(error) = hook::run(config, Kind::Stop, &values, left).await {
-            let delay = backoff.next_delay();
-            left = deadline - (Instant::now() + delay);
-            // An attempt with almost no time would hide this error behind a timeout.
-            if left < limit / 4 {
-                return Err(Failure(format!("{name}: {error}")));
-            }
-            self.set_error(error);
-            sleep(delay).await;
-        }
+        self.kill_daemons().await;
         self.may_lead.set(None);
         self.is_in_doubt.set(false);
         self.set_role(Role::Stopped, "stopped");
         Ok(())
+    }
+
+    async fn run_stop_hook(&self, session: &Session) -> Result<(), Failure> {
+        let (config, limit) = (&session.config, session.config.timing.stop);
+        let mut call = Call::new(config, Kind::Stop, &self.values(config, self.epoch.get()));
+        let (deadline, mut backoff) = (Instant::now() + limit, Backoff::short());
+        call.limit = limit;
+        while let Err(error) = call.run().await {
+            if error.wants_offline() && config.hook(Kind::Offline).is_some() {
+                return session.go_offline(self, limit).await;
+            }
+            let delay = backoff.next_delay();
+            call.limit = deadline - (Instant::now() + delay);
+            // An attempt with almost no time would hide this error behind a timeout.
+            if call.limit < limit / 4 {
+                return Err(Failure(error.to_string()));
+            }
+            self.set_error(error);
+            sleep(delay).await;
+        }
+        Ok(())
+    }
+
+    /// Returns when they are gone.
+    pub async fn kill_daemons(&self) {
+        for daemon in self.daemons.take() {
+            daemon.kill().await;
+        }
     }
 }

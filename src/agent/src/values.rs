@@ -74,6 +74,27 @@ pub fn check_placeholders(command: &[String], names: &[&str]) -> Result<(), Stri
     Ok(())
 }
 
+/// Finds text that looks like a placeholder and is none, as in `--port={port}` or `{Shard}`.
+pub fn find_misspelled(command: &[String], names: &[&str]) -> Option<String> {
+    let braces = command
+        .iter()
+        .flat_map(|it| it.match_indices('{').map(|(at, _)| it.split_at(at)));
+    // After these, a brace belongs to the shell, curl, a template or awk.
+    let braces = braces.filter(|(before, _)| !before.ends_with(['$', '%', '{', '\'']));
+    let mut words = braces.filter_map(|(_, rest)| Some(rest[1..].split_once('}')?.0));
+    let unknown = words.find(|word| {
+        word.starts_with(char::is_alphabetic)
+            && word
+                .chars()
+                .all(|it| it.is_alphanumeric() || "_-".contains(it))
+            && !names.contains(word)
+    })?;
+    Some(format!(
+        "{{{unknown}}} is not one of its values: {}",
+        names.join(", ")
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

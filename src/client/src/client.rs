@@ -60,6 +60,8 @@ pub(crate) struct CallOptions {
     min_revision: i64,
     /// Overrides the client's deadline.
     time: Option<Duration>,
+    /// Makes one attempt on this member, outside the rotation.
+    only: Option<MemberCursor>,
 }
 
 impl CallOptions {
@@ -70,6 +72,7 @@ impl CallOptions {
         waits: false,
         min_revision: 0,
         time: None,
+        only: None,
     };
     /// A call that must take effect at most once.
     pub(crate) const AT_MOST_ONCE: CallOptions = CallOptions {
@@ -92,6 +95,15 @@ impl CallOptions {
     pub(crate) fn since(self, revision: i64) -> CallOptions {
         CallOptions {
             min_revision: revision,
+            ..self
+        }
+    }
+
+    /// Makes one attempt, on this member.
+    pub(crate) fn only(self, member: MemberCursor) -> CallOptions {
+        CallOptions {
+            only: Some(member),
+            waits: true,
             ..self
         }
     }
@@ -153,6 +165,11 @@ impl Client {
     /// The number of configured members.
     pub(crate) fn members(&self) -> usize {
         self.shared.members.len()
+    }
+
+    /// The members and their rotation.
+    pub(crate) fn rotation(&self) -> &Members {
+        &self.shared.members
     }
 
     /// The default request deadline.
@@ -236,7 +253,9 @@ impl Client {
         let mut backoff = Backoff::new(members.len());
         let mut errors = AttemptErrors::default();
         loop {
-            let (cursor, member) = members.current();
+            let (cursor, member) = options
+                .only
+                .map_or_else(|| members.current(), |it| members.at(it));
             let left = end.saturating_duration_since(Instant::now());
             let time = share(
                 left,
@@ -254,6 +273,9 @@ impl Client {
                 RetryDecision::Refused => return Err(Failed::Fatal(refused(&status))),
                 RetryDecision::LogInAgain => return Err(Failed::LogInAgain(status)),
                 RetryDecision::NotApplied | RetryDecision::Unknown => {}
+            }
+            if options.only.is_some() {
+                return Err(Failed::Fatal(errors.unavailable()));
             }
             match retry::leader(&status) {
                 Some(leader) => members.prefer(cursor, leader),

@@ -4,6 +4,7 @@ use crate::endpoint::Address;
 use network::Connector;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 
 /// Members in rotation order. All requests go to one member until it fails, which reuses its connection and keeps reads
@@ -12,6 +13,8 @@ use tonic::transport::{Channel, Endpoint};
 pub(crate) struct Members {
     all: Vec<Member>,
     cursor: AtomicUsize,
+    /// The member to which a broker's heartbeats have last failed over.
+    selected: watch::Sender<usize>,
 }
 
 #[derive(Debug)]
@@ -48,6 +51,12 @@ impl Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemberCursor(usize);
 
+impl MemberCursor {
+    pub(crate) fn next(self) -> MemberCursor {
+        MemberCursor(self.0.wrapping_add(1))
+    }
+}
+
 impl Members {
     /// `start` selects the first member; varying it spreads clients over the members.
     ///
@@ -56,7 +65,11 @@ impl Members {
     pub(crate) fn new(all: Vec<Member>, start: usize) -> Members {
         assert!(!all.is_empty(), "a client needs at least one member");
         let cursor = AtomicUsize::new(start % all.len());
-        Members { all, cursor }
+        Members {
+            all,
+            cursor,
+            selected: watch::Sender::new(0),
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -65,8 +78,23 @@ impl Members {
 
     /// The member to send to.
     pub(crate) fn current(&self) -> (MemberCursor, &Member) {
-        let cursor = self.cursor.load(Relaxed);
-        (MemberCursor(cursor), &self.all[cursor % self.all.len()])
+        self.at(MemberCursor(self.cursor.load(Relaxed)))
+    }
+
+    pub(crate) fn at(&self, cursor: MemberCursor) -> (MemberCursor, &Member) {
+        (cursor, &self.all[cursor.0 % self.all.len()])
+    }
+
+    /// Switches to a member that has just responded in place of another.
+    pub(crate) fn select(&self, MemberCursor(cursor): MemberCursor) {
+        self.cursor.store(cursor, Relaxed);
+        self.selected.send_replace(cursor % self.all.len());
+    }
+
+    /// Returns when another member is [selected](Members::select).
+    pub(crate) async fn passed_over(&self, MemberCursor(cursor): MemberCursor) {
+        let mut selected = self.selected.subscribe();
+        while selected.changed().await.is_ok() && *selected.borrow() == cursor % self.all.len() {}
     }
 
     /// Advances past a failed member, unless another request already has.

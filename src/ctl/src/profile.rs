@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::Error;
 use super::suggest;
-use placement_center::config::settings::spelling;
+use input::spelling;
 
 /// Environment variable for the path of the profile file.
 const VARIABLE: &str = "PLACEMENT_CTL_CONFIG";

@@ -20,6 +20,7 @@ use tonic::transport::{Endpoint, Uri};
 use tonic::{ConnectError, Status};
 
 const HTTP_2: &[u8] = b"h2";
+const NOT_GRPC: &str = "the server closed the connection without speaking gRPC: is this its HTTP port instead of its gRPC port?";
 /// The largest flow-control window that HTTP/2 allows. The windows of the streams limit memory. With less for the
 /// connection, a few unread streams would block all others, and h2 would close it once they hold more than one small
 /// frame per 512 bytes of it.
@@ -185,6 +186,10 @@ impl AsyncRead for Connection {
             Ok(()) | Err(_) => None,
         };
         let Some(cause) = rejections.cause.clone() else {
+            // A gRPC server begins with its settings. This is only a hint, so the request may have been delivered.
+            let first = &buffer.filled()[start..];
+            rejections.cause =
+                (first.is_empty() || first.starts_with(b"HTTP/1")).then(|| NOT_GRPC.to_owned());
             return Poll::Ready(read);
         };
         rejections.others -= 1;

@@ -1,6 +1,7 @@
 //! Whether a shard accepts writes. The replicated state alone does not say: a broker whose lease has expired stays
 //! `Serving` until it is fenced, which `fence_percent` can delay.
 
+use crate::controller::readiness::Readiness;
 use crate::entity::*;
 use crate::state::State;
 use serde::Serialize;
@@ -12,7 +13,7 @@ use utoipa::ToSchema;
 pub enum Availability {
     /// The write is acknowledged.
     Writable,
-    /// There is no leader with a valid lease, or it is still recovering.
+    /// There is no leader with a valid lease, or it is recovering, starting or failing.
     Unavailable,
     /// Fewer than `min_isr` live replicas are in sync.
     UnderMinIsr,
@@ -20,16 +21,19 @@ pub enum Availability {
     Stalled,
 }
 
-/// The brokers of one cluster that hold no valid lease.
+/// The brokers of one cluster that hold no valid lease, and the shards whose leader has one but does not work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DownNodes(BTreeSet<NodeId>);
+pub struct DownNodes {
+    nodes: BTreeSet<NodeId>,
+    unready: BTreeSet<ShardId>,
+}
 
 /// Shards counted by condition. `writable`, `unavailable`, `under_min_isr` and `stalled` add up to all of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ShardCounts {
     /// Shards that accept writes.
     pub writable: u64,
-    /// Shards without a leader whose lease is valid, or whose leader is still recovering.
+    /// Shards without a leader whose lease is valid, or whose leader is recovering, starting or failing.
     pub unavailable: u64,
     /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
     pub under_min_isr: u64,
@@ -44,19 +48,31 @@ impl DownNodes {
     pub fn of(state: &State, cluster: ClusterId, expired: impl Fn(&Node) -> bool) -> DownNodes {
         let nodes = state.nodes(cluster);
         let down = nodes.filter(|node| node.liveness != Liveness::Serving || expired(node));
-        DownNodes(down.map(|node| node.id).collect())
+        DownNodes {
+            nodes: down.map(|node| node.id).collect(),
+            unready: BTreeSet::new(),
+        }
+    }
+
+    /// Adds the shards whose leader is starting or failing.
+    #[must_use]
+    pub fn with(mut self, readiness: &Readiness) -> DownNodes {
+        let leaders = readiness.unready.iter().filter(|it| it.leads);
+        self.unready.extend(leaders.map(|it| it.shard));
+        self
     }
 
     /// Whether the broker is down.
     pub fn contains(&self, node: NodeId) -> bool {
-        self.0.contains(&node)
+        self.nodes.contains(&node)
     }
 
     /// The result of a write to the shard.
-    pub fn availability(&self, shard: &Shard, policy: &Policy) -> Availability {
+    pub fn availability(&self, id: ShardId, shard: &Shard, policy: &Policy) -> Availability {
         // A handover from a live broker takes milliseconds; one from a dead broker waits for its fence.
         let previous = shard.handover.as_ref().map(|handover| handover.from.node);
-        let is_led = shard.leader.is_some_and(|it| !self.contains(it.node));
+        let is_led =
+            shard.leader.is_some_and(|it| !self.contains(it.node)) && !self.unready.contains(&id);
         let live = self.live_isr(shard);
         if !is_led || shard.recovering || previous.is_some_and(|node| self.contains(node)) {
             Availability::Unavailable
@@ -81,8 +97,8 @@ impl DownNodes {
 
 impl ShardCounts {
     /// Counts one more shard.
-    pub fn add(&mut self, down: &DownNodes, shard: &Shard, policy: &Policy) {
-        *match down.availability(shard, policy) {
+    pub fn add(&mut self, down: &DownNodes, id: ShardId, shard: &Shard, policy: &Policy) {
+        *match down.availability(id, shard, policy) {
             Availability::Writable => &mut self.writable,
             Availability::Unavailable => &mut self.unavailable,
             Availability::UnderMinIsr => &mut self.under_min_isr,

@@ -227,6 +227,16 @@ pub enum Command {
     SetWatermark(NodeKey, Watermark),
     /// Stores a plan that balances load.
     StoreLoadPlan(Box<LoadPlan>),
+    /// [`Command::FinishHandovers`] while the deposed leader is still stopping some shards. This command and those
+    /// after it need data format 2.
+    FinishHandoversOf {
+        /// The deposed leader.
+        from: Session,
+        /// Handovers up to this revision finish.
+        revision: u64,
+        /// The shards that it has stopped; at most [`BATCH_MAX`].
+        shards: Vec<ShardId>,
+    },
 }
 
 /// A plan that balances load.

@@ -29,6 +29,7 @@ impl Leader {
                 name,
                 group_id: 1,
                 is_replicated: true,
+                is_only_copy: false,
             },
             shard: Shard {
                 replicas: vec![1, 2, 3],

@@ -1,20 +1,27 @@
-//! A broker's heartbeat stream, reopened on another member when it ends or times out.
+//! A broker's heartbeats. They use one stream while its member responds promptly. A late response is hedged: the other
+//! members are tried in turn, no attempt is given up, and the first one to respond carries on. A member that hangs is
+//! so left within a fraction of the lease, and a link that is only slow still works.
 
 use super::LeadershipLease;
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client, refused};
 use crate::cluster::{Load, NodeState, placement};
+use crate::members::MemberCursor;
 use crate::retry::{RetryDecision, classify};
 use crate::{Code, Error};
+use futures::stream::{FuturesUnordered, StreamExt};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse, Session};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status, Streaming};
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status, Streaming};
 
 /// Maximum heartbeats of a serving broker per interval. Bounds the early heartbeats caused by a burst of changes.
 const HEARTBEATS_MAX: u32 = 10;
+/// Attempts per lease while there is no response. An attempt lasts one lease, so this also bounds those in flight.
+const HEDGES_PER_LEASE: u32 = 12;
 
 /// What the next heartbeat reports.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +32,8 @@ pub(super) struct Report {
     pub(super) assigned: Option<u64>,
     pub(super) config_version: u64,
     pub(super) load: Option<Load>,
+    /// See [`Broker::suspend_heartbeats`](super::Broker::suspend_heartbeats).
+    pub(super) is_suspended: bool,
 }
 
 pub(super) struct Heartbeater {
@@ -32,83 +41,148 @@ pub(super) struct Heartbeater {
     pub(super) session: Session,
     /// Renewed by each response.
     pub(super) lease: LeadershipLease,
+    pub(super) lease_length: Duration,
     pub(super) interval: Duration,
+    /// See [`Registration::keep_roles`](super::Registration::keep_roles).
+    pub(super) keeps_roles: bool,
     pub(super) report: watch::Receiver<Report>,
     pub(super) state: watch::Sender<NodeState>,
 }
 
-/// A stream whose first heartbeat has been sent.
-struct Opened {
+/// A stream to one member.
+struct Stream {
+    member: MemberCursor,
     requests: mpsc::Sender<HeartbeatRequest>,
     responses: Streaming<HeartbeatResponse>,
+    /// The number of the last heartbeat, and when it was sent.
+    sequence: u64,
     sent: Instant,
 }
 
 impl Heartbeater {
     /// Sends heartbeats until the center no longer knows this registration, and returns that error.
     pub(super) async fn run(mut self) -> Error {
-        let mut backoff = Backoff::new(self.client.members());
+        let mut current = None;
         loop {
-            // Each attempt gets half of this, so one hung member does not cost the lease.
-            let options = CallOptions::STREAM.within(2 * self.interval);
-            let opened = self
-                .client
-                .call_member(options, (), |channel, request| self.open(channel, request));
-            let refusal = match opened.await {
-                Ok((cursor, opened)) => {
-                    let status = self.run_stream(opened, &mut backoff).await;
-                    self.client.advance(cursor);
-                    (classify(&status) == RetryDecision::Refused).then(|| refused(&status))
-                }
-                Err(error) => Some(error),
+            let mut report = self.report.clone();
+            // An error means the broker was dropped, which also ends this task.
+            drop(self.report.wait_for(|it| !it.is_suspended).await);
+            let renewed = tokio::select! {
+                renewed = self.renew(current.take()) => renewed,
+                true = async { report.wait_for(|it| it.is_suspended).await.is_ok() } => continue,
             };
-            // Other rejections can clear once a role or password is fixed, so keep retrying. Meanwhile the lease
-            // expires.
-            let is_over =
-                |error: &Error| matches!(error.code(), Some(Code::Aborted | Code::NotFound));
-            if let Some(error) = refusal.filter(is_over) {
-                self.lease.end();
-                return error;
+            match renewed {
+                Ok((stream, response)) => {
+                    self.handle_response(&response, stream.sent);
+                    self.wait_until_due(stream.sent).await;
+                    current = Some(stream);
+                }
+                Err(error) => {
+                    self.lease.end();
+                    return error;
+                }
             }
-            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Gets one heartbeat acknowledged by any member. Fails only if the registration has ended.
+    async fn renew(
+        &self,
+        mut current: Option<Stream>,
+    ) -> Result<(Stream, HeartbeatResponse), Error> {
+        let rotation = self.client.rotation();
+        let first = current
+            .as_ref()
+            .map_or(rotation.current().0, |it| it.member);
+        let (mut member, mut backoff) = (first, Backoff::new(rotation.len()));
+        let (mut attempts, mut unanswered) = (FuturesUnordered::new(), Duration::ZERO);
+        let (pause, mut is_refused) = (self.lease_length / HEDGES_PER_LEASE, false);
+        loop {
+            attempts.push(timeout(
+                self.lease_length,
+                self.attempt(member, current.take()),
+            ));
+            member = member.next();
+            let started = Instant::now();
+            let mut next = started + pause;
+            while let Ok(Some(outcome)) = timeout_at(next, attempts.next()).await {
+                match outcome {
+                    Ok(Ok((stream, response))) => {
+                        if stream.member != first {
+                            rotation.select(stream.member);
+                        }
+                        return Ok((stream, response));
+                    }
+                    Ok(Err(error))
+                        if matches!(error.code(), Some(Code::Aborted | Code::NotFound)) =>
+                    {
+                        return Err(error);
+                    }
+                    Ok(Err(error)) => {
+                        // Other rejections can clear once a role or password is fixed. Meanwhile the lease expires.
+                        is_refused |= matches!(error, Error::Refused { .. });
+                        next = next.min(Instant::now() + backoff.next_delay());
+                    }
+                    Err(_) => {}
+                }
+            }
+            sleep_until(next).await;
+            // A lease that has run out during a pause of this process probably has a successor, so the center gets
+            // time to say so.
+            unanswered += next - started;
+            if self.keeps_roles
+                && !is_refused
+                && (self.lease.holds() || unanswered >= self.lease_length)
+            {
+                self.lease.keep(self.lease_length);
+            }
+        }
+    }
+
+    /// Sends a heartbeat on the `current` stream, or on a new one, and waits for the response.
+    async fn attempt(
+        &self,
+        member: MemberCursor,
+        current: Option<Stream>,
+    ) -> Result<(Stream, HeartbeatResponse), Error> {
+        let mut stream = match current {
+            Some(mut stream) => {
+                stream.sequence += 1;
+                stream.sent = self.send(&stream.requests, stream.sequence);
+                stream
+            }
+            None => {
+                let options = CallOptions::STREAM.only(member).within(self.lease_length);
+                let open = |channel, request| self.open(member, channel, request);
+                Box::pin(self.client.call(options, (), open)).await?
+            }
+        };
+        match stream.responses.message().await {
+            Ok(Some(response)) => Ok((stream, response)),
+            Err(status) if classify(&status) == RetryDecision::Refused => Err(refused(&status)),
+            Ok(None) | Err(_) => Err(Error::Lost("the stream has ended".to_owned())),
         }
     }
 
     async fn open(
         &self,
-        channel: tonic::transport::Channel,
+        member: MemberCursor,
+        channel: Channel,
         request: Request<()>,
-    ) -> Result<tonic::Response<Opened>, Status> {
+    ) -> Result<Response<Stream>, Status> {
         let (requests, outgoing) = mpsc::channel(1);
         let sent = self.send(&requests, 1);
-        let request = request.map(|()| ReceiverStream::new(outgoing));
+        let mut request = request.map(|()| ReceiverStream::new(outgoing));
+        // During an election the heartbeat is to wait at the member, which passes it on as soon as there is a leader.
+        request.metadata_mut().remove("hasleader");
         let responses = placement(channel).heartbeat(request).await?;
-        Ok(responses.map(|responses| Opened {
+        Ok(responses.map(|responses| Stream {
+            member,
             requests,
             responses,
+            sequence: 1,
             sent,
         }))
-    }
-
-    /// Alternates heartbeats and responses. Returns the reason the stream ended.
-    async fn run_stream(&mut self, opened: Opened, backoff: &mut Backoff) -> Status {
-        let Opened {
-            requests,
-            mut responses,
-            mut sent,
-        } = opened;
-        for sequence in 2.. {
-            match timeout(self.interval, responses.message()).await {
-                Ok(Ok(Some(response))) => self.handle_response(&response, sent),
-                Ok(Ok(None)) => return Status::unavailable("the stream has ended"),
-                Ok(Err(status)) => return status,
-                Err(_) => return Status::unavailable("no response"),
-            }
-            backoff.reset();
-            self.wait_until_due(sent).await;
-            sent = self.send(&requests, sequence);
-        }
-        Status::unavailable("heartbeat sequence numbers exhausted")
     }
 
     /// Waits one interval, or until the broker has applied something new. The center needs that report before it lets
@@ -120,12 +194,10 @@ impl Heartbeater {
             false => sent,
         };
         let news = async {
-            // An error means the broker was dropped, which also ends this task.
             let _ = self.report.changed().await;
             sleep_until(soonest).await;
         };
-        let _ = timeout(self.interval, news).await;
-        self.report.mark_unchanged();
+        let _ = timeout_at(sent + self.interval, news).await;
     }
 
     /// Sends a heartbeat and returns the time just before sending, since the center counts the lease from its arrival.

@@ -1,7 +1,7 @@
 //! A broker's leadership lease. Expiry needs no timer, which could fire late: the broker checks the lease before acting
 //! as a leader.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Tolerated clock drift between center and broker: one part in `DRIFT`. Quartz clocks are a hundred times better.
@@ -12,7 +12,15 @@ const DRIFT: u32 = 100;
 /// Check it right before every response to a client, because the process may have been paused. The clock stops while
 /// the machine is suspended, so a machine that can suspend must not lead.
 #[derive(Clone, Debug, Default)]
-pub struct LeadershipLease(Arc<Mutex<Option<Instant>>>);
+pub struct LeadershipLease(Arc<Mutex<Option<Ends>>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Ends {
+    /// As the center has granted it.
+    granted: Instant,
+    /// Later than that if the broker keeps its roles without the center.
+    effective: Instant,
+}
 
 impl LeadershipLease {
     /// Whether this broker may lead at this moment.
@@ -35,27 +43,48 @@ impl LeadershipLease {
 
     /// Whether this broker may lead at `now`.
     pub fn holds_at(&self, now: Instant) -> bool {
-        let until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        until.is_some_and(|until| now < until)
+        self.expires().is_some_and(|until| now < until)
+    }
+
+    /// Whether the center's own grant is valid at this moment, so that no other broker leads the same shards. Differs
+    /// from [`holds`](LeadershipLease::holds) only with [`keep_roles`](super::Registration::keep_roles).
+    pub fn is_exclusive(&self) -> bool {
+        self.ends()
+            .is_some_and(|it| tokio::time::Instant::now().into_std() < it.granted)
     }
 
     /// When the lease ends or ended, unless it is renewed; `None` if it was never granted or was ended early.
     pub fn expires(&self) -> Option<Instant> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ends().map(|it| it.effective)
     }
 
     /// Extends the lease after the heartbeat sent at `sent` was acknowledged. It counts from the send time because the
     /// center counts from the later arrival time. For brokers that send their own heartbeats.
     pub fn renew(&self, sent: Instant, length: Duration) {
         let end = sent + (length - length / DRIFT);
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = self.ends();
         // Responses may arrive out of order.
-        *until = (*until).max(Some(end));
+        let granted = ends.map_or(end, |it| it.granted.max(end));
+        let effective = ends.map_or(end, |it| it.effective.max(end));
+        *ends = Some(Ends { granted, effective });
     }
 
     /// Ends the lease immediately.
     pub fn end(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.ends() = None;
+    }
+
+    /// Extends the lease without the center, unless the center has ended it.
+    pub(super) fn keep(&self, length: Duration) {
+        if let Some(ends) = &mut *self.ends() {
+            ends.effective = ends
+                .granted
+                .max(tokio::time::Instant::now().into_std() + length);
+        }
+    }
+
+    fn ends(&self) -> MutexGuard<'_, Option<Ends>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -78,5 +107,16 @@ mod tests {
         assert!(clone.holds_at(sent + Duration::from_millis(2_969)));
         lease.end();
         assert!(!clone.holds_at(sent));
+    }
+
+    #[test]
+    fn kept_lease_is_not_exclusive_and_does_not_outlive_a_revocation() {
+        let (lease, hour) = (LeadershipLease::default(), Duration::from_secs(3600));
+        lease.renew(tokio::time::Instant::now().into_std(), Duration::ZERO);
+        lease.keep(hour);
+        assert!(lease.holds() && !lease.is_exclusive());
+        lease.end();
+        lease.keep(hour);
+        assert!(!lease.holds());
     }
 }

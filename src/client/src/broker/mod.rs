@@ -32,6 +32,7 @@ mod directory;
 mod heartbeat;
 mod lease;
 mod load;
+mod readiness;
 mod registration;
 mod reports;
 mod shutdown;
@@ -40,6 +41,7 @@ pub use assignments::{Assignment, Assignments, OwnedShard, Stopping};
 pub use directory::DataDirectory;
 pub use lease::LeadershipLease;
 pub use load::{LoadReport, LoadReporter};
+pub use readiness::ShardReporter;
 pub use registration::Registration;
 pub use shutdown::{Shutdown, ShutdownEnd};
 
@@ -171,7 +173,9 @@ impl Client {
             client: self.clone(),
             session: session.clone(),
             lease: lease.clone(),
+            lease_length: Duration::from_millis(response.lease_ms.into()).max(2 * interval),
             interval,
+            keeps_roles: run.keeps_roles,
             report: report_receiver,
             state: state_sender,
         };
@@ -243,6 +247,14 @@ impl Broker {
             report.load = Some(load);
             // Does not trigger an early heartbeat.
             false
+        });
+    }
+
+    /// Stops or resumes the heartbeats. They run in the background, so a watchdog needs this to let the lease of a
+    /// broker that is stuck expire.
+    pub fn suspend_heartbeats(&self, is_suspended: bool) {
+        self.report.send_if_modified(|it| {
+            std::mem::replace(&mut it.is_suspended, is_suspended) != is_suspended
         });
     }
 

@@ -12,6 +12,7 @@ use protocol::placement::v1::{RegisterNodeRequest, Session};
 pub struct Registration {
     request: RegisterNodeRequest,
     pub(super) directory: Option<DataDirectory>,
+    pub(super) keeps_roles: bool,
 }
 
 impl Registration {
@@ -34,8 +35,11 @@ impl Registration {
             started_ms: process.started_ms,
             ..RegisterNodeRequest::default()
         };
-        let directory = None;
-        Ok(Registration { request, directory })
+        Ok(Registration {
+            request,
+            directory: None,
+            keeps_roles: false,
+        })
     }
 
     /// Ties the broker to its data. `has_replicas`: the broker found replicas there. Without this, the center cannot
@@ -50,6 +54,16 @@ impl Registration {
     /// its replicas stay eligible to lead, if it returns with the same [`directory`](Registration::directory).
     pub fn durable(mut self) -> Registration {
         self.request.directory.get_or_insert_default().durable = true;
+        self
+    }
+
+    /// Keeps the [lease](super::LeadershipLease), and so the last known roles, while the center is unreachable.
+    ///
+    /// A broker cannot tell a center that is down from being cut off, and then the center elects successors. Records
+    /// that all in-sync replicas have acknowledged stay safe. But reads can be stale, and a shard of an assignment
+    /// group can have two owners, told apart by epoch.
+    pub fn keep_roles(mut self) -> Registration {
+        self.keeps_roles = true;
         self
     }
 

@@ -8,7 +8,7 @@ mod scheduling;
 pub use layout::{Layout, shard_of};
 pub use protocol::placement::v1::{
     Caps, ClusterName, Config, GetLoadResponse, Group, IsrMember, Labels, Load, LoadSettings, Node,
-    NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLogEnd,
+    NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLogEnd, ShardState, ShardStatus,
 };
 pub use scheduling::is_assignment_group;
 pub(crate) use scheduling::scheduling;
@@ -154,8 +154,12 @@ impl Follower {
             {
                 Ok((cursor, stream)) => {
                     self.trouble.send_replace(None);
-                    if self.read(stream).await {
-                        backoff.reset();
+                    // Heartbeats notice a member that hangs seconds before the connection's keep-alive does.
+                    tokio::select! {
+                        has_received = self.read(stream) => if has_received {
+                            backoff.reset();
+                        },
+                        () = self.client.rotation().passed_over(cursor), if self.node != 0 => continue,
                     }
                     self.client.advance(cursor);
                 }

@@ -248,6 +248,9 @@ pub enum GroupCommand {
         /// this id
         #[arg(long, value_name = "ID")]
         recover_id: Option<u32>,
+        /// Keep the data that this broker's program already has: it leads, and the other replicas copy from it
+        #[arg(long, value_name = "BROKER", conflicts_with = "recover_id")]
+        adopt_from: Option<u32>,
     },
     /// Change a group's policy or add shards; omitted settings keep their current values
     #[command(
@@ -379,6 +382,10 @@ pub enum Defect {
     UnderReplicated,
     /// Replicas share a failure domain unnecessarily
     Crowded,
+    /// A broker reports that it does not work
+    Failing,
+    /// A broker reports that it does not work yet
+    Starting,
 }
 
 /// `operator`

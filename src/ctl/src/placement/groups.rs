@@ -39,11 +39,15 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             mode,
             rules,
             recover_id,
+            adopt_from,
         } => {
             let mut body =
                 json!({ "name": name, "shards": shards, "policy": policy_patch(policy) });
             if let Some(id) = recover_id {
                 body["recover_id"] = json!(id);
+            }
+            if let Some(broker) = adopt_from {
+                body["adopt_from"] = json!(broker);
             }
             // Only if given, because version 0.1.0 refuses these fields.
             if let Some(mode) = mode {

@@ -7,7 +7,7 @@ use super::super::output::table;
 use super::{ClusterApi, cell, entries, intents};
 
 /// Table rows; those that the member does not report are skipped.
-const FIELDS: [&str; 11] = [
+const FIELDS: [&str; 13] = [
     "healthy",
     "shards",
     "writable",
@@ -16,6 +16,8 @@ const FIELDS: [&str; 11] = [
     "stalled",
     "under_replicated",
     "crowded",
+    "failing",
+    "starting",
     "nodes_not_serving",
     "nodes_stopped",
     "nodes_frozen",

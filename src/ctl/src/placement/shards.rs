@@ -8,7 +8,7 @@ use super::super::output::Output;
 use super::arguments::{Shard, ShardCommand, ShardList};
 use super::groups::word;
 use super::names::ShardName;
-use super::{ClusterApi, cell, listed, recover, segment};
+use super::{ClusterApi, cell, listed, listed_with, recover, segment};
 
 /// Maximum shards per page.
 const PAGE_MAX: usize = 10_000;
@@ -93,7 +93,11 @@ fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> 
         } else {
             ""
         };
-        format!("{}{more}", listed(&shards["shards"], &columns))
+        let reported = [("STATE", "/state"), ("DETAIL", "/detail")];
+        format!(
+            "{}{more}",
+            listed_with(&shards["shards"], &columns, &reported)
+        )
     })?;
     Ok(())
 }

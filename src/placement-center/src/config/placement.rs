@@ -31,7 +31,7 @@ impl Default for PlacementConfig {
     fn default() -> Self {
         PlacementConfig {
             lease: Duration::from_secs(3),
-            heartbeat: Duration::from_secs(1),
+            heartbeat: Duration::from_millis(400),
             drift: Duration::from_millis(200),
             probe: Duration::from_secs(1),
             fence_percent: 40,
@@ -42,6 +42,15 @@ impl Default for PlacementConfig {
 }
 
 impl PlacementConfig {
+    /// The shortest lease that brokers keep through the loss of the center's leader.
+    ///
+    /// The last renewal is up to one heartbeat old, and the next leader is elected within 1.6 election timeouts. A
+    /// broker can use three quarters of a lease: the rest is the age of the leader's proof, and the time to stop a
+    /// program.
+    pub(super) fn lease_to_outlast(&self, election: Duration) -> Duration {
+        (self.heartbeat + election * 8 / 5) * 4 / 3 + self.drift
+    }
+
     /// Checks the constraints that the placement controller relies on.
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if self.heartbeat.is_zero() {

@@ -24,7 +24,8 @@ use super::audit::LogFile;
 use super::pattern::{self, CheckedPattern};
 use super::reopen::{Reopening, SharedPolicy};
 use super::trigger::SizeOrTimeDeserializer;
-use crate::config::settings::{check_writable, spelling};
+use crate::config::settings::check_writable;
+use input::spelling;
 
 /// Placeholder for the configured log directory.
 const PATH_PLACEHOLDER: &str = "${log_path}";

@@ -34,6 +34,7 @@ use protocol::placement::v1::coordination_service_server::CoordinationServiceSer
 use protocol::placement::v1::kv_service_server::KvServiceServer;
 use protocol::placement::v1::placement_service_server::PlacementServiceServer;
 use protocol::placement::v1::scheduling_service_server::SchedulingServiceServer;
+use protocol::placement::v1::shard_service_server::ShardServiceServer;
 use protocol::v3electionpb::election_server::ElectionServer;
 use protocol::v3lockpb::lock_server::LockServer;
 use state::watch::Hub;
@@ -141,6 +142,7 @@ impl Services {
         let election = ElectionServer::new(Grpc::new(front, &self.concurrency));
         let placement = PlacementServiceServer::new(Grpc::new(front, &self.placement));
         let scheduling = SchedulingServiceServer::new(Grpc::new(front, &self.placement));
+        let shards = ShardServiceServer::new(Grpc::new(front, &self.placement));
         let registry = CoordinationServiceServer::new(Grpc::new(front, &self.placement));
         let routes = Routes::new(kv.clone())
             .add_service(native.clone())
@@ -149,6 +151,7 @@ impl Services {
             .add_service(election.max_decoding_message_size(bytes_max))
             .add_service(placement.max_decoding_message_size(bytes_max))
             .add_service(scheduling.max_decoding_message_size(bytes_max))
+            .add_service(shards.max_decoding_message_size(bytes_max))
             .add_service(registry.max_decoding_message_size(bytes_max))
             .add_service(LeaseServer::new(Grpc::new(front, &self.lease)))
             .add_service(AuthServer::new(Grpc::new(front, &self.auth)))

@@ -70,6 +70,7 @@ fn availability(
             .unwrap_or_default();
         page.sample(name, &labels(cluster), expired.len());
         let down = placement.read(|state| ExpiredLeases::new(cluster.id, expired).down(state));
+        let down = down.with(&controller.core.readiness(cluster.id).unwrap_or_default());
         let counts = count_shards(placement, Scan::new(cluster.id, None, None), &down);
         unavailable += counts.unavailable;
         under_min_isr += counts.under_min_isr;

@@ -51,8 +51,13 @@ impl Edit<'_> {
         })
     }
 
-    pub(super) fn finish_handovers(&mut self, from: Session, revision: u64) -> Reply {
-        let waiting = self.state.handovers_from(from, revision);
+    pub(super) fn finish_handovers(
+        &mut self,
+        from: Session,
+        revision: u64,
+        is_stopped: impl Fn(&ShardId) -> bool,
+    ) -> Reply {
+        let waiting = self.state.handovers_from(from, revision).filter(is_stopped);
         let waiting: Vec<ShardId> = waiting.take(BATCH_MAX).collect();
         let changed = u32::try_from(waiting.len()).unwrap_or(u32::MAX);
         for id in waiting {

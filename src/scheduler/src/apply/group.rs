@@ -278,7 +278,8 @@ impl Edit<'_> {
     }
 }
 
-fn check_policy(policy: &Policy, options: &GroupOptions) -> Result<(), Rejection> {
+/// Checks that a policy is valid for a group with these options.
+pub fn check_policy(policy: &Policy, options: &GroupOptions) -> Result<(), Rejection> {
     if options.is_assignment() && policy.replicas != 1 {
         let message = "a shard of an assignment group has one owner, so replicas must be 1";
         return Err(Rejection::Invalid(message.to_owned()));

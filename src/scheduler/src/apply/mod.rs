@@ -4,7 +4,7 @@
 pub(crate) mod advance;
 mod cluster;
 pub(crate) mod election;
-mod group;
+pub(crate) mod group;
 mod identity;
 mod node;
 mod operator;
@@ -118,8 +118,13 @@ impl Edit<'_> {
             Command::Rebalance(plan) => self.rebalance(plan),
             Command::ReviseGroup(change) => self.revise_group(change),
             Command::FinishHandovers { from, revision } => {
-                Ok(self.finish_handovers(from, revision))
+                Ok(self.finish_handovers(from, revision, |_| true))
             }
+            Command::FinishHandoversOf {
+                from,
+                revision,
+                shards,
+            } => Ok(self.finish_handovers(from, revision, |id| shards.contains(id))),
             Command::IdentifyCluster { cluster, uuid } => self.identify_cluster(cluster, uuid),
             Command::RegisterIdentified(claim, node) => self.register(node, Some(*claim)),
             Command::DeleteCluster { cluster, force } => self.delete_cluster(cluster, force),

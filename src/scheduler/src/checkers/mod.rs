@@ -15,7 +15,7 @@ use crate::constraints::Targets;
 use crate::entity::*;
 use crate::load::Figures;
 use crate::state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What the Raft leader has concluded from heartbeats. Not replicated.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,8 @@ pub struct Observations {
     pub away: BTreeMap<NodeKey, Millis>,
     /// The load of the clusters whose brokers report it.
     pub figures: BTreeMap<ClusterId, Figures>,
+    /// Shards whose new replica reports that it is being copied, however long that takes.
+    pub copying: BTreeSet<ShardId>,
 }
 
 impl Observations {
@@ -68,7 +70,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
         .copied()
         .filter(|session| may_serve(state, *session));
     commands.extend(served.map(Command::ServeNode));
-    routine::propose_due(state, &mut targets, now, &mut commands);
+    routine::propose_due(state, observed, &mut targets, now, &mut commands);
     for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
         moves::propose(state, cluster, observed, targets, now, &mut commands);
         // The plan comes last, so that repairs and drains get the cluster's move budget first.

@@ -1,5 +1,6 @@
 //! Proposes routine work: expiring maintenance, purging removed brokers, and advancing operators.
 
+use super::Observations;
 use crate::command::{Command, Session};
 use crate::constraints::Targets;
 use crate::entity::*;
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 
 pub(super) fn propose_due(
     state: &State,
+    observed: &Observations,
     targets: &mut BTreeMap<ClusterId, Targets<'_>>,
     now: Millis,
     commands: &mut Vec<Command>,
@@ -29,19 +31,20 @@ pub(super) fn propose_due(
     commands.extend(
         state
             .running()
-            .filter_map(|operator| operator_command(state, operator, targets, now)),
+            .filter_map(|operator| operator_command(state, observed, operator, targets, now)),
     );
 }
 
 /// The command that an operator needs next, if any.
 fn operator_command(
     state: &State,
+    observed: &Observations,
     operator: &Operator,
     targets: &mut BTreeMap<ClusterId, Targets<'_>>,
     now: Millis,
 ) -> Option<Command> {
     let id = operator.id;
-    if operator.deadline <= now {
+    if operator.deadline <= now && !observed.copying.contains(&operator.shard) {
         return Some(Command::ExpireOperator { operator: id });
     }
     let cluster = state.group(operator.shard.group)?.cluster;

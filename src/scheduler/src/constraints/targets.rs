@@ -204,8 +204,20 @@ impl<'a> Targets<'a> {
     /// Picks the next leader or owner of a shard by load, and accounts for it. `None` if the load is not known or no
     /// broker is fully suitable; `apply` then elects by counts.
     pub(crate) fn leader(&mut self, id: ShardId) -> Option<NodeId> {
+        self.ledger
+            .is_by_load()
+            .then(|| self.leader_by(id, |_| Some(())))?
+    }
+
+    /// Like [`Targets::leader`], but also by counts. Brokers with a lower `penalty` come first, and `None` rules one
+    /// out.
+    pub(crate) fn leader_by<P: Ord>(
+        &mut self,
+        id: ShardId,
+        penalty: impl Fn(NodeId) -> Option<P>,
+    ) -> Option<NodeId> {
         let (state, cluster) = (self.state, self.cluster);
-        let shard = state.shard(id).filter(|_| self.ledger.is_by_load())?;
+        let shard = state.shard(id)?;
         let options = state.options(id.group);
         let nodes: Vec<NodeId> = match options.mode {
             GroupMode::Assignment => state.nodes(cluster).map(|node| node.id).collect(),
@@ -229,7 +241,15 @@ impl<'a> Targets<'a> {
             let may_lead = is_below(broker.caps.leaders, tally.leaders)
                 && (!options.is_assignment() || is_below(broker.caps.replicas, tally.replicas));
             let is_outside = !options.rules.prefers(&broker.labels);
-            may_lead.then(|| (is_outside, self.rank(broker, added, tally.leaders), node))
+            let penalty = penalty(node)?;
+            may_lead.then(|| {
+                (
+                    penalty,
+                    is_outside,
+                    self.rank(broker, added, tally.leaders),
+                    node,
+                )
+            })
         });
         let (.., to) = candidates.min()?;
         self.ledger.book_leader(id, to);

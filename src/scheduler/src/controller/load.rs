@@ -3,7 +3,7 @@
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
 use crate::load::{Balancer, Figures, Layout, Report, Reports, Snapshot, Summary};
-use crate::{Command, Missing, NewPlan, Rejection, Session};
+use crate::{Command, NewPlan, Rejection, Session};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,24 +28,22 @@ impl<H: Host> Core<H> {
     /// Records a broker's report. Returns whether it was recorded; a partial one may need a full one first.
     pub fn record_report(
         &self,
-        Session { node: key, epoch }: Session,
+        session @ Session { node: key, epoch }: Session,
         report: Report,
     ) -> Result<Result<bool, Rejection>, NotLeader> {
         self.term().ok_or(NotLeader)?;
-        let (known, settings) = self.host.read(|state| {
-            let known = state.node(key).map(|broker| broker.epoch);
-            (known, state.load_settings(key.cluster))
-        });
-        let (node, interval) = (key.node, settings.report_interval_ms);
-        Ok(match known {
-            None => Err(Rejection::Unknown(Missing::Node(node))),
-            Some(current) if current != epoch => Err(Rejection::StaleNodeEpoch { node, current }),
-            Some(_) => {
-                let mut loads = self.loads.lock();
-                let reports = &mut loads.entry(key.cluster).or_default().reports;
-                reports.record(node, epoch, report, interval, self.host.now_ms())
-            }
-        })
+        let settings = self.host.read(|state| state.load_settings(key.cluster));
+        Ok(self.check_session(session).and_then(|()| {
+            let mut loads = self.loads.lock();
+            let reports = &mut loads.entry(key.cluster).or_default().reports;
+            reports.record(
+                key.node,
+                epoch,
+                report,
+                settings.report_interval_ms,
+                self.host.now_ms(),
+            )
+        }))
     }
 
     /// How often each cluster with load reports is to be sampled. Forgets the reports of deleted clusters.
@@ -73,7 +71,15 @@ impl<H: Host> Core<H> {
         let known = known.filter(|known| Arc::ptr_eq(&known.balancer, &shared))?;
         let previous = known.latest.replace(Arc::clone(&sample));
         drop((loads, previous));
-        Some(balancer.decide(&sample.snapshot))
+        let mut commands = balancer.decide(&sample.snapshot);
+        commands.retain_mut(|command| {
+            let Command::StoreLoadPlan(new) = command else {
+                return true;
+            };
+            self.failures.lock().restrict(&mut new.plan);
+            !new.plan.moves.is_empty()
+        });
+        Some(commands)
     }
 
     /// The last sample of a cluster; `None` if there is none, or this member is not the leader.

@@ -4,9 +4,11 @@
 //! Every pass starts from the current state, so a new leader continues where the old one stopped. The parts have
 //! separate locks, so that a heartbeat waits neither for a pass nor for a plan.
 
+mod failures;
 pub mod liveness;
 mod load;
 mod log_ends;
+pub mod readiness;
 
 pub use load::Sample;
 pub use log_ends::LogEnd;
@@ -14,7 +16,10 @@ pub use log_ends::LogEnd;
 use crate::constraints::Targets;
 use crate::entity::{ClusterId, Liveness, Millis, Move, Node, NodeKey, ShardId};
 use crate::load::Figures;
-use crate::{Command, DownNodes, Intent, LoadFingerprint, LogReport, Observations, Session, State};
+use crate::{
+    Command, DownNodes, Intent, LoadFingerprint, LogReport, Missing, Observations, Rejection,
+    Session, State,
+};
 use liveness::{
     BrokerSnapshot, ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig,
     LivenessReport, Sessions,
@@ -71,6 +76,9 @@ pub struct Core<H> {
     pub host: H,
     sessions: Mutex<Sessions>,
     log_ends: Mutex<LogEnds>,
+    /// Locked after the state, and before `failures`.
+    shard_reports: Mutex<readiness::Reports>,
+    failures: Mutex<failures::Failures>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
     fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
@@ -85,6 +93,8 @@ impl<H: Host> Core<H> {
             host,
             sessions: Mutex::new(Sessions::new(liveness)),
             log_ends: Mutex::default(),
+            shard_reports: Mutex::default(),
+            failures: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
             unclean_wait_ms,
@@ -117,6 +127,8 @@ impl<H: Host> Core<H> {
     pub fn demote(&self) {
         self.sessions.lock().demote();
         *self.log_ends.lock() = LogEnds::default();
+        *self.shard_reports.lock() = readiness::Reports::new(self.host.now_ms());
+        *self.failures.lock() = failures::Failures::default();
         self.loads.lock().clear();
         self.fingerprints.lock().clear();
     }
@@ -129,6 +141,16 @@ impl<H: Host> Core<H> {
     fn leading(&self) -> Result<MutexGuard<'_, Sessions>, NotLeader> {
         let sessions = self.sessions.lock();
         sessions.term().map(|_| sessions).ok_or(NotLeader)
+    }
+
+    /// Rejects a report that is not from a broker's current registration.
+    fn check_session(&self, Session { node: key, epoch }: Session) -> Result<(), Rejection> {
+        let node = key.node;
+        match self.host.read(|state| Some(state.node(key)?.epoch)) {
+            None => Err(Rejection::Unknown(Missing::Node(node))),
+            Some(current) if current != epoch => Err(Rejection::StaleNodeEpoch { node, current }),
+            Some(_) => Ok(()),
+        }
     }
 
     /// Renews the leases of the brokers that sent `heartbeats`. Known brokers need no access to the state.
@@ -199,7 +221,10 @@ impl<H: Host> Core<H> {
             {
                 figures.entry(cluster.id).or_insert(Figures::Awaited);
             }
+            let (now, wait) = (self.host.now_ms(), self.unclean_wait_ms);
+            let mut shard_reports = self.shard_reports.lock();
             let observed = Observations {
+                copying: shard_reports.update(state, now),
                 expired: report.expired,
                 caught_up: report.caught_up,
                 stepped_down: report.stepped_down,
@@ -207,7 +232,11 @@ impl<H: Host> Core<H> {
                 figures,
             };
             let mut commands = crate::checkers(state, &observed, self.host.log_time_ms());
-            let (now, wait) = (self.host.now_ms(), self.unclean_wait_ms);
+            commands.extend(
+                self.failures
+                    .lock()
+                    .decide(state, &shard_reports, &observed, now),
+            );
             let unclean = self.log_ends.lock().decide(state, now, wait);
             commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
             let suspects = report.suspects.into_iter().map(|suspect| {
@@ -275,7 +304,8 @@ impl<H: Host> Core<H> {
                 };
                 let obstacles = self.host.read(restrict);
                 if obstacles.is_empty() {
-                    return Some(plan);
+                    is_restricted |= self.failures.lock().restrict(&mut plan);
+                    return (!plan.moves.is_empty()).then_some(plan);
                 }
                 is_restricted = true;
                 if obstacles.iter().any(|(_, obstacle)| obstacle.passes()) {

@@ -79,7 +79,7 @@ impl State {
     }
 
     /// The shards with a pending handover from `leader` at or before `revision`.
-    pub(crate) fn handovers_from(
+    pub fn handovers_from(
         &self,
         leader: Session,
         revision: u64,

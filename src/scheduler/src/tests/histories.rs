@@ -1,6 +1,6 @@
 //! Random histories preserve every invariant, and each mutant violates one.
 
-use super::model::{operations, run, run_with_scheduling};
+use super::model::{operations, run, run_keeping_roles, run_with_scheduling};
 use crate::mutation::{Mutation, plant};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -55,6 +55,20 @@ fn random_histories_keep_one_owner_and_respect_rules_and_watermarks() {
         "only {} ownership changes",
         changes.get()
     );
+}
+
+#[test]
+fn brokers_that_keep_their_roles_lose_no_acknowledged_record() {
+    plant(None);
+    let records = Cell::new(0);
+    let outcome = runner(CASES).run(&operations(), |history| {
+        records.set(records.get() + run_keeping_roles(&history));
+        Ok(())
+    });
+    if let Err(failure) = outcome {
+        panic!("{failure}");
+    }
+    assert!(records.get() > 1_000, "only {} records", records.get());
 }
 
 /// The number of histories needed to catch a mutant.

@@ -78,7 +78,7 @@ pub fn count_shards(published: &PlacementReader, mut scan: Scan, down: &DownNode
     while published.read(|state| {
         scan.step(state, usize::MAX, |id, shard| {
             if let Some(group) = state.group(id.group) {
-                counts.add(down, shard, &group.policy);
+                counts.add(down, id, shard, &group.policy);
             }
             false
         })

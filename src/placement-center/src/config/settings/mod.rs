@@ -4,7 +4,6 @@
 //! The result is a `placement_center::config::Config`, which validates the rules between values. `logging` handles the
 //! content of log4rs.yaml.
 
-pub(crate) mod encoding;
 mod environment;
 mod error;
 pub mod etcd;
@@ -12,10 +11,8 @@ mod file;
 pub mod keys;
 mod logs;
 mod paths;
-mod quantity;
 mod raw;
 mod show;
-pub mod spelling;
 mod token;
 mod warnings;
 
@@ -28,6 +25,7 @@ use std::path::PathBuf;
 use super::{Config, Invalid};
 
 pub use error::Error;
+use input::{encoding, quantity, spelling};
 pub use keys::{KEYS, Key};
 pub use logs::LogSettings;
 pub(crate) use paths::check_writable;

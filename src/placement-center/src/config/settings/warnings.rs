@@ -45,6 +45,17 @@ impl Effective {
                  the unit is milliseconds, and etcd's retention of 1 is 3600000"
             ));
         }
+        let needed = node.placement.lease_to_outlast(node.raft.election);
+        if node.placement.lease < needed {
+            warnings.push(format!(
+                "brokers can lose their leases when the center's leader fails: raise placement.lease_ms from {} to {}, \
+                 or lower placement.heartbeat_ms ({}) or raft.election_ms ({})",
+                node.placement.lease.as_millis(),
+                needed.as_micros().div_ceil(100_000) * 100,
+                node.placement.heartbeat.as_millis(),
+                node.raft.election.as_millis()
+            ));
+        }
         if !self.etcd_variables.is_empty() {
             let variables = &self.etcd_variables;
             warnings.push(format!(

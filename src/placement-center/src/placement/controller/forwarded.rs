@@ -4,6 +4,7 @@
 use super::{Controller, Member};
 use bytes::Bytes;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::controller::{Core, LogEnd, NotLeader};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::load::{LoadExplanation, Report, Summary};
@@ -13,7 +14,7 @@ use state::placement::{decode_peer_message, encode_peer_message};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Maximum heartbeats in one request.
 const HEARTBEATS_MAX: usize = 1024;
@@ -35,6 +36,10 @@ pub(crate) enum BrokerRequest {
     ExpiredLeases(ClusterId),
     /// Sent only once every member supports load reports.
     Load(LoadRequest),
+    /// See [`Core::record_shards`]. To this and the following requests, version 0.2.0 sends an empty response.
+    ReportShards(Session, ShardReport),
+    /// See [`Core::readiness`]; if `complete`, after [`Core::reports_due_in`].
+    Readiness { cluster: ClusterId, complete: bool },
 }
 
 /// The response to the [`BrokerRequest`] in the same position.
@@ -46,6 +51,8 @@ pub(crate) enum BrokerResponse {
     LogEnds(Vec<LogReport>),
     ExpiredLeases(Vec<ExpiredLease>),
     Load(Result<LoadResponse, Rejection>),
+    ShardsReported(Result<bool, Rejection>),
+    Readiness(Readiness),
 }
 
 /// A request about load.
@@ -109,6 +116,17 @@ impl Controller {
                 Request::LogEnds(shard) => Response::LogEnds(core.log_ends(*shard)?),
                 Request::ExpiredLeases(id) => Response::ExpiredLeases(core.expired_leases(*id)?),
                 Request::Load(request) => Response::Load(self.handle_load(request.clone()).await?),
+                Request::ReportShards(session, report) => {
+                    Response::ShardsReported(core.record_shards(*session, report.clone())?)
+                }
+                &Request::Readiness { cluster, complete } => {
+                    core.term().ok_or(NotLeader)?;
+                    if complete {
+                        sleep(Duration::from_millis(core.reports_due_in())).await;
+                    }
+                    let scan = self.blocking(move |core| core.readiness(cluster));
+                    Response::Readiness(scan.await.ok_or(NotLeader)??)
+                }
             })
         };
         timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()

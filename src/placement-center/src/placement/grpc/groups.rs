@@ -39,6 +39,7 @@ pub(super) async fn create_group_with_rules(
         rules: Some(rules_from(request.rules)),
         assignment: (assignment.len() > 0).then(|| assignment.collect()),
         recover_id: None,
+        adopt_from: None,
     };
     let cluster = cluster_from(group.cluster)?;
     let ((id, policy), revision) = services.groups().create(&cluster, creation).await?;

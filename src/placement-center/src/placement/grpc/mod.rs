@@ -1,4 +1,4 @@
-//! `placement.v1.PlacementService` and `SchedulingService`: shard placement, for brokers and their administrators.
+//! `placement.v1.PlacementService`, `SchedulingService` and `ShardService`, for brokers and their administrators.
 
 mod brokers;
 mod clusters;
@@ -6,6 +6,7 @@ mod groups;
 mod heartbeats;
 mod load;
 mod plans;
+mod readiness;
 mod shards;
 pub(crate) mod translate;
 mod watch;
@@ -21,6 +22,7 @@ use heartbeats::Heartbeats;
 use protocol::Encoded;
 use protocol::placement::v1::placement_service_server::PlacementService;
 use protocol::placement::v1::scheduling_service_server::SchedulingService;
+use protocol::placement::v1::shard_service_server::ShardService;
 use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
@@ -127,5 +129,13 @@ native_service! {
         SetLoadSettings: load::set_load_settings(SetLoadSettingsRequest) -> SetLoadSettingsResponse;
         GetPlanLoad: load::get_plan_load(GetPlanRequest) -> LoadEffect;
         SimulateLoad: load::simulate_load(SimulateRequest) -> LoadEffect;
+    }
+}
+
+native_service! {
+    impl ShardService for Grpc<Placement> {}
+
+    unary {
+        ReportShards: readiness::report_shards(ReportShardsRequest) -> ReportShardsResponse;
     }
 }

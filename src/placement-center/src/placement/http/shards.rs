@@ -16,6 +16,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::Uri;
+use scheduler::controller::readiness::{Readiness, ShardState};
 use scheduler::entity::{NodeId, Shard, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -40,6 +41,8 @@ const PROBLEM_NAMES: &[&str] = &[
     "crowded",
     "under_min_isr",
     "stalled",
+    "failing",
+    "starting",
 ];
 /// In the order of their names.
 const PROBLEMS: [ShardProblem; PROBLEM_NAMES.len()] = [
@@ -48,6 +51,8 @@ const PROBLEMS: [ShardProblem; PROBLEM_NAMES.len()] = [
     ShardProblem::Crowded,
     ShardProblem::UnderMinIsr,
     ShardProblem::Stalled,
+    ShardProblem::Reported(ShardState::Failing),
+    ShardProblem::Reported(ShardState::Starting),
 ];
 const LIST: &[Parameter] = &[GROUP, NODE, ONLY, LIMIT, AFTER];
 
@@ -113,6 +118,14 @@ pub(super) struct ShardView {
     shard_epoch: u64,
     /// The leader does not serve yet.
     recovering: bool,
+    /// The worst state that a broker reports. Absent if the leader does not report.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<ShardState>,
+    /// The broker on which it is starting or failing, with the progress or the cause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    detail: Option<String>,
+    #[serde(skip)]
+    id: ShardId,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -135,7 +148,25 @@ impl ShardView {
             leader_epoch: shard.leader_epoch,
             shard_epoch: shard.shard_epoch,
             recovering: shard.recovering,
+            state: None,
+            detail: None,
+            id,
         }
+    }
+
+    /// `readiness` must be newer than the view, or a new leader could pass for ready.
+    fn add_readiness(&mut self, readiness: &Readiness) {
+        let worst = readiness.worst(self.id);
+        let is_reported = self
+            .leader
+            .is_some_and(|it| readiness.reporting.contains(&it));
+        self.state = worst
+            .map(|it| it.state)
+            .or(is_reported.then_some(ShardState::Ready));
+        self.detail = worst.map(|it| match it.detail.as_str() {
+            "" => format!("broker {}", it.node),
+            detail => format!("broker {}: {detail}", it.node),
+        });
     }
 }
 
@@ -167,9 +198,13 @@ async fn list(
     let query = Query::parse(&uri, LIST)?;
     let (limit, selection) = (query.limit()?, selection(&query)?);
     let (cluster, shards) = (cluster(name)?, shared.services().shards());
-    let (page, _) = shards
+    let (mut page, _) = shards
         .list(&cluster, &selection, limit, ShardView::of)
         .await?;
+    let readiness = shared.services().readiness().get(&cluster).await?;
+    page.items
+        .iter_mut()
+        .for_each(|it| it.add_readiness(&readiness));
     Ok(Json(Shards {
         next: next_of(&page, &uri, |last| last.shard.clone()),
         shards: page.items,
@@ -182,11 +217,9 @@ async fn one(
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
-    let (shard, _) = shared
-        .services()
-        .shards()
-        .get(&shard(name)?, ShardView::of)
-        .await?;
+    let name = shard(name)?;
+    let (mut shard, _) = shared.services().shards().get(&name, ShardView::of).await?;
+    shard.add_readiness(&shared.services().readiness().get(&name.cluster).await?);
     Ok((etag(shard.shard_epoch), Json(shard)))
 }
 

@@ -8,7 +8,7 @@ use super::{Page, Result, Versioned};
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
 use scheduler::entity::*;
-use scheduler::{Command, GroupChange, NewGroup, Rejection, ShardCounts, State};
+use scheduler::{Command, GroupChange, NewGroup, Rejection, SHARDS_MAX, ShardCounts, State};
 use serde::{Deserialize, Serialize};
 use state::placement::{Scan, count_shards};
 use std::collections::BTreeMap;
@@ -84,6 +84,8 @@ pub(crate) struct Creation {
     /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
     /// with this id lacks, get leaders once the brokers have reported their logs.
     pub(crate) recover_id: Option<GroupId>,
+    /// The broker that already has the group's data. It leads every shard, and the other replicas are copied from it.
+    pub(crate) adopt_from: Option<NodeId>,
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -110,8 +112,12 @@ impl Groups<'_> {
         cluster: &ClusterName,
         new: Creation,
     ) -> Result<Versioned<(GroupId, Policy)>> {
+        let source = new
+            .adopt_from
+            .map(|it| format!(" from the data of broker {it}"))
+            .unwrap_or_default();
         let what = format!(
-            "create group {:?} of {} shards in {cluster}",
+            "create group {:?} of {} shards in {cluster}{source}",
             new.name, new.shards
         );
         let options = GroupOptions {
@@ -127,6 +133,15 @@ impl Groups<'_> {
                 shards: new.shards,
                 assignment: new.assignment,
             };
+            if let Some(source) = new.adopt_from {
+                if new.recover_id.is_some() || group.assignment.is_some() || options.is_assignment()
+                {
+                    return Err(ServiceError::Invalid(
+                        "only a replicated group adopts data, and without an assignment or a recover_id",
+                    ));
+                }
+                return self.adopt(group, options, source).await;
+            }
             if new.recover_id.is_none() {
                 self.store
                     .local()
@@ -157,6 +172,43 @@ impl Groups<'_> {
         };
         let (id, revision) = audit_change(&what, creating).await?;
         Ok(((id, policy), revision))
+    }
+
+    /// The replicas of a new shard all count as in sync, so an empty one could be elected and erase the data. An
+    /// adopted shard therefore starts with one replica, and gets the others like any group whose replica count is
+    /// raised.
+    async fn adopt(
+        self,
+        group: NewGroup,
+        options: GroupOptions,
+        source: NodeId,
+    ) -> Result<Versioned<GroupId>> {
+        let policy = group.policy.clone();
+        scheduler::check_policy(&policy, &options)?;
+        let expected = Policy {
+            replicas: 1,
+            min_isr: 1,
+            ..policy.clone()
+        };
+        let alone = NewGroup {
+            policy: expected.clone(),
+            assignment: Some(vec![vec![source]; group.shards.min(SHARDS_MAX) as usize]),
+            ..group
+        };
+        let (group, _) = self.propose(alone, options, None).await?;
+        let change = GroupChange {
+            group,
+            expected,
+            policy: Some(policy),
+            shards: None,
+            expected_shards: None,
+        };
+        match self.store.change(Command::ReviseGroup(change)).await {
+            Ok(revision) => Ok((group, revision)),
+            Err(error) => Err(Rejection::Waiting(format!(
+                "the group was created with one replica, but adding the others failed ({error}): update its replicas and min ISR"
+            )).into()),
+        }
     }
 
     /// See [`scheduler::place_by_load`].
@@ -233,7 +285,8 @@ impl Groups<'_> {
     ) -> Result<impl Fn(GroupId) -> ShardCounts> {
         let (cluster, local) = (self.store.cluster(cluster).await?, self.store.local());
         let expired = self.leader.expired_leases(cluster).await?;
-        let down = local.read(|state| expired.down(state));
+        let readiness = self.leader.readiness(cluster, true).await?;
+        let down = local.read(|state| expired.down(state)).with(&readiness);
         Ok(move |group| count_shards(local, Scan::new(cluster, Some(group), None), &down))
     }
 

@@ -11,6 +11,7 @@ use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
 use problems::Problem;
+use scheduler::controller::readiness::ShardState;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
 use scheduler::planner::{FailoverLoad, FailoverSimulator};
 use scheduler::{Intent, IntentState, ShardCounts};
@@ -39,7 +40,7 @@ pub(crate) struct Report {
     shards: u64,
     /// Shards that accept writes.
     writable: u64,
-    /// Shards without a leader whose lease is valid, or whose leader is still recovering.
+    /// Shards without a leader whose lease is valid, or whose leader is recovering, starting or failing.
     unavailable: u64,
     /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
     under_min_isr: u64,
@@ -49,6 +50,12 @@ pub(crate) struct Report {
     under_replicated: u64,
     /// Shards with more replicas than necessary in one rack, zone or host.
     crowded: u64,
+    /// Shards that a broker reports as failing. Absent if no broker reports on its shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failing: Option<usize>,
+    /// The same for those that are starting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    starting: Option<usize>,
     /// The ids of the brokers without a valid lease.
     nodes_not_serving: Vec<NodeId>,
     /// Among them, those that shut down on purpose.
@@ -186,6 +193,7 @@ impl Health<'_> {
     pub(crate) async fn report(self, cluster: &ClusterName) -> Result<Report> {
         let cluster = self.store.cluster(cluster).await?;
         let expired = self.leader.expired_leases(cluster).await?;
+        let readiness = self.leader.readiness(cluster, true).await?;
         let mut scan = Scan::new(cluster, None, None);
         let (mut counts, mut crowded) = (ShardCounts::default(), 0);
         let placement = self.store.local();
@@ -193,17 +201,17 @@ impl Health<'_> {
             let outages = Outages::of(state.nodes(cluster), &expired);
             (
                 LossForecast::new(state, cluster),
-                expired.down(state),
+                expired.down(state).with(&readiness),
                 outages,
             )
         });
         let mut read = |state: &scheduler::State| {
-            let mut checker = ProblemChecker::new(state, &down);
+            let mut checker = ProblemChecker::new(state, &down, &readiness);
             scan.step(state, SCAN_BATCH, |id, shard| {
                 forecast.count(state, id, shard);
                 crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {
-                    counts.add(&down, shard, &group.policy);
+                    counts.add(&down, id, shard, &group.policy);
                 }
                 true
             })
@@ -219,12 +227,16 @@ impl Health<'_> {
                 IntentState::Progressing | IntentState::Blocked
             )
         });
-        let mut problems = problems::find(&counts, &outages, &intents);
+        let mut problems = problems::find(&counts, &readiness, &outages, &intents);
         let summary = self.load.summary(cluster, HOTTEST_MAX).await?;
         placement.read(|state| {
+            problems.extend(problems::of_readiness(state, &readiness));
             problems.extend(problems::address_clashes(state, cluster));
             problems.extend(problems::of_load(state, cluster, summary.as_ref()));
         });
+        problems.sort_by_key(|it| it.severity);
+        let count =
+            |state| (!readiness.reporting.is_empty()).then(|| readiness.shards(state).count());
         Ok(Report {
             healthy: problems.is_empty(),
             problems,
@@ -235,6 +247,8 @@ impl Health<'_> {
             stalled: counts.stalled,
             under_replicated: counts.under_replicated,
             crowded,
+            failing: count(ShardState::Failing),
+            starting: count(ShardState::Starting),
             nodes_not_serving: outages.not_serving,
             nodes_stopped: outages.stopped,
             nodes_frozen: outages.frozen,

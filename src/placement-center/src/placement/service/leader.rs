@@ -8,6 +8,7 @@ use crate::raft::peers::BROKERS;
 use crate::raft::reply::{FromReply, replies, typed};
 use crate::raft::{Deadline, Raft, not_applied};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use scheduler::controller::readiness::Readiness;
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, ShardId};
 use scheduler::{DownNodes, LogReport, Rejection, State};
 use state::placement::{decode_peer_message, encode_peer_message};
@@ -22,6 +23,9 @@ replies! { BrokerResponse:
     () { BrokerResponse::Reported => () }
     Vec<Option<HeartbeatAck>> { BrokerResponse::Heartbeats(acks) => acks }
     Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
+    Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
+    Readiness { BrokerResponse::Readiness(readiness) => readiness }
+    bool { BrokerResponse::ShardsReported(is_recorded) => is_recorded? }
     Vec<LogReport> { BrokerResponse::LogEnds(logs) => logs }
 }
 
@@ -81,16 +85,13 @@ impl Leader<'_> {
 
     pub(super) async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
         let request = BrokerRequest::ExpiredLeases(cluster);
-        let query = async || match self.ask_once(&request).await {
-            Ok(Some(BrokerResponse::ExpiredLeases(expired))) => {
-                Some(ExpiredLeases::new(cluster, expired))
-            }
-            _ => None,
-        };
-        if let Some(expired) = query().await {
-            return Ok(expired);
+        if let Some(expired) = self
+            .ask_if_supported::<Vec<ExpiredLease>>(cluster, request)
+            .await?
+        {
+            return Ok(ExpiredLeases::new(cluster, expired));
         }
-        // This waits for a leader. If the retry below still fails, the leader runs version 0.1.0: estimate instead.
+        // The leader runs version 0.1.0: estimate instead.
         let contacts = self.contacts(cluster).await?.0.into_values();
         let overdue =
             contacts.filter(|contact| contact.silent_ms >= self.lease_times().lease.into());
@@ -98,8 +99,31 @@ impl Leader<'_> {
             session: contact.heartbeat.session,
             frozen: false,
         });
-        let estimate = ExpiredLeases::new(cluster, overdue);
-        Ok(query().await.unwrap_or(estimate))
+        Ok(ExpiredLeases::new(cluster, overdue))
+    }
+
+    /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
+    /// `complete`.
+    pub(super) async fn readiness(self, cluster: ClusterId, complete: bool) -> Result<Readiness> {
+        let request = BrokerRequest::Readiness { cluster, complete };
+        Ok(self
+            .ask_if_supported(cluster, request)
+            .await?
+            .unwrap_or_default())
+    }
+
+    /// Like [`Leader::ask`]; `None` if the leader is of a version that does not know the request.
+    pub(super) async fn ask_if_supported<T: FromReply<BrokerResponse>>(
+        self,
+        cluster: ClusterId,
+        request: BrokerRequest,
+    ) -> Result<Option<T>> {
+        if let Some(response) = self.ask_once(&request).await? {
+            return typed(response).map(Some);
+        }
+        // Every version knows this request, so it waits for a leader.
+        self.contacts(cluster).await?;
+        self.ask_once(&request).await?.map(typed).transpose()
     }
 
     /// The log ends reported for a leaderless shard.
@@ -132,7 +156,16 @@ impl Leader<'_> {
             }
             let response =
                 (self.raft.peers).request(leader, BROKERS, &encode_peer_message(request));
-            decode_peer_message(&response.await.ok()?.ok()?)
+            // A leader that hangs never responds, and a heartbeat has to reach its successor at once.
+            let replaced = async {
+                while self.raft.handle.status().leader == Some(leader) {
+                    let _ = timeout(RETRY_PAUSE, self.raft.handle.leader_changed()).await;
+                }
+            };
+            tokio::select! {
+                response = response => decode_peer_message(&response.ok()?.ok()?),
+                () = replaced => None,
+            }
         };
         let response = self.deadline.within(&self.raft.abort, asking).await;
         response.map_err(not_applied)

@@ -14,6 +14,7 @@ pub(crate) mod moves;
 pub(crate) mod names;
 pub(crate) mod planning;
 pub(crate) mod plans;
+pub(crate) mod readiness;
 pub(crate) mod recovery;
 pub(crate) mod registration;
 pub(crate) mod shard_problems;
@@ -79,6 +80,7 @@ services! {
     registration: registration::Registration { store, leader, clusters }
     groups: groups::Groups { store, leader, load }
     shards: shards::Shards { store, leader, load }
+    readiness: readiness::ShardReports { store, leader }
     lookup: lookup::Lookup { store }
     recovery: recovery::Recovery { store, leader }
     moves: moves::Moves { store, load }

@@ -1,5 +1,6 @@
 //! Problems that a single shard can have.
 
+use scheduler::controller::readiness::{Readiness, ShardState};
 use scheduler::entity::{GroupId, Shard, ShardId};
 use scheduler::{Availability, DownNodes, Spread};
 
@@ -16,6 +17,8 @@ pub(crate) enum ShardProblem {
     UnderMinIsr,
     /// See [`Availability::Stalled`].
     Stalled,
+    /// A broker reports this state, and none a worse one.
+    Reported(ShardState),
     /// It differs from its policy in the replicated state, which knows nothing of leases.
     Unhealthy,
 }
@@ -24,14 +27,20 @@ pub(crate) enum ShardProblem {
 pub(super) struct ProblemChecker<'a> {
     state: &'a scheduler::State,
     down: &'a DownNodes,
+    readiness: &'a Readiness,
     group: Option<(GroupId, Spread<'a>)>,
 }
 
 impl<'a> ProblemChecker<'a> {
-    pub(super) fn new(state: &'a scheduler::State, down: &'a DownNodes) -> ProblemChecker<'a> {
+    pub(super) fn new(
+        state: &'a scheduler::State,
+        down: &'a DownNodes,
+        readiness: &'a Readiness,
+    ) -> ProblemChecker<'a> {
         ProblemChecker {
             state,
             down,
+            readiness,
             group: None,
         }
     }
@@ -40,9 +49,12 @@ impl<'a> ProblemChecker<'a> {
         let Some(group) = self.state.group(id.group) else {
             return false;
         };
-        let is = |wanted| self.down.availability(shard, &group.policy) == wanted;
+        let is = |wanted| self.down.availability(id, shard, &group.policy) == wanted;
         match problem {
             ShardProblem::Unhealthy => self.state.is_unhealthy(id),
+            ShardProblem::Reported(state) => {
+                self.readiness.worst(id).is_some_and(|it| it.state == state)
+            }
             ShardProblem::Unavailable => is(Availability::Unavailable),
             ShardProblem::UnderMinIsr => is(Availability::UnderMinIsr),
             ShardProblem::Stalled => is(Availability::Stalled),

@@ -7,6 +7,7 @@ use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::audit_change;
+use scheduler::controller::readiness::Readiness;
 use scheduler::entity::{ClusterId, GroupId, NodeId, Shard, ShardId};
 use scheduler::load::LoadExplanation;
 use scheduler::{Command, Explanation, LogReport, Missing, Rejection, Session, State};
@@ -91,14 +92,23 @@ impl Shards<'_> {
     ) -> Result<Versioned<Page<T>>> {
         let range = |state: &State, cluster| Ok((cluster, selection.range(state, cluster)?));
         let ((cluster, (group, after)), revision) = self.store.read_cluster(cluster, range).await?;
-        let expired = match selection.problem {
-            None | Some(ShardProblem::Unhealthy) => ExpiredLeases::new(cluster, []),
-            Some(_) => self.leader.expired_leases(cluster).await?,
+        let (expired, readiness) = match selection.problem {
+            None | Some(ShardProblem::Unhealthy) => {
+                (ExpiredLeases::new(cluster, []), Readiness::default())
+            }
+            Some(_) => (
+                self.leader.expired_leases(cluster).await?,
+                self.leader.readiness(cluster, true).await?,
+            ),
         };
-        let down = self.store.local().read(|state| expired.down(state));
+        let down = self
+            .store
+            .local()
+            .read(|state| expired.down(state))
+            .with(&readiness);
         let (mut scan, mut shards) = (Scan::new(cluster, group, after), Vec::new());
         let mut step = |state: &State| {
-            let mut checker = ProblemChecker::new(state, &down);
+            let mut checker = ProblemChecker::new(state, &down, &readiness);
             let has_more = scan.step(state, limit + 1 - shards.len(), |id, shard| {
                 let is_wanted = (selection.broker)
                     .is_none_or(|broker| shard.slot(broker).is_some())

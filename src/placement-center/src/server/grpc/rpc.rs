@@ -130,6 +130,9 @@ rpcs! {
         SetLoadSettings: Root, Unary;
         SimulateLoad: Root, Query;
     }
+    "placement.v1.ShardService" {
+        ReportShards: Broker, Unary;
+    }
     "placement.v1.CoordinationService" {
         Acquire: User, Waiting;
         Release: User, Unary;

@@ -58,6 +58,14 @@ impl Handovers {
 }
 
 impl Sessions {
+    /// A deposed leader has seen the changes up to `revision`, and is busy stopping. It keeps its lease meanwhile.
+    pub fn extend_handover(&mut self, Session { node, epoch }: Session, revision: u64, now: u64) {
+        let pending = self.handovers.0.get_mut(&(node, epoch));
+        if let Some(pending) = pending.filter(|it| it.revision <= revision) {
+            pending.since = now;
+        }
+    }
+
     /// Whether this heartbeat completes a pending handover.
     pub fn completes_handover(&self, heartbeat: &Heartbeat) -> bool {
         let pending = self.handovers.pending(heartbeat.session);

@@ -2,6 +2,7 @@
 //! in three racks, and three replicas.
 
 mod by_load;
+mod failing;
 mod status;
 mod stuck;
 mod unknown;

@@ -27,6 +27,29 @@ pub fn run(operations: &[Operation]) -> u64 {
     world.applied
 }
 
+/// Like [`run`], with brokers that keep their roles and are often cut off from the center. Returns how many records
+/// they have acknowledged meanwhile.
+pub fn run_keeping_roles(operations: &[Operation]) -> usize {
+    let mut world = World {
+        keeps_roles: true,
+        ..World::new()
+    };
+    for operation @ (_, a, b) in operations {
+        if b % 8 == 0 {
+            world.reach(NodeId(u32::from(*a) % NODES + 1), b % 3 != 0);
+        }
+        for id in world.shard_ids().into_iter().filter(|_| b % 4 == 1) {
+            for node in (1..=NODES).map(NodeId) {
+                world.produce(id, node);
+                world.fetch(id, node, usize::MAX);
+            }
+        }
+        world.perform(*operation);
+    }
+    world.settle();
+    world.acknowledged_without_lease
+}
+
 impl World {
     pub fn perform(&mut self, (kind, a, b): Operation) {
         let node = NodeId(u32::from(a) % NODES + 1);
@@ -276,7 +299,7 @@ impl World {
         let Some(view) = broker
             .views
             .get(&id)
-            .filter(|_| broker.up && broker.reachable)
+            .filter(|_| broker.up && (broker.reachable || self.keeps_roles))
         else {
             return;
         };
@@ -287,7 +310,7 @@ impl World {
         let Some(broker) = self
             .brokers
             .get_mut(&leader.node)
-            .filter(|broker| broker.up && broker.reachable)
+            .filter(|broker| broker.up && (broker.reachable || self.keeps_roles))
         else {
             return;
         };
@@ -300,7 +323,11 @@ impl World {
             view.shard.leader_epoch == leader_epoch && view.shard.leader == Some(own)
         });
         if let Some((view, data)) = view.zip(self.data.get_mut(&id)) {
+            let before = data.acknowledged.len();
             data.fetch(leader.node, view, (follower, epoch), most);
+            if !broker.reachable {
+                self.acknowledged_without_lease += data.acknowledged.len() - before;
+            }
         }
     }
 

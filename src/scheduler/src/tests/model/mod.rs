@@ -7,6 +7,6 @@ mod history;
 mod scheduling;
 mod world;
 
-pub use history::{operations, run};
+pub use history::{operations, run, run_keeping_roles};
 pub use scheduling::run_with_scheduling;
 pub use world::World;

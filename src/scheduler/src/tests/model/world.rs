@@ -45,6 +45,10 @@ pub struct World {
     /// Commands on their way to the center.
     pub wire: Vec<Command>,
     pub applied: u64,
+    /// Brokers that cannot reach the center still reach each other, and keep their roles without a lease.
+    pub keeps_roles: bool,
+    /// Records that a follower's fetch has let a leader without a lease acknowledge.
+    pub acknowledged_without_lease: usize,
 }
 
 pub fn policy(replicas: u8, min_isr: u8) -> Policy {

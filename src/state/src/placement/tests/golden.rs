@@ -85,6 +85,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::StartLoadBalancing(cluster), "012e01"),
         (Command::SetWatermark(node, Watermark::High), "012f010102"),
         (Command::StoreLoadPlan(Box::new(LoadPlan { plan: NewPlan { cluster, base: 6, moves: Vec::new(), lower_bound: 0 }, effect: effect(), is_automatic: true })), "01300106000009080706010101101112132021222330313233010203404142435051525301020301"),
+        (Command::FinishHandoversOf { from: Session { node, epoch: 2 }, revision: 3, shards: vec![ShardId { group: GroupId(4), number: 5 }] }, "013101010203010405"),
     ]
 }
 
@@ -154,6 +155,7 @@ fn variant_index(command: &Command) -> usize {
         Command::StartLoadBalancing(_) => 46,
         Command::SetWatermark(..) => 47,
         Command::StoreLoadPlan(_) => 48,
+        Command::FinishHandoversOf { .. } => 49,
     }
 }
 
@@ -173,7 +175,7 @@ fn command_encoding_is_stable() {
         assert_eq!(decode_command(&bytes).as_ref(), Ok(&command));
         count = at + 1;
     }
-    assert_eq!(count, 49);
+    assert_eq!(count, 50);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

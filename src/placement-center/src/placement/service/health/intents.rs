@@ -1,9 +1,11 @@
 //! The status of long-running work: the scheduler's intents and the registry's rolling restart.
 
+use super::problems::describe;
 use crate::placement::service::Result;
 use crate::placement::service::leader::ExpiredLeases;
 use crate::placement::service::load::Load;
 use registry::entity::{Entry, Key, Restart, RestartState};
+use scheduler::controller::readiness::{Readiness, ShardState, Unready};
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey};
 use scheduler::load::Figures;
 use scheduler::{Intent, IntentKind, IntentState};
@@ -29,7 +31,7 @@ pub(super) async fn of(
                 _ => None,
             })
     });
-    Ok(store.local().read(|state| {
+    let mut intents = store.local().read(|state| {
         let by_counts = || state.intents(cluster, &expired.down(state), &Figures::Unmeasured, now);
         let mut intents = with_load.unwrap_or_else(by_counts);
         let restart = newest.map(|(id, restart)| {
@@ -38,7 +40,61 @@ pub(super) async fn of(
         });
         intents.extend(restart);
         intents
-    }))
+    });
+    if intents
+        .iter()
+        .all(|it| it.state != IntentState::Progressing && it.node.is_none())
+    {
+        return Ok(intents);
+    }
+    // Read last, so that it covers every handover that the intents count as finished.
+    let readiness = load.leader.readiness(cluster, true).await?;
+    store.local().read(|state| {
+        intents
+            .iter_mut()
+            .for_each(|it| add_readiness(state, it, &readiness))
+    });
+    Ok(intents)
+}
+
+/// A broker is relieved only when its shards work elsewhere, and work that waits for a failing shard is blocked.
+fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Readiness) {
+    let (kind, id) = (intent.kind, intent.id);
+    let relieved = intent
+        .node
+        .filter(|_| matches!(kind, IntentKind::Drain | IntentKind::Maintenance));
+    let handed_over = readiness
+        .unready
+        .iter()
+        .filter(|it| relieved.is_some_and(|node| it.taken_from.contains(&node)));
+    let mut awaited: Vec<&Unready> = handed_over
+        .filter_map(|it| readiness.worst(it.shard))
+        .collect();
+    if intent.state == IntentState::Done && !awaited.is_empty() {
+        (intent.state, intent.remaining) = (IntentState::Progressing, awaited.len() as u64);
+    }
+    let moves = state.running().filter(|it| match kind {
+        IntentKind::Drain | IntentKind::Repair | IntentKind::Disk => it.from == intent.node,
+        IntentKind::ReplicaCount | IntentKind::Rules => u64::from(it.shard.group.0) == id,
+        IntentKind::Rebalance => it.plan.is_some_and(|plan| plan.0 == id),
+        IntentKind::Move => it.id.0 == id,
+        IntentKind::Maintenance | IntentKind::RollingRestart => false,
+    });
+    awaited.extend(moves.filter_map(|it| {
+        readiness
+            .worst(it.shard)
+            .filter(|worst| worst.leads || Some(worst.node) == it.to)
+    }));
+    let failing = awaited
+        .into_iter()
+        .find(|it| it.state == ShardState::Failing);
+    let blocker = failing.map(|it| {
+        (
+            describe(state, it),
+            format!("see the log of broker {}", it.node),
+        )
+    });
+    *intent = intent.clone().blocked_by(blocker);
 }
 
 fn rolling_restart(id: u64, restart: Restart) -> Intent {

@@ -2,6 +2,7 @@
 
 use super::Outages;
 use crate::placement::service::names::shard_name;
+use scheduler::controller::readiness::{Readiness, ShardState, Unready};
 use scheduler::entity::{ClusterId, NodeId, NodeKey};
 use scheduler::load::{Freshness, Summary};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
@@ -17,9 +18,10 @@ const FINDINGS_MAX: usize = 3;
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = ClusterProblem)]
 pub(super) struct Problem {
-    severity: Severity,
+    pub(super) severity: Severity,
     /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`,
-    /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot` or `load_unknown`.
+    /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing` or
+    /// `starting`.
     code: &'static str,
     message: String,
     remedy: String,
@@ -27,23 +29,32 @@ pub(super) struct Problem {
 
 /// `critical`: writes fail or failover has stopped. `warning`: redundancy is reduced, work is blocked, or load is too
 /// high or unknown.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[schema(as = ProblemSeverity)]
 #[serde(rename_all = "snake_case")]
-enum Severity {
+pub(super) enum Severity {
     Critical,
     Warning,
 }
 
-pub(super) fn find(counts: &ShardCounts, outages: &Outages, intents: &[Intent]) -> Vec<Problem> {
+pub(super) fn find(
+    counts: &ShardCounts,
+    readiness: &Readiness,
+    outages: &Outages,
+    intents: &[Intent],
+) -> Vec<Problem> {
     use Severity::{Critical, Warning};
     let shards = |count: u64, what: &str| {
         (count > 0).then(|| format!("{count} of {} shards {what}", counts.total()))
     };
+    let unready = readiness.unready.iter().filter(|it| it.leads).count() as u64;
     let found = [
         (
             (Critical, "unavailable"),
-            shards(counts.unavailable, "have no live leader"),
+            shards(
+                counts.unavailable.saturating_sub(unready),
+                "have no live leader",
+            ),
             "start the brokers that are down; if all run, see `placement-ctl shard recover --all --dry-run`",
         ),
         (
@@ -95,6 +106,58 @@ pub(super) fn find(counts: &ShardCounts, outages: &Outages, intents: &[Intent]) 
             })
         });
     found.chain(intents.iter().filter_map(blocked)).collect()
+}
+
+pub(super) fn of_readiness(placement: &State, readiness: &Readiness) -> Vec<Problem> {
+    let states = [
+        (ShardState::Failing, "failing"),
+        (ShardState::Starting, "starting"),
+    ];
+    let problems = states.into_iter().filter_map(|(state, code)| {
+        let message = listed(
+            readiness
+                .shards(state)
+                .map(|it| describe(placement, it))
+                .collect(),
+        )?;
+        let remedy = format!(
+            "`placement-ctl shard list --only {code}` lists them, and the broker's log has more"
+        );
+        let mut problem = warning(code, message, &remedy);
+        let is_down = |it: &Unready| {
+            it.leads
+                && readiness
+                    .worst(it.shard)
+                    .is_some_and(|it| it.state == state)
+        };
+        if state == ShardState::Failing && readiness.unready.iter().any(is_down) {
+            problem.severity = Severity::Critical;
+        }
+        Some(problem)
+    });
+    problems.collect()
+}
+
+pub(super) fn describe(
+    placement: &State,
+    Unready {
+        shard,
+        node,
+        state,
+        detail,
+        ..
+    }: &Unready,
+) -> String {
+    let state = if *state == ShardState::Failing {
+        "failing"
+    } else {
+        "starting"
+    };
+    let separator = if detail.is_empty() { "" } else { ": " };
+    format!(
+        "{} is {state} on broker {node}{separator}{detail}",
+        shard_name(placement, *shard)
+    )
 }
 
 fn blocked(intent: &Intent) -> Option<Problem> {

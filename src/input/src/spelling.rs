@@ -53,8 +53,17 @@ pub fn switch(text: &str) -> Option<bool> {
 /// # Errors
 /// The path begins with `~user` or another variable, or there is no home directory.
 pub fn path(text: &str) -> Result<PathBuf, String> {
-    if !is_unexpanded(Path::new(text)) || Path::new(text).exists() {
-        return Ok(PathBuf::from(text));
+    path_from(Path::new(""), text)
+}
+
+/// Like [`path`], for a path that is relative to `directory`.
+///
+/// # Errors
+/// As [`path`].
+pub fn path_from(directory: &Path, text: &str) -> Result<PathBuf, String> {
+    let literal = directory.join(text);
+    if !is_unexpanded(Path::new(text)) || literal.exists() {
+        return Ok(literal);
     }
     let (first, rest) = text.split_once('/').unwrap_or((text, ""));
     if !HOME.contains(&first) {

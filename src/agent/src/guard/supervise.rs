@@ -1,0 +1,182 @@
+//! The guard's own process. It logs nothing, because a write to standard error can block.
+
+use super::{ALL_GONE, Ending, TERMINATE, monotonic_ns};
+use crate::process::{self, KILL_INTERVAL};
+use rustix::io::Errno;
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
+};
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream as BlockingStream;
+use std::os::unix::process::CommandExt;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
+use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::time::{sleep, timeout};
+
+/// These get no SIGTERM, and exit with their child. `su` and `runuser` would kill it after two seconds, and `timeout`
+/// would send it a second SIGTERM, which many programs take as the order to skip their cleanup.
+const WRAPPERS: [&str; 3] = ["su", "runuser", "timeout"];
+
+/// The guard's arguments.
+#[derive(clap::Args)]
+pub struct Options {
+    #[arg(long)]
+    user: Option<String>,
+    /// Sent to the first process alone, in place of SIGTERM to all.
+    #[arg(long)]
+    stop_signal: Option<i32>,
+    /// If the command succeeds, the processes that have left its process group stay, under this guard.
+    #[arg(long)]
+    pub keep_daemons: bool,
+    #[arg(last = true, required = true)]
+    command: Vec<String>,
+}
+
+struct Guard {
+    agent: UnixStream,
+    deadline: u64,
+    exits: unix::Signal,
+    /// The command's first process, and its wait status once it has exited.
+    first: Pid,
+    status: Option<i32>,
+    /// Whether the other processes may outlive the first.
+    waits_for_all: bool,
+    stop_signal: Option<Signal>,
+}
+
+/// Runs the command, and returns when all of its processes are gone.
+pub fn run(options: &Options) -> io::Result<()> {
+    // Another name than the agent's, so that a signal sent to the agent by name misses the guard.
+    let _ = rustix::thread::set_name(c"placement-guard");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(guard(options))
+}
+
+async fn guard(options: &Options) -> io::Result<()> {
+    // A service manager or a terminal sends these to every process. The handlers stay installed.
+    for ignored in [
+        SignalKind::terminate(),
+        SignalKind::interrupt(),
+        SignalKind::hangup(),
+    ] {
+        drop(signal(ignored)?);
+    }
+    let socket = BlockingStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket
+        .peer_addr()
+        .map_err(|_| io::Error::other("only the agent starts a guard"))?;
+    // A failed write means that the agent no longer waits.
+    let report = |ending: &Ending| {
+        drop((&socket).write_all(format!("{}\n", serde_json::json!(ending)).as_bytes()))
+    };
+    match Guard::start(options, &socket).await {
+        Err(error) => report(&Ending::NotStarted(error.to_string())),
+        Ok(mut guard) => {
+            let ending = guard.supervise().await;
+            if options.keep_daemons && matches!(ending, Ending::Detached) {
+                let _ = kill_process_group(guard.first, Signal::KILL);
+                report(&ending);
+                guard.waits_for_all = true;
+                guard.supervise().await;
+                guard.kill_all().await;
+            } else {
+                guard.kill_all().await;
+                report(&ending);
+            }
+        }
+    }
+    let _ = (&socket).write_all(ALL_GONE);
+    Ok(())
+}
+
+impl Guard {
+    async fn start(options: &Options, socket: &BlockingStream) -> io::Result<Guard> {
+        set_child_subreaper(Some(getpid()))?;
+        socket.set_nonblocking(true)?;
+        let mut agent = UnixStream::from_std(socket.try_clone()?)?;
+        let exits = signal(SignalKind::child())?;
+        let mut deadline = agent.read_u64().await?;
+        // A guard that has taken long to start finds the renewals behind the first deadline.
+        while deadline <= monotonic_ns() {
+            let next = timeout(KILL_INTERVAL, agent.read_u64()).await;
+            deadline = next.map_err(|_| io::Error::other("the lease had ended"))??;
+        }
+        let mut command = process::tied_to_parent(options.user.as_deref(), &options.command);
+        let first = Pid::from_child(&command.stdin(Stdio::null()).process_group(0).spawn()?);
+        Ok(Guard {
+            agent,
+            deadline,
+            exits,
+            first,
+            status: None,
+            waits_for_all: false,
+            stop_signal: options.stop_signal.and_then(Signal::from_named_raw),
+        })
+    }
+
+    /// Returns when the command has ended or has to be killed.
+    async fn supervise(&mut self) -> Ending {
+        loop {
+            match (self.reap(), self.status) {
+                (true, _) if self.waits_for_all => {}
+                (true, Some(0)) => return Ending::Detached,
+                (_, Some(status)) => return Ending::Exited(status),
+                (_, None) => {}
+            }
+            let left = Duration::from_nanos(self.deadline.saturating_sub(monotonic_ns()));
+            tokio::select! {
+                biased;
+                order = self.agent.read_u64() => match order {
+                    Ok(TERMINATE) => self.terminate(),
+                    Ok(deadline) => self.deadline = deadline,
+                    Err(_) if self.deadline <= monotonic_ns() => return Ending::LeaseEnded,
+                    Err(_) => return Ending::Killed,
+                },
+                () = sleep(left) => return Ending::LeaseEnded,
+                _ = self.exits.recv(), if !left.is_zero() => {}
+            }
+        }
+    }
+
+    /// Returns whether any process is left.
+    fn reap(&mut self) -> bool {
+        loop {
+            match wait(WaitOptions::NOHANG) {
+                Ok(Some((pid, status))) if pid == self.first => {
+                    self.status = self.status.or(Some(status.as_raw()))
+                }
+                Ok(Some(_)) => {}
+                Err(Errno::CHILD) => return false,
+                Ok(None) | Err(_) => return true,
+            }
+        }
+    }
+
+    fn terminate(&mut self) {
+        self.waits_for_all = true;
+        for pid in process::descendants() {
+            let name = std::fs::read_to_string(format!("/proc/{}/comm", pid.as_raw_nonzero()));
+            if !name.is_ok_and(|it| WRAPPERS.contains(&it.trim_end())) {
+                let _ = kill_process(pid, self.stop_signal.unwrap_or(Signal::TERM));
+                if self.stop_signal.is_some() {
+                    break;
+                }
+            }
+        }
+    }
+
+    async fn kill_all(&mut self) {
+        while self.reap() {
+            for pid in process::descendants() {
+                let _ = kill_process(pid, Signal::KILL);
+            }
+            let _ = timeout(KILL_INTERVAL, self.exits.recv()).await;
+        }
+    }
+}

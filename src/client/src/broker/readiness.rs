@@ -1,0 +1,94 @@
+//! Reports whether a broker's shards work.
+
+use super::Broker;
+use crate::Error;
+use crate::client::{CallOptions, Client};
+use crate::cluster::ShardStatus;
+use protocol::placement::v1::shard_service_client::ShardServiceClient;
+use protocol::placement::v1::{ReportShardsRequest, Session};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// An unchanged report is repeated after this time, for a new leader of the center.
+const REPEAT_AFTER: Duration = Duration::from_millis(800);
+/// The center's limit for one detail, and the share of a request that all of them may take.
+const DETAIL_BYTES_MAX: usize = 1_024;
+const DETAILS_BYTES_MAX: usize = 256 << 10;
+
+/// Tells the center which shards are starting, ready or failing. Use one per [`Broker`].
+#[derive(Debug)]
+pub struct ShardReporter {
+    client: Client,
+    session: Session,
+    sequence: u64,
+    shards: Vec<ShardStatus>,
+    /// When the center last confirmed that it has `shards`.
+    confirmed: Option<Instant>,
+}
+
+impl Broker {
+    /// A reporter for this broker's shards.
+    pub fn shard_reporter(&self) -> ShardReporter {
+        ShardReporter {
+            client: self.client.clone(),
+            session: self.session.clone(),
+            sequence: 0,
+            shards: Vec::new(),
+            confirmed: None,
+        }
+    }
+}
+
+impl ShardReporter {
+    /// Reports all shards, as of the layout's `revision`. Call it about ten times a second: it sends only what is due.
+    /// Long details are cut. Cancel-safe.
+    ///
+    /// Every leadership that was lost up to `revision` must have stopped, or be listed with `stopping_ms`.
+    ///
+    /// # Errors
+    /// As for any request; a center of version 0.2.0 refuses it. Idempotent.
+    pub async fn send(&mut self, revision: u64, mut shards: Vec<ShardStatus>) -> Result<(), Error> {
+        let mut left = DETAILS_BYTES_MAX;
+        for ShardStatus { detail, .. } in &mut shards {
+            detail.truncate(detail.floor_char_boundary(left.min(DETAIL_BYTES_MAX)));
+            left -= detail.len();
+        }
+        if shards != self.shards {
+            (self.shards, self.confirmed) = (shards, None);
+            self.sequence += 1;
+        }
+        if self.confirmed.is_some_and(|it| it.elapsed() < REPEAT_AFTER) {
+            return Ok(());
+        }
+        if self.confirmed.is_none() || self.call(revision, true).await? {
+            self.call(revision, false).await?;
+        }
+        self.confirmed = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Returns whether the center needs a full report.
+    async fn call(&self, revision: u64, unchanged: bool) -> Result<bool, Error> {
+        let request = ReportShardsRequest {
+            session: Some(self.session.clone()),
+            sequence: self.sequence,
+            revision,
+            shards: if unchanged {
+                Vec::new()
+            } else {
+                self.shards.clone()
+            },
+            unchanged,
+        };
+        let pending = self.client.call(
+            CallOptions::IDEMPOTENT,
+            request,
+            |channel, request| async move {
+                ShardServiceClient::new(channel)
+                    .report_shards(request)
+                    .await
+            },
+        );
+        Ok(pending.await?.needs_full)
+    }
+}

@@ -1,0 +1,51 @@
+//! The `ReportShards` RPC.
+
+use super::translate;
+use crate::error::ServiceError;
+use crate::placement::service::{Result, Services};
+use protocol::placement::v1 as wire;
+use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
+use scheduler::entity::ShardId;
+
+const DETAIL_BYTES_MAX: usize = 1_024;
+
+pub(super) async fn report_shards(
+    services: Services<'_>,
+    request: wire::ReportShardsRequest,
+) -> Result<wire::ReportShardsResponse> {
+    let shards = request.shards.into_iter().map(status_from);
+    let report = ShardReport {
+        sequence: request.sequence,
+        revision: request.revision,
+        shards: (!request.unchanged).then(|| shards.collect()).transpose()?,
+    };
+    let session = translate::session_from(request.session)?;
+    let needs_full = services.readiness().report(&session, report).await?;
+    Ok(wire::ReportShardsResponse { needs_full })
+}
+
+fn status_from(status: wire::ShardStatus) -> Result<(ShardId, ShardStatus)> {
+    let state = match status.state() {
+        wire::ShardState::Unspecified => {
+            return Err(ServiceError::Invalid(
+                "a shard's state must be starting, ready or failing",
+            ));
+        }
+        wire::ShardState::Starting => ShardState::Starting,
+        wire::ShardState::Ready => ShardState::Ready,
+        wire::ShardState::Failing => ShardState::Failing,
+    };
+    if status.detail.len() > DETAIL_BYTES_MAX {
+        return Err(ServiceError::Invalid(
+            "a shard's detail has at most 1024 bytes",
+        ));
+    }
+    let converted = ShardStatus {
+        leader_epoch: status.leader_epoch,
+        state,
+        detail: status.detail,
+        needs_administrator: status.needs_administrator,
+        stopping_ms: status.stopping_ms,
+    };
+    Ok((translate::shard_id_from(status.shard)?, converted))
+}

@@ -1,0 +1,91 @@
+//! The brokers' reports on whether their shards work.
+
+use super::Result;
+use super::leader::Leader;
+use super::names::{ClusterName, SessionName};
+use super::store::Store;
+use crate::error::ServiceError;
+use crate::placement::controller::BrokerRequest;
+use scheduler::controller::readiness::{Readiness, ShardReport};
+use scheduler::entity::ShardId;
+use scheduler::{BATCH_MAX, Command, Rejection, Session};
+
+/// The data format of [`Command::FinishHandoversOf`].
+const FORMAT: u8 = 2;
+
+#[derive(Clone, Copy)]
+pub(crate) struct ShardReports<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+impl ShardReports<'_> {
+    /// Records a broker's report. Returns whether a full one is needed first.
+    pub(crate) async fn report(self, session: &SessionName, report: ShardReport) -> Result<bool> {
+        let session = self.store.session(session).await?;
+        let request = BrokerRequest::ReportShards(session, report.clone());
+        let recorded: Option<bool> = self
+            .leader
+            .ask_if_supported(session.node.cluster, request)
+            .await?;
+        let too_old = || {
+            Rejection::Waiting(
+                "the center's leader is of a version without shard reports".to_owned(),
+            )
+        };
+        let is_recorded = recorded.ok_or_else(too_old)?;
+        // The shards then wait for the slow one, or for the next report.
+        if let Err(error) = self.finish_handovers(session, &report).await {
+            log::debug!("cannot finish single handovers: {error}");
+        }
+        Ok(!is_recorded)
+    }
+
+    /// Starts the next leaders of the shards that a broker has stopped, while it is still stopping others.
+    async fn finish_handovers(self, from: Session, report: &ShardReport) -> Result<()> {
+        let (Some(statuses), revision) = (&report.shards, report.revision) else {
+            return Ok(());
+        };
+        let slowest = statuses
+            .values()
+            .map(|it| it.stopping_ms)
+            .max()
+            .unwrap_or(0);
+        // Version 0.2.0 supports stops of up to a lease, so these must not end the way back to it.
+        let format = self
+            .store
+            .raft
+            .state
+            .format()
+            .map_err(ServiceError::internal)?;
+        if slowest == 0 || format < FORMAT && slowest <= self.leader.lease_times().lease.into() {
+            return Ok(());
+        }
+        let stopped: Vec<ShardId> = self.store.local().read(|state| {
+            let pending = state.handovers_from(from, revision);
+            pending
+                .filter(|id| statuses.get(id).is_none_or(|it| it.stopping_ms == 0))
+                .collect()
+        });
+        for shards in stopped.chunks(BATCH_MAX).map(<[_]>::to_vec) {
+            self.store
+                .members
+                .require_format(FORMAT, self.store.deadline)
+                .await?;
+            self.store
+                .change(Command::FinishHandoversOf {
+                    from,
+                    revision,
+                    shards,
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// What has been reported so far.
+    pub(crate) async fn get(self, cluster: &ClusterName) -> Result<Readiness> {
+        let cluster = self.store.known_cluster(cluster).await?;
+        self.leader.readiness(cluster, false).await
+    }
+}

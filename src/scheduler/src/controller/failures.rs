@@ -1,0 +1,153 @@
+//! Gives a shard that fails on its leader to another broker, and keeps rebalancing from undoing that.
+
+use super::readiness::{Readiness, Reports, ShardState};
+use crate::entity::*;
+use crate::{Command, NewPlan, Observations, Session, State};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A shard tries this many brokers without a pause. After that it is probably the shard's fault.
+const PROMPT_MOVES: usize = 3;
+/// The first and the longest pause between further moves.
+const BACKOFF_MS: (Millis, Millis) = (10_000, 300_000);
+/// A shard's failures are forgotten this long after the last one.
+const MEMORY_MS: Millis = 3_600_000;
+
+/// The shards that have failed in this term.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    shards: BTreeMap<ShardId, History>,
+    /// Brokers on which a shard has failed that works elsewhere.
+    suspects: BTreeSet<NodeKey>,
+}
+
+#[derive(Debug, Default)]
+struct History {
+    /// When it last failed on each broker, and in which of its registrations.
+    brokers: BTreeMap<NodeKey, (Millis, NodeEpoch)>,
+    /// The leader epoch of the last failure, and when that began.
+    last: (u64, Millis),
+    /// The pause before it returns to a broker on which it has failed.
+    backoff: Millis,
+    /// Whether it has been ready since the last failure.
+    has_recovered: bool,
+}
+
+impl Failures {
+    /// The transfers that are due.
+    pub(super) fn decide(
+        &mut self,
+        state: &State,
+        reports: &Reports,
+        observed: &Observations,
+        now: Millis,
+    ) -> Vec<Command> {
+        self.update(state, reports, now);
+        let mut targets = BTreeMap::new();
+        let transfers = reports.failing_leaders(state).filter_map(|(id, leader)| {
+            let (shard, cluster) = (state.shard(id)?, leader.node.cluster);
+            let history = self.shards.entry(id).or_default();
+            history.record(leader, shard.leader_epoch, now);
+            let has_waited = now >= history.last.1 + history.backoff;
+            let penalty = |node| {
+                let key = NodeKey { cluster, node };
+                let failed_at = history.brokers.get(&key).map(|(time, _)| *time);
+                let is_prompt = failed_at.is_none() && history.brokers.len() <= PROMPT_MOVES;
+                let works = reports.state(state, id, node) != Some(ShardState::Failing);
+                (works && (is_prompt || has_waited))
+                    .then(|| (failed_at, self.suspects.contains(&key)))
+            };
+            let targets = targets
+                .entry(cluster)
+                .or_insert_with(|| observed.targets(state, cluster));
+            Some(Command::TransferLeader {
+                shard: id,
+                to: Some(targets.leader_by(id, penalty)?),
+                expected: Some(shard.shard_epoch),
+            })
+        });
+        transfers.collect()
+    }
+
+    /// Notes recoveries, and forgets old failures and those of brokers that have restarted.
+    fn update(&mut self, state: &State, reports: &Reports, now: Millis) {
+        self.suspects.clear();
+        self.shards.retain(|id, history| {
+            history.brokers.retain(|key, (time, epoch)| {
+                now < *time + MEMORY_MS && state.node(*key).is_some_and(|it| it.epoch == *epoch)
+            });
+            let leader = state.shard(*id).and_then(|it| it.leader).map(|it| it.node);
+            if leader.and_then(|it| reports.state(state, *id, it)) == Some(ShardState::Ready) {
+                history.has_recovered = true;
+            }
+            // If it works where it has failed before, the cause was not the broker.
+            if history.has_recovered && history.brokers.keys().all(|key| Some(key.node) != leader) {
+                self.suspects.extend(history.brokers.keys());
+            }
+            state.shard(*id).is_some() && !history.brokers.is_empty()
+        });
+    }
+
+    /// A shard that has failed and is starting on the next broker has not worked yet, so it still counts as failing.
+    pub(super) fn annotate(&self, readiness: &mut Readiness) {
+        let starting = readiness
+            .unready
+            .iter_mut()
+            .filter(|it| it.leads && it.state == ShardState::Starting);
+        for unready in starting {
+            let history = self
+                .shards
+                .get(&unready.shard)
+                .filter(|it| !it.has_recovered);
+            if let Some((key, _)) =
+                history.and_then(|it| it.brokers.iter().max_by_key(|(_, time)| **time))
+            {
+                unready.state = ShardState::Failing;
+                unready.detail = format!("starting, after it has failed on broker {}", key.node);
+            }
+        }
+    }
+
+    /// Drops a plan's transfers to suspect brokers, and those of failing shards. Returns whether there were any.
+    pub(super) fn restrict(&self, plan: &mut NewPlan) -> bool {
+        let (cluster, before) = (plan.cluster, plan.moves.len());
+        // The broker that a failing shard is visiting is not really busier, and the one that it has left not idler.
+        let failing = self.shards.values().filter(|it| !it.has_recovered);
+        let visited: BTreeSet<&NodeKey> = failing.flat_map(|it| it.brokers.keys()).collect();
+        let mut surplus = self.shards.values().filter(|it| !it.has_recovered).count();
+        plan.moves.retain(|step| match *step {
+            Move::Leader { to: node, .. }
+                if surplus > 0 && visited.contains(&NodeKey { cluster, node }) =>
+            {
+                surplus -= 1;
+                false
+            }
+            Move::Replica { .. } => true,
+            Move::Leader {
+                shard, to: node, ..
+            } => {
+                self.shards.get(&shard).is_none_or(|it| it.has_recovered)
+                    && !self.suspects.contains(&NodeKey { cluster, node })
+            }
+        });
+        plan.moves.len() < before
+    }
+}
+
+impl History {
+    fn record(&mut self, leader: Session, leader_epoch: u64, now: Millis) {
+        let is_repeat = self
+            .brokers
+            .insert(leader.node, (now, leader.epoch))
+            .is_some();
+        self.has_recovered = false;
+        if self.last.0 != leader_epoch {
+            self.last = (leader_epoch, now);
+            let factor = if is_repeat || self.brokers.len() > PROMPT_MOVES {
+                2
+            } else {
+                1
+            };
+            self.backoff = (self.backoff * factor).clamp(BACKOFF_MS.0, BACKOFF_MS.1);
+        }
+    }
+}

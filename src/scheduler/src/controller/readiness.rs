@@ -1,0 +1,361 @@
+//! What brokers report about their shards: starting, ready or failing. Reports are optional, and not replicated.
+
+use super::{Core, Host, NotLeader};
+use crate::entity::*;
+use crate::{Rejection, Session, State};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use utoipa::ToSchema;
+
+/// A new leader of the center has every broker's report after this time, since they are repeated every second.
+const COMPLETE_AFTER_MS: Millis = 1_500;
+/// An older report is no evidence.
+const STALE_AFTER_MS: Millis = 10_000;
+/// Time for a new replica to catch up and join the ISR, after it has last reported that it is starting.
+const CATCH_UP_MS: Millis = 600_000;
+/// Replicas of each state whose detail a [`Readiness`] includes, which bounds its size.
+const DETAILS_MAX: usize = 1_000;
+
+/// Whether a shard works on a broker. Later variants are worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ShardState {
+    /// It works in its role.
+    Ready,
+    /// It is on its way there.
+    Starting,
+    /// It does not get there, or does not stay.
+    Failing,
+}
+
+/// What a broker says about one shard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardStatus {
+    /// The leader epoch that it is about.
+    pub leader_epoch: u64,
+    /// Whether it works.
+    pub state: ShardState,
+    /// The cause or the progress, for people.
+    pub detail: String,
+    /// Another leader would not help.
+    pub needs_administrator: bool,
+    /// Not 0: for how long the broker has been stopping a leadership that it has lost.
+    pub stopping_ms: Millis,
+}
+
+/// A broker's report on all of its shards.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardReport {
+    /// Increases whenever `shards` changes.
+    pub sequence: u64,
+    /// The newest revision that the broker has seen.
+    pub revision: u64,
+    /// `None`: as in the last report with this sequence.
+    pub shards: Option<BTreeMap<ShardId, ShardStatus>>,
+}
+
+/// The state of a cluster's shards, as far as it is reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readiness {
+    /// The live brokers that report. The shards that they lead are ready, unless they are listed.
+    pub reporting: BTreeSet<NodeId>,
+    /// Sorted by shard.
+    pub unready: Vec<Unready>,
+}
+
+/// A shard that does not work on one broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unready {
+    /// The shard.
+    pub shard: ShardId,
+    /// The broker.
+    pub node: NodeId,
+    /// Whether the broker is the shard's leader.
+    pub leads: bool,
+    /// Starting or failing.
+    pub state: ShardState,
+    /// See [`ShardStatus::detail`].
+    pub detail: String,
+    /// The brokers that have handed the shard over since it last worked.
+    pub taken_from: BTreeSet<NodeId>,
+}
+
+impl Readiness {
+    /// The worst report on a shard, and of equal ones the leader's.
+    pub fn worst(&self, id: ShardId) -> Option<&Unready> {
+        let rest = &self.unready[self.unready.partition_point(|it| it.shard < id)..];
+        let own = rest.iter().take_while(|it| it.shard == id);
+        own.max_by_key(|it| (it.state, it.leads))
+    }
+
+    /// The [worst](Readiness::worst) report of each shard that is in this state.
+    pub fn shards(&self, state: ShardState) -> impl Iterator<Item = &Unready> {
+        let shards = self.unready.chunk_by(|one, next| one.shard == next.shard);
+        let worst = shards.filter_map(|reports| self.worst(reports[0].shard));
+        worst.filter(move |it| it.state == state)
+    }
+}
+
+/// The latest report of each broker.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// When this member became the leader.
+    since: Millis,
+    brokers: BTreeMap<NodeKey, Reported>,
+    /// See [`Unready::taken_from`].
+    taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    /// When the target of each shard's move has last reported that it is starting.
+    copying: BTreeMap<ShardId, Millis>,
+}
+
+#[derive(Debug)]
+struct Reported {
+    epoch: NodeEpoch,
+    received: Millis,
+    sequence: u64,
+    shards: BTreeMap<ShardId, ShardStatus>,
+    /// Those that are failing, so that a pass need not look at the others.
+    failing: Vec<ShardId>,
+}
+
+impl Reports {
+    pub(super) fn new(since: Millis) -> Reports {
+        Reports {
+            since,
+            ..Reports::default()
+        }
+    }
+
+    /// Returns the broker's current report; `None` if a full one is needed.
+    fn record(
+        &mut self,
+        Session { node, epoch }: Session,
+        report: ShardReport,
+        now: Millis,
+    ) -> Option<&Reported> {
+        let sequence = report.sequence;
+        let known = self.brokers.get(&node).map(|it| (it.epoch, it.sequence));
+        // A retry through another member can overtake a report.
+        if known < Some((epoch, sequence)) {
+            let shards = report.shards?;
+            let failing = shards
+                .iter()
+                .filter(|(_, it)| it.state == ShardState::Failing && !it.needs_administrator);
+            let failing = failing.map(|(id, _)| *id).collect();
+            self.brokers.insert(
+                node,
+                Reported {
+                    epoch,
+                    received: now,
+                    sequence,
+                    shards,
+                    failing,
+                },
+            );
+        }
+        let reported = self.brokers.get_mut(&node)?;
+        reported.received = now;
+        Some(reported)
+    }
+
+    fn of(&self, state: &State, id: ShardId, node: NodeId) -> Option<&Reported> {
+        let cluster = state.group(id.group)?.cluster;
+        self.brokers.get(&NodeKey { cluster, node })
+    }
+
+    /// The state of a shard on a broker in the current leader epoch; `None` if it is not reported.
+    pub(super) fn state(&self, state: &State, id: ShardId, node: NodeId) -> Option<ShardState> {
+        let (shard, reported) = state.shard(id).zip(self.of(state, id, node))?;
+        let status = reported.shards.get(&id);
+        if !shard.is_led_by(node) {
+            return status.map(|it| it.state);
+        }
+        let current =
+            status.filter(|it| it.leader_epoch == shard.leader_epoch && shard.handover.is_none());
+        Some(current.map_or(ShardState::Starting, |it| it.state))
+    }
+
+    /// The shards that fail on their leader, and might work on another.
+    pub(super) fn failing_leaders<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = (ShardId, Session)> + 'a {
+        self.brokers.iter().flat_map(move |(key, reported)| {
+            let led = reported.failing.iter().filter(move |id| {
+                state
+                    .group(id.group)
+                    .is_some_and(|it| it.cluster == key.cluster)
+                    && state.shard(**id).is_some_and(|it| it.is_led_by(key.node))
+                    && self.state(state, **id, key.node) == Some(ShardState::Failing)
+            });
+            led.map(|id| {
+                (
+                    *id,
+                    Session {
+                        node: *key,
+                        epoch: reported.epoch,
+                    },
+                )
+            })
+        })
+    }
+
+    /// Follows the state: forgets earlier registrations, and notes handovers and copies. Returns the copies.
+    pub(super) fn update(&mut self, state: &State, now: Millis) -> BTreeSet<ShardId> {
+        self.brokers
+            .retain(|key, it| state.node(*key).is_some_and(|node| node.epoch == it.epoch));
+        let mut taken_from = std::mem::take(&mut self.taken_from);
+        for (from, _) in state.deposed_leaders().filter(|_| !self.brokers.is_empty()) {
+            for id in state.handovers_from(from, u64::MAX) {
+                taken_from.entry(id).or_default().insert(from.node.node);
+            }
+        }
+        taken_from.retain(|id, _| {
+            let leader = state.shard(*id).and_then(|it| it.leader);
+            leader.and_then(|it| self.state(state, *id, it.node)) > Some(ShardState::Ready)
+        });
+        self.taken_from = taken_from;
+        let copying = state.running().filter_map(|operator| {
+            let id = operator.shard;
+            let last = match self.state(state, id, operator.to?) {
+                Some(ShardState::Starting) => now,
+                None if self.incomplete_for(now) > 0 => return Some((id, None)),
+                _ => *self.copying.get(&id)?,
+            };
+            (now < last + CATCH_UP_MS).then_some((id, Some(last)))
+        });
+        let copying: BTreeMap<ShardId, Option<Millis>> = copying.collect();
+        self.copying = copying
+            .iter()
+            .filter_map(|(id, last)| Some((*id, (*last)?)))
+            .collect();
+        copying.into_keys().collect()
+    }
+
+    fn incomplete_for(&self, now: Millis) -> Millis {
+        (self.since + COMPLETE_AFTER_MS).saturating_sub(now)
+    }
+
+    fn readiness(
+        &self,
+        state: &State,
+        cluster: ClusterId,
+        reporting: BTreeSet<NodeId>,
+        now: Millis,
+    ) -> Readiness {
+        let mut unready = Vec::new();
+        let mut details: BTreeMap<ShardState, usize> = BTreeMap::new();
+        for (cursor, shard) in state
+            .walk(cluster, None)
+            .take_while(|_| !reporting.is_empty())
+        {
+            let deposed = shard.handover.as_ref().map(|it| it.from.node);
+            let nodes = shard.slots().iter().map(|it| it.node);
+            let nodes = nodes.chain(deposed.filter(|it| shard.slot(*it).is_none()));
+            for node in nodes.filter(|it| reporting.contains(it)) {
+                if let Some(mut found) = self.unready(state, (cursor.shard, shard), node, now) {
+                    let count = details.entry(found.state).or_default();
+                    *count += 1;
+                    if *count > DETAILS_MAX {
+                        found.detail = String::new();
+                    }
+                    unready.push(found);
+                }
+            }
+        }
+        unready.sort_by_key(|it| it.shard);
+        Readiness { reporting, unready }
+    }
+
+    fn unready(
+        &self,
+        placement: &State,
+        (id, shard): (ShardId, &Shard),
+        node: NodeId,
+        now: Millis,
+    ) -> Option<Unready> {
+        let (reported, leads) = (self.of(placement, id, node)?, shard.is_led_by(node));
+        let silent = now.saturating_sub(reported.received);
+        let (state, detail) = match (self.state(placement, id, node)?, &shard.handover) {
+            _ if leads && silent > STALE_AFTER_MS => (
+                ShardState::Failing,
+                format!("no report for {} s", silent / 1_000),
+            ),
+            (ShardState::Ready, _) => return None,
+            (state, Some(handover)) if leads => (
+                state,
+                format!("waits for broker {} to stop", handover.from.node),
+            ),
+            (state, _) => (
+                state,
+                reported
+                    .shards
+                    .get(&id)
+                    .map(|it| it.detail.clone())
+                    .unwrap_or_default(),
+            ),
+        };
+        let taken_from = self
+            .taken_from
+            .get(&id)
+            .filter(|_| leads)
+            .cloned()
+            .unwrap_or_default();
+        Some(Unready {
+            shard: id,
+            node,
+            leads,
+            state,
+            detail,
+            taken_from,
+        })
+    }
+}
+
+impl<H: Host> Core<H> {
+    /// Records a broker's report. Returns whether it was recorded; an unchanged one may need a full one first.
+    pub fn record_shards(
+        &self,
+        session: Session,
+        report: ShardReport,
+    ) -> Result<Result<bool, Rejection>, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        Ok(self.check_session(session).map(|()| {
+            let (now, revision) = (self.host.now_ms(), report.revision);
+            let is_stopping = (self.shard_reports.lock().record(session, report, now))
+                .map(|it| it.shards.values().any(|it| it.stopping_ms > 0));
+            if is_stopping == Some(true) {
+                self.sessions.lock().extend_handover(session, revision, now);
+            }
+            is_stopping.is_some()
+        }))
+    }
+
+    /// The milliseconds until every broker that reports has had time to do so in this term.
+    pub fn reports_due_in(&self) -> Millis {
+        self.shard_reports.lock().incomplete_for(self.host.now_ms())
+    }
+
+    /// The reported state of a cluster's shards.
+    pub fn readiness(&self, cluster: ClusterId) -> Result<Readiness, NotLeader> {
+        let expired = self.expired_leases(cluster)?;
+        Ok(self.host.read(|state| {
+            let reports = self.shard_reports.lock();
+            let live = state.nodes(cluster).filter(|broker| {
+                let node = broker.id;
+                let reported = reports.brokers.get(&NodeKey { cluster, node });
+                reported.is_some_and(|it| it.epoch == broker.epoch)
+                    && broker.liveness == Liveness::Serving
+                    && expired.iter().all(|it| it.session.node.node != node)
+            });
+            let mut readiness = reports.readiness(
+                state,
+                cluster,
+                live.map(|it| it.id).collect(),
+                self.host.now_ms(),
+            );
+            self.failures.lock().annotate(&mut readiness);
+            readiness
+        }))
+    }
+}

@@ -1,0 +1,117 @@
+//! Shards that their brokers report as failing or starting.
+
+use super::*;
+use crate::controller::readiness::{ShardReport, ShardState, ShardStatus};
+
+/// Runs the fleet, with a report from every broker in each second.
+fn run(fleet: &mut Fleet, seconds: u64, state: impl Fn(ShardId, NodeId) -> ShardState) {
+    for _ in 0..seconds {
+        for node in fleet.machines.keys() {
+            let shards = fleet.loads.keys().filter_map(|id| {
+                let shard = fleet
+                    .state
+                    .shard(*id)
+                    .filter(|it| it.slot(*node).is_some())?;
+                let status = ShardStatus {
+                    leader_epoch: shard.leader_epoch,
+                    state: state(*id, *node),
+                    detail: String::new(),
+                    needs_administrator: false,
+                    stopping_ms: 0,
+                };
+                Some((*id, status))
+            });
+            let report = ShardReport {
+                sequence: fleet.now,
+                revision: fleet.state.revision(),
+                shards: Some(shards.collect()),
+            };
+            assert_eq!(
+                fleet.core.record_shards(fleet.session(*node), report),
+                Ok(Ok(true))
+            );
+        }
+        fleet.run(1);
+    }
+}
+
+fn failing_if(fails: bool) -> ShardState {
+    if fails {
+        ShardState::Failing
+    } else {
+        ShardState::Ready
+    }
+}
+
+/// Twelve assignment shards, balanced by load or by counts.
+fn workers(by_load: bool) -> Fleet {
+    let mut fleet = brokers(6);
+    fleet.balances_counts = true;
+    fleet.change_settings(LoadSettingsChange {
+        enabled: Some(by_load),
+        ..LoadSettingsChange::default()
+    });
+    let options = GroupOptions {
+        mode: GroupMode::Assignment,
+        ..GroupOptions::default()
+    };
+    fleet.add_group(options, &[requests(100); 12]);
+    fleet.run(120);
+    fleet.moved.clear();
+    fleet
+}
+
+#[test]
+fn rebalancing_gives_no_shard_to_a_broker_on_which_all_fail() {
+    for by_load in [false, true] {
+        let mut fleet = workers(by_load);
+        run(&mut fleet, 1_200, |_, node| failing_if(node == FIRST));
+        assert_eq!(leaders(&fleet)[0], 0);
+        assert_eq!(fleet.moved.len(), 2, "{:?}", fleet.moved);
+        run(&mut fleet, 3_000, |_, _| ShardState::Ready);
+        assert_eq!(leaders(&fleet), [2; 6]);
+    }
+}
+
+#[test]
+fn shard_that_fails_everywhere_backs_off_and_moves_no_other() {
+    for by_load in [false, true] {
+        let mut fleet = workers(by_load);
+        run(&mut fleet, 1_800, |id, _| failing_if(id.number == 0));
+        assert!(
+            fleet.moved.iter().all(|it| it.shard.number == 0),
+            "{:?}",
+            fleet.moved
+        );
+        assert!((6..16).contains(&fleet.moved.len()), "{:?}", fleet.moved);
+        let readiness = fleet.core.readiness(CLUSTER).unwrap();
+        assert_eq!(readiness.shards(ShardState::Failing).count(), 1);
+    }
+}
+
+#[test]
+fn copy_that_is_reported_outlasts_the_operator_timeout() {
+    let mut fleet = settled(&[requests(100); 12]);
+    fleet.change_limits(|limits| limits.operator_timeout = 30_000);
+    fleet.copy_seconds = 100;
+    fleet.drain(FIRST, true);
+    run(&mut fleet, 60, |_, _| ShardState::Starting);
+    fleet.elect_new_center_leader();
+    fleet.run(1);
+    run(&mut fleet, 60, |_, _| ShardState::Starting);
+    assert!(fleet.copies() > 0);
+    assert!(
+        fleet.state.operators().all(
+            |it| it.progress == Progress::Done || fleet.state.operator_of(it.shard) == Some(it)
+        )
+    );
+}
+
+#[test]
+fn report_that_is_not_repeated_is_no_evidence() {
+    let mut fleet = workers(false);
+    run(&mut fleet, 1, |_, _| ShardState::Ready);
+    assert_eq!(fleet.core.readiness(CLUSTER).unwrap().unready, []);
+    fleet.run(15);
+    assert_eq!(fleet.core.readiness(CLUSTER).unwrap().unready.len(), 12);
+}

@@ -1,0 +1,71 @@
+//! Trouble at the center.
+
+use anyhow::{Result, ensure};
+use harness::Cluster;
+use harness::cluster::Plan;
+use harness::process::Signal;
+
+use super::fleet::{DEADLINE, Fleet, WORKER, outlast};
+use super::workers::PER_SHARD;
+
+/// Three members, and agents with one shard each.
+pub fn start(config: &str, agents: u32) -> Result<Fleet<Cluster>> {
+    let plan = Plan {
+        config: config.to_owned(),
+        with_network: true,
+        ..Plan::default()
+    };
+    let mut fleet = Fleet::under(Cluster::start(plan)?)?;
+    fleet.configure(PER_SHARD)?;
+    (1..=agents).try_for_each(|node| fleet.start_agent(node, &[]))?;
+    fleet.wait_serving(agents as usize)?;
+    fleet.ctl(&format!(
+        "group create jobs --mode assignment --shards {agents}"
+    ))?;
+    fleet.wait_for_work(agents as usize, &[])?;
+    Ok(fleet)
+}
+
+pub fn check_undisturbed(logs: &str) -> Result<()> {
+    ensure!(
+        !logs.contains(": stopped") && !logs.contains("killed"),
+        "{logs}"
+    );
+    Ok(())
+}
+
+/// With heartbeats this rare, the lease is lost if one of them waits for a whole interval.
+#[test]
+fn leader_that_hangs_costs_no_lease() -> Result<()> {
+    let mut fleet = start("[placement]\nlease_ms = 20000\nheartbeat_ms = 10000", 3)?;
+    fleet.center.pause(fleet.center.leader(DEADLINE)?)?;
+    outlast(21);
+    check_undisturbed(&fleet.logs())
+}
+
+#[test]
+fn roles_are_kept_without_a_center_but_not_by_a_paused_agent() -> Result<()> {
+    let mut fleet = Fleet::with_script(2, &format!("keep_roles = true\n{WORKER}"), "work")?;
+    fleet.create_jobs(2, 1)?;
+    let before = fleet.wait_for_work(1, &[])?.remove(0);
+    fleet.center.process().signal(Signal::Pause)?;
+    outlast(8);
+    fleet.wait_for_work(1, &[])?;
+    fleet.center.process().signal(Signal::Resume)?;
+    outlast(4);
+    ensure!(fleet.wait_for_work(1, &[])?[0].epoch == before.epoch);
+    check_undisturbed(&fleet.logs())?;
+
+    fleet.process(before.node).signal(Signal::Pause)?;
+    fleet.wait_for_text(&format!("node{}.out", 3 - before.node), "leading")?;
+    fleet.process(before.node).signal(Signal::Resume)?;
+    fleet.wait_for_text(&format!("node{}.out", before.node), "killed")
+}
+
+#[test]
+fn http_port_is_named_as_the_cause() -> Result<()> {
+    let mut fleet = Fleet::new()?;
+    fleet.configure(PER_SHARD)?;
+    fleet.start_agent(1, &[&format!("--center={}", fleet.center.http_endpoint())])?;
+    fleet.wait_for_text("node1.out", "its HTTP port")
+}

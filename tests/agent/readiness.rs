@@ -1,0 +1,82 @@
+//! The center knows whether a shard works.
+
+use anyhow::{Result, ensure};
+
+use super::fleet::{Fleet, HOOKS, WORKER};
+
+#[test]
+fn crash_loop_moves_the_shard_and_shows_while_it_fails_everywhere() -> Result<()> {
+    let script = "[[ $PLACEMENT_NODE == 2 && $PLACEMENT_NUMBER != 0 ]] || exit 7; work";
+    let fleet = Fleet::with_script(2, WORKER, script)?;
+    fleet.create_jobs(2, 4)?;
+    fleet.wait_for_work(3, &[1])?;
+    let health = fleet.wait_for("health", |it| it["writable"] == 3 && it["failing"] == 1)?;
+    ensure!(
+        health["healthy"] == false && health["problems"][0]["severity"] == "critical",
+        "{health}"
+    );
+    fleet.wait_for_state("jobs/0", "failing", "exit status: 7")?;
+    let listed = fleet.ctl("shard list")?;
+    ensure!(
+        listed.contains("STATE") && listed.contains("ready"),
+        "{listed}"
+    );
+    Ok(())
+}
+
+#[test]
+fn drain_is_done_when_the_next_owner_is_ready() -> Result<()> {
+    let configuration = format!("{WORKER}hooks.ready = [\"./run.sh\"]");
+    let script = "[[ $PLACEMENT_HOOK ]] || work; echo warming up; [[ -e ready$PLACEMENT_NODE ]]";
+    let fleet = Fleet::with_script(2, &configuration, script)?;
+    fleet.create_jobs(2, 1)?;
+    let owner = fleet.wait_for_state("jobs/0", "starting", "warming up")?;
+    fleet.touch(&format!("ready{owner}"))?;
+    fleet.wait_for("health", |it| it["healthy"] == true)?;
+    fleet.ctl(&format!("node drain {owner}"))?;
+    fleet.wait_for_work(1, &[owner])?;
+    fleet.wait_for("intents", |it| it["intents"][0]["state"] == "progressing")?;
+    fleet.touch(&format!("ready{}", 3 - owner))?;
+    fleet
+        .wait_for("intents", |it| it["intents"][0]["state"] == "done")
+        .map(drop)
+}
+
+#[test]
+fn disk_holds_at_least_its_shards() -> Result<()> {
+    let script = r#"echo '{"capacity": {"disk_bytes": 1000}, "shards": {"logs/0": {"load": {"disk_bytes": 950}}}}'"#;
+    let fleet = Fleet::with_script(1, HOOKS, script)?;
+    fleet.ctl("load settings --report-interval-ms 500")?;
+    fleet.ctl("group create logs --shards 1 --replicas 1")?;
+    fleet
+        .wait_for("load", |it| it["nodes"][0]["watermark"] == "high")
+        .map(drop)
+}
+
+#[test]
+fn offline_hook_runs_without_the_program_and_shows_its_progress() -> Result<()> {
+    let script = r#"
+        case $PLACEMENT_HOOK in
+            '') echo $$ >program; echo "start $PLACEMENT_STEP" >>calls; touch up; exec sleep 300 ;;
+            status) [[ -e up ]] ;;
+            lead) [[ -e prepared ]] || exit 10 ;;
+            offline) rm up; kill -0 $(<program) && exit 1; printf '1 %%\r42 %%\r' >&2; await prepared ;;
+        esac"#;
+    let hooks = HOOKS.replace(r#""sleep", "1800""#, r#""./run.sh""#);
+    let fleet = Fleet::with_script(
+        1,
+        &format!("{hooks}hooks.offline = [\"./run.sh\"]\nmax_replicas = 1"),
+        script,
+    )?;
+    fleet.create_jobs(1, 1)?;
+    fleet.wait_for_state("jobs/0", "starting", ": 42 %")?;
+    super::fleet::outlast(5);
+    fleet.touch("prepared")?;
+    fleet.wait_for_state("jobs/0", "ready", "")?;
+    ensure!(
+        fleet.read("calls") == "start \nstart lead\n",
+        "{}",
+        fleet.logs()
+    );
+    Ok(())
+}
