@@ -80,7 +80,7 @@ track acknowledgements until Ctrl-C:
 Meanwhile, in another terminal:
   $ctl node list
   $ctl load show                # uneven at first, and even within a minute
-  bin/demo.sh kill 3                       # its shards fail over after about 3 seconds
+  bin/demo.sh kill 3                       # its shards fail over after about 4 seconds
   $ctl shard explain $group/0
   bin/demo.sh broker 3 c                   # it restarts, catches up and rejoins the ISR
   bin/demo.sh broker 7 a; bin/demo.sh broker 8 b    # new brokers get shards within a minute

@@ -67,7 +67,7 @@ Three placement centers and three Redis servers are running. Write and confirm k
   $client load $demo/confirmed
 Meanwhile, in another terminal:
   $ctl shard list    # the leader is the primary
-  $self kill 1    # if it was the primary, another takes over after about 3 seconds
+  $self kill 1    # if it was the primary, another takes over after about 4 seconds
   $self redis 4 a    # replaces 1, once that has been away for 20 seconds
   $self redis 5 b
   $ctl node drain 2    # moves its replica to 5

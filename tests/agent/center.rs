@@ -52,7 +52,7 @@ fn roles_are_kept_without_a_center_but_not_by_a_paused_agent() -> Result<()> {
     outlast(8);
     fleet.wait_for_work(1, &[])?;
     fleet.center.process().signal(Signal::Resume)?;
-    outlast(4);
+    outlast(5);
     ensure!(fleet.wait_for_work(1, &[])?[0].epoch == before.epoch);
     check_undisturbed(&fleet.logs())?;
 

@@ -82,7 +82,7 @@ fn slow_stop_is_honored_and_delays_only_its_own_shard() -> Result<()> {
     fleet.ctl(&format!("node drain {owner}"))?;
     fleet.wait_for_work(3, &[owner])?;
     // Longer than the three leases after which a broker that confirms nothing is fenced.
-    outlast(9);
+    outlast(10);
     fleet.touch("go")?;
     fleet.wait_for_work(4, &[owner])?;
     ensure!(fleet.path("clean").exists(), "{}", fleet.logs());

@@ -21,7 +21,7 @@ fn fifty_elections_stop_no_worker() -> Result<()> {
             1 => center.kill(leader)?,
             _ => center.network()?.isolate(leader),
         }
-        outlast(3);
+        outlast(4);
         center.leader_among(&center.others(leader), DEADLINE)?;
         match round % 3 {
             0 => center.resume(leader)?,

@@ -82,7 +82,7 @@ fn crashed_process_is_restarted_and_shown() -> Result<()> {
     })?;
     ensure!(shown["shards"][0]["shard"] == "jobs/0", "{shown}");
     ensure!(
-        shown["lease"]["remaining_ms"].as_u64() < Some(3000),
+        shown["lease"]["remaining_ms"].as_u64() < Some(4000),
         "{shown}"
     );
     ensure!(fleet.read("data1/pid.0") != pid);

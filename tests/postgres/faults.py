@@ -89,7 +89,15 @@ class Postgres(Agents):
         self.settle()
 
 
-FAULTS = ("kill the agent", "transfer", "pause the agent", "drain", "kill the postmaster", "pause PostgreSQL", "cut off")
+FAULTS = (
+    "kill the agent",
+    "transfer",
+    "pause the agent",
+    "drain",
+    "kill the postmaster",
+    "pause PostgreSQL",
+    "cut off",
+)
 
 
 def run_inside(rounds: int, directory: Path) -> None:

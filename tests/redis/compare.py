@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import os
 import shutil
 import signal
 import statistics
@@ -15,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from rig import (
+    DETECTION_MS,
     NODES,
     AgentRig,
     Rig,
@@ -156,6 +158,8 @@ def main() -> int:
     parser.add_argument("--inside", nargs=2, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.inside:
+        for key, value in {"LEASE": DETECTION_MS, "HEARTBEAT": 1000, "PROBE": 1000}.items():
+            os.environ[f"PLACEMENT_CENTER_PLACEMENT_{key}_MS"] = str(value)
         scenario, directory = SCENARIOS[int(arguments.inside[0])], Path(arguments.inside[1])
         print(json.dumps(asdict(measure(SYSTEMS[scenario.system](directory), scenario))))
         return 0

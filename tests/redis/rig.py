@@ -27,7 +27,7 @@ BINARIES = ROOT / os.environ.get("BINARIES", "target/debug")
 BRIDGE = "10.77.0.254"
 PORT = 6379
 NODES = (1, 2, 3)
-# The center's default lease, and Sentinel's down-after-milliseconds.
+# In the comparison: the center's lease, and Sentinel's down-after-milliseconds.
 DETECTION_MS = 3000
 DEADLINE_S = 60
 FAILURES = (OSError, RedisError, client.UnconfirmedError)

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 /// Interval between readings of the lease, which signals no changes.
 pub const TICK: Duration = Duration::from_millis(20);
-/// The last of this many parts of a lease is left for stopping: half a second with the center's defaults.
+/// The last of this many parts of a lease is left for stopping: 0.7 seconds with the center's defaults.
 const PARTS: u32 = 5;
 /// An agent that has not read the lease for this long is stuck, as on a full standard error, and gives it up.
 const STUCK_AFTER: Duration = Duration::from_secs(10);

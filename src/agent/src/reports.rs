@@ -16,6 +16,17 @@ pub async fn run(session: &Session, slot: &Slot, isr: &RefCell<Isr>) -> Infallib
     let mut stopped_since = None;
     loop {
         sleep(session.config.timing.status).await;
+        let is_due = |it: &Assignment| {
+            let isr = isr.borrow();
+            it.shard.leader == 0
+                || it.shard.recovering
+                || isr.proposal().is_some()
+                || !isr.complete_learners().is_empty()
+        };
+        if !slot.assignment.borrow().as_deref().is_some_and(is_due) {
+            stopped_since = None;
+            continue;
+        }
         let permit = session.calls.acquire().await;
         let assignment = slot.assignment.borrow().clone();
         // Data that is not this shard's must not win an election.

@@ -30,10 +30,10 @@ pub struct PlacementConfig {
 impl Default for PlacementConfig {
     fn default() -> Self {
         PlacementConfig {
-            lease: Duration::from_secs(3),
-            heartbeat: Duration::from_millis(400),
+            lease: Duration::from_secs(4),
+            heartbeat: Duration::from_millis(500),
             drift: Duration::from_millis(200),
-            probe: Duration::from_secs(1),
+            probe: Duration::from_millis(500),
             fence_percent: 40,
             fence_window: Duration::from_secs(60),
             unclean_wait: Duration::from_secs(30),

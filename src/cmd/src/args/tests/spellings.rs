@@ -50,3 +50,11 @@ fn lookalike_characters_are_named() {
         assert!(message.contains(&format!("line 2 has {code}")), "{message}");
     }
 }
+
+#[test]
+fn lease_that_an_election_outlasts_gets_a_warning() {
+    let warnings = |flags: &[&str]| load(flags, &[], None).expect("valid").warnings();
+    let slow = "--raft-election-ms=2s";
+    assert!(warnings(&[slow])[0].contains("raise placement.lease_ms from 4000 to 5200"));
+    assert_eq!(warnings(&[slow, "--placement-lease-ms=5200"]), [""; 0]);
+}
