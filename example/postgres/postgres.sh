@@ -22,13 +22,16 @@ shares_timeline() {
     [[ -z $file || $(<"pgdata/pg_wal/$file") == "$(sql "SELECT pg_read_file('pg_wal/$file')" "$primary")" ]]
 }
 
-# Always starts as a standby without a primary.
+# Always starts as a standby without a primary, with limits no lower than those of the last primary.
 serve() {
     [[ -d pgdata ]] || exec sleep infinity
-    touch pgdata/standby.signal && tag_timeline
-    echo "primary_conninfo = ''" >role.conf
+    touch pgdata/standby.signal && tag_timeline && echo "primary_conninfo = ''" >role.conf
     printf '%s\n' "wal_keep_size = 1GB" "include_if_exists 'pgdata/postgresql.conf'" "include 'role.conf'" >server.conf
-    exec postgres -D pgdata --config-file="$PWD/server.conf" -h "${PLACEMENT_ADDRESS%:*}" -p "$PGPORT" -k "$PWD" \
+    local name last flags=(-D pgdata --config-file="$PWD/server.conf")
+    while read -r name _ last; do
+        (($(postgres -C "$name" "${flags[@]}") >= last)) || flags+=("--$name=$last")
+    done < <(LC_ALL=C pg_controldata pgdata | sed -n 's/xact/transaction/; /^max_.* setting:/p')
+    exec postgres "${flags[@]}" -h "${PLACEMENT_ADDRESS%:*}" -p "$PGPORT" -k "$PWD" \
         --cluster-name="$PLACEMENT_ADDRESS" --wal-log-hints=on --wal-retrieve-retry-interval=200ms
 }
 
@@ -88,18 +91,17 @@ offline() {
     mv copying pgdata && sync . && rm -rf rewinding && echo "$PLACEMENT_EPOCH" >repaired
 }
 
+# A server that refuses the query is alive. A standby pauses when the primary has raised a limit, and needs a restart.
 status() {
-    local shard='{"has_data": false}' state=0 timeline
-    if [[ -d pgdata ]]; then
-        shard='{"has_data": true}' timeline=$(newest_history)
-        # 1: it runs, and is still recovering.
-        pg_isready -q || state=$?
-        ((state == 1)) || shard=$(sql "SELECT json_build_object('has_data', true, 'leading', NOT pg_is_in_recovery(),
-            'epoch', $((16#0${timeline%.*})), 'position', CASE WHEN NOT pg_is_in_recovery()
-                THEN pg_current_wal_flush_lsn() ELSE pg_last_wal_replay_lsn() END - '0/0'::pg_lsn,
-            'followers', (SELECT coalesce(json_object_agg(application_name, flush_lsn - '0/0'::pg_lsn), '{}')
-                FROM pg_stat_replication WHERE state = 'streaming' AND flush_lsn IS NOT NULL))")
-    fi
+    local shard='{"has_data": false}' timeline
+    [[ ! -d pgdata ]] || shard=$(timeline=$(newest_history) && sql "SELECT CASE
+        WHEN pg_is_in_recovery() AND pg_is_wal_replay_paused() THEN NULL ELSE json_build_object('has_data', true,
+        'leading', NOT pg_is_in_recovery(), 'epoch', $((16#0${timeline%.*})), 'position', CASE WHEN pg_is_in_recovery()
+            THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'::pg_lsn,
+        'followers', (SELECT coalesce(json_object_agg(application_name, flush_lsn - '0/0'::pg_lsn), '{}')
+            FROM pg_stat_replication WHERE state = 'streaming' AND flush_lsn IS NOT NULL)) END") ||
+        { shard='{"has_data": true}' && { pg_isready -q || (($? == 1)); }; }
+    [[ $shard ]] || pg_ctl stop -s -D pgdata
     printf '{"shards": {"%s": %s}}\n' "${PLACEMENT_SHARDS//$'\n'/\": $shard, \"}" "$shard"
 }
 "$1"

@@ -63,6 +63,8 @@ status() {
         { info[$1] = $2 }
         END {
             if (!("role" in info)) { print "Redis gave no replication state" > "/dev/stderr"; exit 1 }
+            # Keeps the agent from registering a Redis that could not lead yet.
+            if (info["loading"] && !info["master_port"]) { print "Redis is loading its data" > "/dev/stderr"; exit 1 }
             if (ENVIRON["PLACEMENT_SHARDS"] ~ /["\\]/) { print "the group needs a plain name" > "/dev/stderr"; exit 1 }
             # There are two while a new shard waits for the drop of the last.
             count = split(ENVIRON["PLACEMENT_SHARDS"], shards, "\n")

@@ -89,3 +89,14 @@ fn position_that_outlives_a_drop_is_no_data() -> Result<()> {
         })
         .map(drop)
 }
+
+#[test]
+fn copy_passes_over_a_broker_with_other_data() -> Result<()> {
+    let fleet = Fleet::with_script(3, HOOKS, STORE)?;
+    fs::write(fleet.path("rows2"), r#""has_data": true"#)?;
+    fleet.ctl("group create logs --shards 1 --replicas 3 --adopt-from 1")?;
+    fleet.wait_for_text("node2.out", "data that the center does not know")?;
+    fleet.wait_for_text("node3.out", "logs/0: following")?;
+    ensure!(fleet.path("rows2").exists());
+    Ok(())
+}

@@ -80,3 +80,18 @@ fn offline_hook_runs_without_the_program_and_shows_its_progress() -> Result<()> 
     );
     Ok(())
 }
+
+#[test]
+fn drain_is_blocked_when_its_target_dies_before_it_is_ready() -> Result<()> {
+    let mut fleet = Fleet::with_script(2, &format!("{WORKER}hooks.ready = [\"false\"]"), "work")?;
+    fleet.create_jobs(2, 1)?;
+    let owner = fleet.wait_for_work(1, &[])?[0].node;
+    fleet.ctl(&format!("node drain {owner}"))?;
+    fleet.wait_for_work(1, &[owner])?;
+    fleet.process(3 - owner).kill()?;
+    fleet
+        .wait_for("intents", |it| {
+            it.to_string().contains("jobs/0 has no leader")
+        })
+        .map(drop)
+}

@@ -74,6 +74,8 @@ class Postgres(Agents):
             case "cut off":
                 self.set_connected(old, False)
             case "transfer":
+                # Takes effect with the restart, and reaches the standbys when this server leads again.
+                sql(old, f"ALTER SYSTEM SET max_connections = {int(sql(old, 'SHOW max_connections')) + 10}")
                 self.ctl("shard", "transfer", "db/0", "--to", str(max(set(self.shard()["isr"]) - {old})))
             case "drain":
                 self.ctl("node", "drain", str(old))

@@ -19,7 +19,13 @@ fn replay(release: Release, answers: &str) -> Result<()> {
         let (request, expected) = line
             .split_once(" => ")
             .context("a request and a response")?;
-        let expected: Value = serde_json::from_str(expected)?;
+        let mut expected: Value = serde_json::from_str(expected)?;
+        // This list is not stored. It is empty only until the leader's first sample.
+        if request.ends_with("/load")
+            && let Some(body) = expected["body"].as_object_mut()
+        {
+            body.remove("nodes");
+        }
         let actual = send(request).with_context(|| request.to_owned())?;
         ensure!(
             contains(&actual, &expected),

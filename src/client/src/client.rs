@@ -231,6 +231,10 @@ impl Client {
                     if self.shared.login.is_none() || logins > LOGINS_MAX {
                         return Err(refused(&status));
                     }
+                    // The login must not wait for the member that this attempt is to replace.
+                    if let Some(member) = options.only {
+                        self.shared.members.select(member);
+                    }
                     self.log_in(token.number, end).await?;
                 }
             }

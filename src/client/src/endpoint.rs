@@ -27,7 +27,7 @@ impl Address {
             return Err(invalid("something follows the port"));
         }
         let port = uri.port_u16().filter(|port| *port != 0);
-        let port = port.ok_or_else(|| invalid("it has no port"))?;
+        let port = port.ok_or_else(|| invalid("it has no port from 1 to 65535"))?;
         let host = uri.host().filter(|host| !host.is_empty());
         let host = host
             .ok_or_else(|| invalid("it has no host"))?

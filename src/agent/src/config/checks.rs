@@ -9,7 +9,10 @@ use std::io::Read;
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+/// A shorter deadline was probably meant as seconds.
+const DEADLINE_MIN: Duration = Duration::from_millis(50);
 /// The kernel reads this much of a script to find its interpreter.
 const HEAD_BYTES: u64 = 256;
 
@@ -102,6 +105,14 @@ impl Config {
         {
             mistakes.push(
                 "`cluster` has a control character, or a space around its kind or name".to_owned(),
+            );
+        }
+        if self.timing.failure.min(self.timing.stop) < DEADLINE_MIN {
+            mistakes.push("`failure_ms` or `stop_ms` is too short for any command: a bare number is milliseconds".to_owned());
+        }
+        if self.timing.lag <= self.timing.status && self.hook(Kind::Follow).is_some() {
+            mistakes.push(
+                "`lag_ms` must be longer than `status_ms`, or no follower stays in sync".to_owned(),
             );
         }
         let existing = self.data.ancestors().find(|it| it.exists());

@@ -142,6 +142,7 @@ fn check_finds_what_cannot_work() {
     };
     for (line, expected) in [
         (r#"address = "0.0.0.0:1""#, "cannot at 0.0.0.0:1"),
+        ("timing.stop_ms = 30", "milliseconds"),
         (r#"address = "[::]:1""#, "cannot at [::]:1"),
         (r#"address = "redis://host:1""#, "not a URL"),
         (

@@ -65,7 +65,7 @@ fn each_broken_rule_names_its_key() {
             c.placement.heartbeat = Duration::ZERO
         }),
         ("placement.lease_ms", |c| {
-            c.placement.lease = Duration::from_millis(1999)
+            c.placement.lease = Duration::from_millis(999)
         }),
         ("placement.fence_percent", |c| c.placement.fence_percent = 0),
         ("placement.fence_percent", |c| {

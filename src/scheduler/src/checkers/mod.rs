@@ -33,12 +33,15 @@ pub struct Observations {
     pub figures: BTreeMap<ClusterId, Figures>,
     /// Shards whose new replica reports that it is being copied, however long that takes.
     pub copying: BTreeSet<ShardId>,
+    /// Brokers that do not take a replica of a shard until an administrator acts.
+    pub refusals: BTreeSet<(ShardId, NodeId)>,
 }
 
 impl Observations {
     pub(crate) fn targets<'a>(&'a self, state: &'a State, cluster: ClusterId) -> Targets<'a> {
         let figures = self.figures.get(&cluster).unwrap_or(&Figures::Unmeasured);
         let mut targets = Targets::new(state, cluster, figures);
+        targets.refusals.clone_from(&self.refusals);
         let expired = self.expired.iter().map(|session| session.node);
         (targets.down).extend(expired.filter(|it| it.cluster == cluster).map(|it| it.node));
         targets

@@ -52,8 +52,18 @@ fn operator_command(
     if let Some(node) = operator.to {
         let target = state.node(NodeKey { cluster, node });
         let is_copying = shard.isr().all(|it| it != node);
+        let refuses = |node| targets.refusals.contains(&(operator.shard, node));
+        let has_alternative = || {
+            matches!(operator.kind, Kind::Repair | Kind::Drain)
+                && operator.plan.is_none()
+                && targets
+                    .replica(operator.shard, operator.kind, Some(node))
+                    .is_ok_and(|it| !refuses(it))
+        };
         let problem = if target.is_none_or(|target| target.liveness != Liveness::Serving) {
             Some("is not serving")
+        } else if refuses(node) && (target.is_some_and(|it| it.draining) || has_alternative()) {
+            Some("refuses the replica")
         } else {
             (is_copying && targets.ledger.overflows(operator))
                 .then_some("would exceed the high disk watermark")

@@ -55,6 +55,8 @@ pub(crate) struct Targets<'a> {
     pub(crate) usage: Usage,
     /// Brokers that are known to be down, although they are not fenced yet.
     pub(crate) down: BTreeSet<NodeId>,
+    /// Brokers that are the last choice for a replica of a shard, because they have refused one.
+    pub(crate) refusals: BTreeSet<(ShardId, NodeId)>,
     clashes: OnceCell<BTreeMap<NodeId, NodeId>>,
 }
 
@@ -79,6 +81,7 @@ impl<'a> Targets<'a> {
             ledger,
             usage,
             down: BTreeSet::new(),
+            refusals: BTreeSet::new(),
             clashes: OnceCell::new(),
         }
     }
@@ -151,6 +154,10 @@ impl<'a> Targets<'a> {
                     .iter()
                     .filter(|(_, it)| matches!(it, Some(Obstacle::Unknown(_)))),
             );
+        }
+        let accepts = |node: &Node| !self.refusals.contains(&(id, node.id));
+        if open.iter().any(|(node, _)| accepts(node)) {
+            open.retain(|(node, _)| accepts(node));
         }
         let nearest = open.iter().map(|(node, _)| check.near(node)).min();
         open.retain(|(node, it)| Some(check.near(node)) == nearest && (it.is_none() || is_blind));

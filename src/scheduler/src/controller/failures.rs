@@ -89,10 +89,14 @@ impl Failures {
 
     /// A shard that has failed and is starting on the next broker has not worked yet, so it still counts as failing.
     pub(super) fn annotate(&self, readiness: &mut Readiness) {
+        let explained: BTreeSet<ShardId> = readiness
+            .shards(ShardState::Failing)
+            .map(|it| it.shard)
+            .collect();
         let starting = readiness
             .unready
             .iter_mut()
-            .filter(|it| it.leads && it.state == ShardState::Starting);
+            .filter(|it| it.leads && !explained.contains(&it.shard));
         for unready in starting {
             let history = self
                 .shards
@@ -102,7 +106,12 @@ impl Failures {
                 history.and_then(|it| it.brokers.iter().max_by_key(|(_, time)| **time))
             {
                 unready.state = ShardState::Failing;
-                unready.detail = format!("starting, after it has failed on broker {}", key.node);
+                let now = if unready.detail.is_empty() {
+                    "starting"
+                } else {
+                    &unready.detail
+                };
+                unready.detail = format!("{now}, after it has failed on broker {}", key.node);
             }
         }
     }

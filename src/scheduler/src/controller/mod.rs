@@ -225,6 +225,7 @@ impl<H: Host> Core<H> {
             let mut shard_reports = self.shard_reports.lock();
             let observed = Observations {
                 copying: shard_reports.update(state, now),
+                refusals: shard_reports.refusals.keys().copied().collect(),
                 expired: report.expired,
                 caught_up: report.caught_up,
                 stepped_down: report.stepped_down,

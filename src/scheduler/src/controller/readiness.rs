@@ -13,6 +13,8 @@ const COMPLETE_AFTER_MS: Millis = 1_500;
 const STALE_AFTER_MS: Millis = 10_000;
 /// Time for a new replica to catch up and join the ISR, after it has last reported that it is starting.
 const CATCH_UP_MS: Millis = 600_000;
+/// How long a broker that has refused a replica is the last choice for it.
+const REFUSAL_MS: Millis = 600_000;
 /// Replicas of each state whose detail a [`Readiness`] includes, which bounds its size.
 const DETAILS_MAX: usize = 1_000;
 
@@ -61,6 +63,8 @@ pub struct Readiness {
     pub reporting: BTreeSet<NodeId>,
     /// Sorted by shard.
     pub unready: Vec<Unready>,
+    /// The brokers that have handed each shard over since it last worked.
+    pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
 }
 
 /// A shard that does not work on one broker.
@@ -76,8 +80,6 @@ pub struct Unready {
     pub state: ShardState,
     /// See [`ShardStatus::detail`].
     pub detail: String,
-    /// The brokers that have handed the shard over since it last worked.
-    pub taken_from: BTreeSet<NodeId>,
 }
 
 impl Readiness {
@@ -102,10 +104,12 @@ pub(super) struct Reports {
     /// When this member became the leader.
     since: Millis,
     brokers: BTreeMap<NodeKey, Reported>,
-    /// See [`Unready::taken_from`].
+    /// See [`Readiness::taken_from`].
     taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
     /// When the target of each shard's move has last reported that it is starting.
     copying: BTreeMap<ShardId, Millis>,
+    /// When each broker has last refused a new replica, until an administrator acts.
+    pub(super) refusals: BTreeMap<(ShardId, NodeId), Millis>,
 }
 
 #[derive(Debug)]
@@ -210,10 +214,22 @@ impl Reports {
                 taken_from.entry(id).or_default().insert(from.node.node);
             }
         }
-        taken_from.retain(|id, _| {
-            let leader = state.shard(*id).and_then(|it| it.leader);
-            leader.and_then(|it| self.state(state, *id, it.node)) > Some(ShardState::Ready)
-        });
+        taken_from.retain(|id, _| self.awaits_leader(state, *id));
+        for operator in state.running() {
+            let refuses = |to: &NodeId| {
+                self.of(state, operator.shard, *to)
+                    .and_then(|it| it.shards.get(&operator.shard))
+                    .is_some_and(|it| it.needs_administrator)
+            };
+            match operator.to {
+                Some(to) if refuses(&to) => drop(self.refusals.insert((operator.shard, to), now)),
+                Some(to) if self.state(state, operator.shard, to) == Some(ShardState::Ready) => {
+                    self.refusals.remove(&(operator.shard, to));
+                }
+                _ => {}
+            }
+        }
+        self.refusals.retain(|_, last| now < *last + REFUSAL_MS);
         self.taken_from = taken_from;
         let copying = state.running().filter_map(|operator| {
             let id = operator.shard;
@@ -230,6 +246,14 @@ impl Reports {
             .filter_map(|(id, last)| Some((*id, (*last)?)))
             .collect();
         copying.into_keys().collect()
+    }
+
+    /// Whether a shard has no leader, or one that reports and is not ready.
+    fn awaits_leader(&self, state: &State, id: ShardId) -> bool {
+        let is_unready = |it: Leader| self.state(state, id, it.node) > Some(ShardState::Ready);
+        state
+            .shard(id)
+            .is_some_and(|it| it.leader.is_none_or(is_unready))
     }
 
     fn incomplete_for(&self, now: Millis) -> Millis {
@@ -264,7 +288,18 @@ impl Reports {
             }
         }
         unready.sort_by_key(|it| it.shard);
-        Readiness { reporting, unready }
+        let mut taken_from = self.taken_from.clone();
+        taken_from.retain(|id, _| {
+            state
+                .group(id.group)
+                .is_some_and(|it| it.cluster == cluster)
+                && self.awaits_leader(state, *id)
+        });
+        Readiness {
+            reporting,
+            unready,
+            taken_from,
+        }
     }
 
     fn unready(
@@ -295,19 +330,13 @@ impl Reports {
                     .unwrap_or_default(),
             ),
         };
-        let taken_from = self
-            .taken_from
-            .get(&id)
-            .filter(|_| leads)
-            .cloned()
-            .unwrap_or_default();
+
         Some(Unready {
             shard: id,
             node,
             leads,
             state,
             detail,
-            taken_from,
         })
     }
 }

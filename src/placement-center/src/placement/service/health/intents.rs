@@ -4,9 +4,10 @@ use super::problems::describe;
 use crate::placement::service::Result;
 use crate::placement::service::leader::ExpiredLeases;
 use crate::placement::service::load::Load;
+use crate::placement::service::names::shard_name;
 use registry::entity::{Entry, Key, Restart, RestartState};
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
-use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey};
+use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
 use scheduler::load::Figures;
 use scheduler::{Intent, IntentKind, IntentState};
 use std::ops::Bound;
@@ -64,15 +65,26 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
         .node
         .filter(|_| matches!(kind, IntentKind::Drain | IntentKind::Maintenance));
     let handed_over = readiness
-        .unready
+        .taken_from
         .iter()
-        .filter(|it| relieved.is_some_and(|node| it.taken_from.contains(&node)));
-    let mut awaited: Vec<&Unready> = handed_over
-        .filter_map(|it| readiness.worst(it.shard))
-        .collect();
-    if intent.state == IntentState::Done && !awaited.is_empty() {
-        (intent.state, intent.remaining) = (IntentState::Progressing, awaited.len() as u64);
+        .filter(|(_, from)| relieved.is_some_and(|node| from.contains(&node)));
+    let handed_over: Vec<ShardId> = handed_over.map(|(id, _)| *id).collect();
+    if intent.state == IntentState::Done && !handed_over.is_empty() {
+        (intent.state, intent.remaining) = (IntentState::Progressing, handed_over.len() as u64);
     }
+    let leaderless = handed_over
+        .iter()
+        .find(|id| state.shard(**id).is_some_and(|it| it.leader.is_none()));
+    let leaderless = leaderless.map(|id| {
+        (
+            format!("{} has no leader", shard_name(state, *id)),
+            "start the brokers that are down, or put this one back into service".to_owned(),
+        )
+    });
+    let mut awaited: Vec<&Unready> = handed_over
+        .iter()
+        .filter_map(|id| readiness.worst(*id))
+        .collect();
     let moves = state.running().filter(|it| match kind {
         IntentKind::Drain | IntentKind::Repair | IntentKind::Disk => it.from == intent.node,
         IntentKind::ReplicaCount | IntentKind::Rules => u64::from(it.shard.group.0) == id,
@@ -94,7 +106,7 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
             format!("see the log of broker {}", it.node),
         )
     });
-    *intent = intent.clone().blocked_by(blocker);
+    *intent = intent.clone().blocked_by(leaderless.or(blocker));
 }
 
 fn rolling_restart(id: u64, restart: Restart) -> Intent {
