@@ -8,7 +8,7 @@ use harness::process::Signal;
 use super::fleet::{DEADLINE, Fleet, WORKER, outlast};
 use super::workers::PER_SHARD;
 
-/// Three members, and agents with one shard each.
+/// Three members, and agents with one shard each. The first agent is connected to the first follower.
 pub fn start(config: &str, agents: u32) -> Result<Fleet<Cluster>> {
     let plan = Plan {
         config: config.to_owned(),
@@ -17,13 +17,29 @@ pub fn start(config: &str, agents: u32) -> Result<Fleet<Cluster>> {
     };
     let mut fleet = Fleet::under(Cluster::start(plan)?)?;
     fleet.configure(PER_SHARD)?;
-    (1..=agents).try_for_each(|node| fleet.start_agent(node, &[]))?;
+    let [first, second] = followers(&fleet.center)?[..] else {
+        unreachable!("there are three members")
+    };
+    let members = format!(
+        "--center={},{}",
+        fleet.center.url(first)?,
+        fleet.center.url(second)?
+    );
+    fleet.center.kill(second)?;
+    fleet.start_agent(1, &[&members])?;
+    fleet.wait_for_text("node1.out", "registered as")?;
+    fleet.center.restart(second)?;
+    (2..=agents).try_for_each(|node| fleet.start_agent(node, &[]))?;
     fleet.wait_serving(agents as usize)?;
     fleet.ctl(&format!(
         "group create jobs --mode assignment --shards {agents}"
     ))?;
     fleet.wait_for_work(agents as usize, &[])?;
     Ok(fleet)
+}
+
+fn followers(center: &Cluster) -> Result<Vec<u64>> {
+    Ok(center.others(center.leader(DEADLINE)?))
 }
 
 pub fn check_undisturbed(logs: &str) -> Result<()> {
@@ -36,10 +52,10 @@ pub fn check_undisturbed(logs: &str) -> Result<()> {
 
 /// With heartbeats this rare, the lease is lost if one of them waits for a whole interval.
 #[test]
-fn leader_that_hangs_costs_no_lease() -> Result<()> {
-    let mut fleet = start("[placement]\nlease_ms = 20000\nheartbeat_ms = 10000", 3)?;
-    fleet.center.pause(fleet.center.leader(DEADLINE)?)?;
-    outlast(21);
+fn member_that_hangs_costs_no_lease() -> Result<()> {
+    let mut fleet = start("[placement]\nlease_ms = 7000\nheartbeat_ms = 3500", 1)?;
+    fleet.center.pause(followers(&fleet.center)?[0])?;
+    outlast(9);
     check_undisturbed(&fleet.logs())
 }
 
