@@ -54,6 +54,8 @@ pub fn check_undisturbed(logs: &str) -> Result<()> {
 #[test]
 fn member_that_hangs_costs_no_lease() -> Result<()> {
     let mut fleet = start("[placement]\nlease_ms = 7000\nheartbeat_ms = 3500", 1)?;
+    // Lets the early heartbeat pass that confirms the new shard.
+    outlast(1);
     fleet.center.pause(followers(&fleet.center)?[0])?;
     outlast(9);
     check_undisturbed(&fleet.logs())

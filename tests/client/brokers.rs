@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use super::{DEADLINE, client};
 
 /// The default broker lease.
-pub const LEASE: Duration = Duration::from_secs(3);
+pub const LEASE: Duration = Duration::from_secs(4);
 
 pub fn name() -> ClusterName {
     cluster("test", "one")

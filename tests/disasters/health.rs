@@ -9,7 +9,7 @@ use harness::wait;
 use super::rig::{DEADLINE, GROUP, Rig};
 
 /// `placement.lease_ms`.
-const LEASE: Duration = Duration::from_secs(3);
+const LEASE: Duration = Duration::from_secs(4);
 
 impl Rig {
     /// The shards of a group that the center reports as not accepting writes.
