@@ -327,6 +327,13 @@ async fn leader_transfers_leadership_before_its_removal() {
     let handle = &cluster.nodes[&new].handle;
     // The first entry of its term must be applied before a change may be proposed.
     handle.read_barrier().await.expect("it is the leader");
+    // The old leader's answer is enough for the barrier, but the removal needs one from the voter that remains.
+    until(|| {
+        let status = handle.status();
+        let mut peers = status.progress.iter();
+        peers.any(|peer| ![old, new].contains(&peer.node_id) && peer.matched == status.last_index)
+    })
+    .await;
     handle
         .change_members(removal, Bytes::new())
         .await
