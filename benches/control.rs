@@ -28,6 +28,9 @@ struct Flags {
     /// Brokers with 300 replicas each that report their load; 0 skips that benchmark
     #[arg(long, default_value_t = 1_000)]
     reporters: u32,
+    /// Clients that follow a group of 10,000 shards through a failover; 0 skips that benchmark
+    #[arg(long, default_value_t = 1_000)]
+    followers: u32,
     /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
@@ -57,6 +60,24 @@ async fn main() -> Result<()> {
         let (baseline, during) = (spread(&failover.baseline), spread(&failover.during));
         println!("| write of a key before, median / p99 | {baseline} |");
         println!("| write of a key during the elections, median / p99 | {during} |");
+    }
+    if flags.followers > 0 {
+        let run = control::measure_followers(flags.followers, 10_000).await?;
+        println!(
+            "| fence to the last of {} clients that knows the new leaders | {} |",
+            flags.followers,
+            millis(run.known_after)
+        );
+        println!(
+            "| ... cores of the leader while idle, its CPU time for the failover | {:.2}, {} |",
+            run.idle_cores,
+            millis(run.cpu)
+        );
+        println!(
+            "| ... its memory without the clients, and its peak | {} MiB, {} MiB |",
+            run.bytes_before >> 20,
+            run.bytes_peak >> 20
+        );
     }
     if flags.heartbeats > 0 {
         let [idle, busy] = control::measure_heartbeats(flags.heartbeats).await?;

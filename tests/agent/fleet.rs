@@ -90,7 +90,9 @@ impl Fleet {
             let [port] = harness::ports::several()?;
             fleet.start_agent(node, &[&format!("--address=127.0.0.1:{port}")])?;
         }
-        fleet.wait_serving(agents as usize)?;
+        if agents > 0 {
+            fleet.wait_serving(agents as usize)?;
+        }
         Ok(fleet)
     }
 }

@@ -10,5 +10,6 @@ mod hooks;
 mod isolation;
 mod linking;
 mod long;
+mod lookup;
 mod readiness;
 mod workers;

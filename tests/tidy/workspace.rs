@@ -38,7 +38,7 @@ const DIRECTION: [(&str, &[&str]); 15] = [
         "ctl",
         &["input", "network", "placement-center", "protocol", "state"],
     ),
-    ("agent", &["input", "placement-client"]),
+    ("agent", &["input", "network", "placement-client"]),
     ("cmd", &["agent", "ctl", "placement-center"]),
     (
         "simulator",

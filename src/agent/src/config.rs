@@ -6,6 +6,7 @@ mod timing;
 
 use crate::error::Error;
 use crate::hook::{Hook, Kind};
+use crate::ports::Ports;
 use crate::values::Values;
 use input::{encoding, spelling};
 use placement_client::broker::Registration;
@@ -36,7 +37,11 @@ pub struct Config {
     #[serde(default)]
     pub data: PathBuf,
     address: Option<String>,
+    /// Set if `address` has a range of ports.
+    #[serde(skip)]
+    pub ports: Option<Ports>,
     pub listen: Option<SocketAddr>,
+    pub health_listen: Option<SocketAddr>,
     #[serde(default, deserialize_with = "lenient::text")]
     rack: String,
     #[serde(default, deserialize_with = "lenient::text")]
@@ -106,7 +111,7 @@ pub struct Overrides {
     /// Data directory
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where clients and other brokers reach the program
+    /// Where clients and other brokers reach the program; HOST:FIRST-LAST gives each shard a port
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
     /// Rack (failure domain)
@@ -115,6 +120,9 @@ pub struct Overrides {
     /// Loopback address on which to serve the assignments as JSON
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
+    /// Address on which to serve health checks and metrics
+    #[arg(long, value_name = "IP:PORT")]
+    health_listen: Option<SocketAddr>,
 }
 
 impl Config {
@@ -136,6 +144,8 @@ impl Config {
         config.address = overrides.address.or(config.address);
         config.rack = overrides.rack.unwrap_or(config.rack);
         config.listen = overrides.listen.or(config.listen);
+        config.health_listen = overrides.health_listen.or(config.health_listen);
+        config.ports = config.address.as_deref().and_then(Ports::parse);
         if let Some(data) = overrides.data {
             config.data = absolute(&spelling::expanded(&data))?;
         }
@@ -218,7 +228,8 @@ impl Config {
                 replicas: self.max_replicas,
                 leaders: None,
             });
-        if let Some(address) = &self.address {
+        // With a range it registers none: a lookup would return it until the shard's own is published.
+        if let (Some(address), None) = (&self.address, &self.ports) {
             registration = registration.address(address);
         }
         if let Some(weight) = self.weight {

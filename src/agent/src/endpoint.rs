@@ -1,4 +1,4 @@
-//! Serves the assignments and the lease as JSON on loopback: `GET /v1/assignments`.
+//! The agent's HTTP server, and `GET /v1/assignments`: the assignments and the lease as JSON, on loopback.
 
 use crate::config::Config;
 use crate::readiness;
@@ -6,27 +6,27 @@ use crate::session::Session;
 use crate::slot::Slot;
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, ORIGIN};
+use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
 
 const PATH: &str = "/v1/assignments";
 /// Connections that are served at once, which leaves file descriptors for the hooks.
 const CONNECTIONS_MAX: usize = 64;
 /// Time for a connection's one request.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(2);
-/// Pause after `accept` has failed, as it does without free file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 /// What the endpoint shows.
 #[derive(Debug)]
@@ -36,6 +36,7 @@ pub struct Published {
     session: RefCell<Weak<Session>>,
     /// Why the broker is not registered.
     error: RefCell<Option<String>>,
+    pub registrations: Cell<u64>,
 }
 
 impl Published {
@@ -45,6 +46,7 @@ impl Published {
             node: config.node,
             session: RefCell::default(),
             error: RefCell::default(),
+            registrations: Cell::default(),
         }
     }
 
@@ -52,6 +54,11 @@ impl Published {
     pub fn set_session(&self, session: &Rc<Session>) {
         self.session.replace(Rc::downgrade(session));
         self.error.take();
+        self.registrations.update(|count| count + 1);
+    }
+
+    pub fn session(&self) -> Option<Rc<Session>> {
+        self.session.borrow().upgrade()
     }
 
     /// Returns whether the error is new.
@@ -61,7 +68,7 @@ impl Published {
     }
 
     fn json(&self) -> Value {
-        let session = self.session.borrow().upgrade();
+        let session = self.session();
         let remaining = session
             .as_ref()
             .filter(|it| it.lease.is_exclusive())
@@ -104,41 +111,54 @@ fn shard(session: &Session, slot: &Slot) -> Value {
     })
 }
 
-/// Accepts connections forever.
-pub async fn serve(listener: TcpListener, published: Rc<Published>) -> Infallible {
-    let mut connections = JoinSet::new();
-    loop {
-        while connections.try_join_next().is_some() {}
-        if connections.len() >= CONNECTIONS_MAX {
-            connections.join_next().await;
-        }
-        match listener.accept().await {
-            Ok((stream, _)) => drop(connections.spawn_local(answer(stream, published.clone()))),
-            Err(_) => sleep(ACCEPT_PAUSE).await,
-        }
-    }
-}
+/// A status, a content type and a body.
+pub type Answer = (StatusCode, &'static str, String);
 
-async fn answer(stream: TcpStream, published: Rc<Published>) {
-    let service = service_fn(|request| {
-        std::future::ready(Ok::<_, Infallible>(respond(&request, &published)))
+/// Answers one request per connection, forever.
+pub async fn serve(
+    listener: Option<TcpListener>,
+    respond: impl Fn(&Parts) -> Answer,
+) -> Infallible {
+    let Some(listener) = listener else {
+        return std::future::pending().await;
+    };
+    let service = service_fn(|request: Request<_>| {
+        let (status, content_type, body) = respond(&request.into_parts().0);
+        let response = Response::builder()
+            .status(status)
+            .header(CONTENT_TYPE, content_type);
+        std::future::ready(response.body(Full::<Bytes>::from(body)))
     });
-    let connection = http1::Builder::new()
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service);
-    let _ = timeout(CONNECTION_TIME_MAX, connection).await;
+    network::serve(&listener, CONNECTIONS_MAX, |stream| async move {
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .max_buf_size(REQUEST_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        let _ = timeout(CONNECTION_TIME_MAX, connection).await;
+    })
+    .await
 }
 
-fn respond<B>(request: &Request<B>, published: &Published) -> Response<Full<Bytes>> {
+/// Answers a request to `listen`.
+pub fn respond(request: &Parts, published: &Published) -> Answer {
     let usage = json!({"error": format!("the only request is GET {PATH}")});
-    let (status, body) = match (request.method(), request.uri().path()) {
+    let (status, body) = match (&request.method, request.uri.path()) {
+        _ if is_foreign(&request.headers) => (
+            StatusCode::FORBIDDEN,
+            json!({"error": "foreign Host or Origin: use localhost or the IP address"}),
+        ),
         (&Method::GET, PATH) => (StatusCode::OK, published.json()),
         (_, PATH) => (StatusCode::METHOD_NOT_ALLOWED, usage),
         _ => (StatusCode::NOT_FOUND, usage),
     };
-    let mut response = Response::new(Full::from(format!("{body}\n")));
-    *response.status_mut() = status;
-    let json = HeaderValue::from_static("application/json");
-    response.headers_mut().insert(CONTENT_TYPE, json);
-    response
+    (status, "application/json", format!("{body}\n"))
+}
+
+/// Whether a browser has sent the request for a website.
+fn is_foreign(headers: &HeaderMap) -> bool {
+    let host = headers.get(HOST).map(|it| it.as_bytes());
+    let is_local =
+        |host| Authority::try_from(host).is_ok_and(|it| network::cannot_be_rebound(it.host()));
+    let own = [b"http://", host.unwrap_or_default()].concat();
+    !host.is_none_or(is_local) || headers.get(ORIGIN).is_some_and(|it| it.as_bytes() != own)
 }

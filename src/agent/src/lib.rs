@@ -24,8 +24,10 @@ mod shard;
 mod slot;
 
 mod endpoint;
+mod health;
 mod lease;
 mod load;
+mod ports;
 mod program;
 mod records;
 mod status;

@@ -7,6 +7,7 @@ use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::endpoint::{self, Published};
 use crate::error::{Error, Failure};
+use crate::health;
 use crate::hook::{Call, HookError, Kind};
 use crate::lease::TICK;
 use crate::pacing::Pacer;
@@ -20,6 +21,7 @@ use crate::status::{self, Sample};
 use futures::future::join_all;
 use placement_client::Client;
 use placement_client::broker::{Broker, DataDirectory, ShutdownEnd};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -71,19 +73,29 @@ pub async fn run(config: Config, client: Client) -> Result<(), Error> {
     if agent.config.program.is_none() {
         log::warn!("there is no `program` to kill: only the stop hook prevents a second leader");
     }
-    let mut listener = None;
-    if let Some(address) = agent.config.listen {
-        let bound = TcpListener::bind(address).await;
-        listener = Some(bound.map_err(Error::system(format!("listen on {address}")))?);
-    }
+    let (assignments, checks) = (
+        bind(agent.config.listen).await?,
+        bind(agent.config.health_listen).await?,
+    );
     let published = agent.published.clone();
     let result = tokio::select! {
-        Some(never) = async { Some(endpoint::serve(listener?, published).await) } => match never {},
+        never = endpoint::serve(assignments, |it| endpoint::respond(it, &published)) => match never {},
+        never = endpoint::serve(checks, |it| health::respond(it, &published)) => match never {},
         never = reaping => match never {},
         result = Box::pin(agent.run()) => result,
     };
     let _ = timeout(EXIT_TIME, process::all_ended()).await;
     result
+}
+
+async fn bind(address: Option<SocketAddr>) -> Result<Option<TcpListener>, Error> {
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    TcpListener::bind(address)
+        .await
+        .map(Some)
+        .map_err(Error::system(format!("listen on {address}")))
 }
 
 impl Agent {

@@ -42,6 +42,14 @@ pub fn of(session: &Session, slot: &Slot) -> (Condition, String) {
             "still stopping as the leader".to_owned(),
         ),
         (Condition::Starting, _) if !progress.is_empty() => (Condition::Starting, progress),
+        _ if let Some(refusal) = &*session.report_error.borrow()
+            && slot.port.borrow().is_some() =>
+        {
+            (
+                Condition::Starting,
+                format!("its address is not published: {refusal}"),
+            )
+        }
         (_, Some(no_status)) => (Condition::Starting, no_status),
         (Condition::Ready, _)
             if slot.role.get() == Role::Leader && session.config.hook(Kind::Ready).is_some() =>
@@ -103,8 +111,15 @@ pub async fn report(session: &Session) -> Infallible {
             .collect();
         let error = reporter.send(session.revision.get(), shards).await.err();
         let code = error.as_ref().and_then(|it| it.code());
+        if error.is_none() || code.is_some() {
+            session
+                .report_error
+                .replace(error.as_ref().map(ToString::to_string));
+        }
         if let Some(error) = error.filter(|_| code.is_some() && code != last_code) {
-            log::warn!("the center takes no reports on the state of shards: {error}");
+            log::warn!(
+                "the center refuses the report on the shards' states and addresses: {error}"
+            );
         }
         last_code = code;
         let is_unsupported = code == Some(Code::Unimplemented);
@@ -140,6 +155,12 @@ fn status(session: &Session, slot: &Slot) -> Option<ShardStatus> {
         leader_epoch: slot.condition.get().1,
         state: state.into(),
         detail,
+        address: slot
+            .port
+            .borrow()
+            .as_ref()
+            .map(|it| it.address.clone())
+            .unwrap_or_default(),
         needs_administrator: condition == Condition::Blocked,
         // In whole seconds, because each change is a new report.
         stopping_ms: stopping.map_or(0, |it| it.as_secs() * 1_000 + 1),

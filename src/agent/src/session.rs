@@ -43,6 +43,8 @@ pub struct Session {
     /// The latest output of the status hook, and why there is no newer one.
     pub status: watch::Sender<Rc<Sample>>,
     pub status_error: RefCell<Option<String>>,
+    /// Why the center has refused the last report on the shards.
+    pub report_error: RefCell<Option<String>>,
     /// Makes the status hook run without its pause.
     pub wants_status: Notify,
     pub slots: RefCell<BTreeMap<ShardName, Rc<Slot>>>,
@@ -70,6 +72,7 @@ impl Session {
             program,
             status: watch::Sender::new(Rc::new(sample)),
             status_error: RefCell::default(),
+            report_error: RefCell::default(),
             wants_status: Notify::new(),
             slots: RefCell::default(),
             revision: Cell::default(),

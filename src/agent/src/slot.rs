@@ -6,6 +6,7 @@ use crate::config::Config;
 use crate::error::Failure;
 use crate::guard::Guarded;
 use crate::hook::{Call, Kind};
+use crate::ports::Port;
 use crate::readiness::Condition;
 use crate::session::Session;
 use crate::values::Values;
@@ -33,6 +34,8 @@ pub struct Slot {
     pub is_in_doubt: Cell<bool>,
     /// The shard's own process, with `per_shard`.
     pub process: RefCell<Option<Rc<Guarded>>>,
+    /// The port of that process, if there is a range of them.
+    pub port: RefCell<Option<Port>>,
     /// The last error, until something succeeds.
     pub error: RefCell<Option<String>>,
     /// The last line that the running hook has printed.
@@ -69,6 +72,7 @@ impl Slot {
             may_lead: Cell::new(None),
             is_in_doubt: Cell::new(false),
             process: RefCell::default(),
+            port: RefCell::default(),
             error: RefCell::default(),
             progress: RefCell::default(),
             daemons: RefCell::default(),
@@ -81,8 +85,14 @@ impl Slot {
 
     /// The values of a command about this shard.
     pub fn values(&self, config: &Config, epoch: u64) -> Values {
-        config
-            .values()
+        let values = match &*self.port.borrow() {
+            Some(port) => config
+                .values()
+                .with("port", port.number)
+                .with("address", port.address.as_str()),
+            None => config.values(),
+        };
+        values
             .with("shard", self.name.to_string())
             .with("group", self.name.group.as_str())
             .with("number", self.name.number)

@@ -17,8 +17,8 @@ Examples:
   placement-ctl watch operator list --running";
 
 /// Final words of the read-only commands. Others are rejected: `watch member remove` is surely a mistake.
-const READ_ONLY: [&str; 7] = [
-    "status", "list", "members", "show", "get", "health", "explain",
+const READ_ONLY: [&str; 8] = [
+    "status", "list", "members", "show", "get", "health", "explain", "locate",
 ];
 
 /// `watch`

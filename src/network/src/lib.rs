@@ -1,9 +1,13 @@
-//! Networking shared by the server, `placement-ctl` and the Rust client: name lookups, TCP connections, gRPC channels,
+//! Networking shared by the programs and the Rust client: name lookups, TCP connections, gRPC channels,
 //! and certificate validation with its error messages.
 
+mod accept;
 mod channel;
 mod dial;
+mod host;
 pub mod tls;
 
+pub use accept::serve;
 pub use channel::Connector;
 pub use dial::{connect, lookup};
+pub use host::cannot_be_rebound;

@@ -9,6 +9,7 @@ pub mod auth;
 pub mod clock;
 mod concurrency;
 pub mod config;
+mod dns;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

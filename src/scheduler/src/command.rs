@@ -237,6 +237,26 @@ pub enum Command {
         /// The shards that it has stopped; at most [`BATCH_MAX`].
         shards: Vec<ShardId>,
     },
+    /// Stores where clients reach a broker's replicas.
+    PublishAddresses {
+        /// The broker.
+        session: Session,
+        /// See [`ReplicaAddress::sequence`].
+        sequence: u64,
+        /// At most [`BATCH_MAX`].
+        addresses: Vec<NewAddress>,
+    },
+}
+
+/// The address of one replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewAddress {
+    /// The shard.
+    pub shard: ShardId,
+    /// The address is ignored in any other leader epoch: the replica may have left the broker and returned.
+    pub leader_epoch: u64,
+    /// `host:port`; empty withdraws it.
+    pub address: String,
 }
 
 /// A plan that balances load.

@@ -39,6 +39,8 @@ pub enum Key {
     DiskPressure(NodeKey),
     /// The load on which a plan was decided.
     PlanLoad(PlanId),
+    /// The address of a replica.
+    Address(ShardId, NodeId),
 }
 
 /// A record: what the state holds under a [`Key`].
@@ -76,6 +78,8 @@ pub enum Record {
     DiskPressure(NodeKey, DiskPressure),
     /// The load on which a plan was decided.
     PlanLoad(PlanId, LoadEffect),
+    /// The address of a replica. Needs data format 2.
+    Address(ShardId, NodeId, ReplicaAddress),
 }
 
 /// Monotonic counters that keep ids and epochs unique.
@@ -118,6 +122,7 @@ impl Record {
             Record::ClusterLoad(cluster, _) => Key::ClusterLoad(*cluster),
             Record::DiskPressure(node, _) => Key::DiskPressure(*node),
             Record::PlanLoad(plan, _) => Key::PlanLoad(*plan),
+            Record::Address(shard, node, _) => Key::Address(*shard, *node),
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Placement performance scenarios: failover time, heartbeat latency under write load, and the cost of load reports.
-//! The tests run the first two at a small scale, and the `control` benchmark all at full size.
+//! Placement performance scenarios: failover time for brokers and clients, heartbeat latency under write load, and the
+//! cost of load reports. The tests run some at a small scale, and the `control` benchmark all at full size.
 
 mod failover;
+mod followers;
 mod heartbeats;
 mod reports;
 mod runtime;
@@ -10,6 +11,7 @@ use std::fmt;
 use std::time::Duration;
 
 pub use failover::{Failover, measure_failover};
+pub use followers::{Followers, measure_followers};
 pub use heartbeats::{Heartbeats, measure_heartbeats};
 pub use reports::{ReportCost, measure_reports};
 pub use runtime::DedicatedRuntime;

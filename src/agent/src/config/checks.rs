@@ -20,8 +20,9 @@ impl Config {
     pub(super) fn check_broker(&self) -> Result<(), String> {
         let has_port = |address: &String| {
             let parts = address.rsplit_once(':');
-            parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
-                && !address.contains(char::is_whitespace)
+            parts.is_some_and(|(host, port)| {
+                !host.is_empty() && (port.parse::<u16>().is_ok() || self.ports.is_some())
+            }) && !address.contains(char::is_whitespace)
         };
         let ClusterName { kind, name } = self.cluster_name();
         let problem = if self.node == 0 {
@@ -31,11 +32,15 @@ impl Config {
         } else if kind.is_empty() || name.is_empty() {
             "`cluster` must be KIND:NAME, such as \"redis:cache\""
         } else if !self.address.iter().all(has_port) {
-            "`address` must be HOST:PORT"
+            "`address` must be HOST:PORT, or HOST:FIRST-LAST for a port per shard"
+        } else if self.ports.is_some() && self.shard_command().is_none() {
+            "a range of ports in `address` needs a `program` with `per_shard = true`"
+        } else if self.listen.is_some() && self.listen == self.health_listen {
+            "`listen` and `health_listen` must differ"
         } else if self.address.is_none() && self.hook(Kind::Follow).is_some() {
             "with a `follow` hook, set `address` or --address to where followers reach the program"
         } else if self.listen.is_some_and(|it| !it.ip().is_loopback()) {
-            "`listen` must be a loopback address, because it has no access control"
+            "`listen` must be a loopback address, because it has no access control; `health_listen` may be any"
         } else if self.weight == Some(0) {
             "`weight` must be at least 1"
         } else if (self.tls.as_ref()).is_some_and(|tls| tls.cert.is_some() != tls.key.is_some()) {
@@ -47,6 +52,10 @@ impl Config {
     }
 
     pub(super) fn check_commands(&self) -> Result<(), String> {
+        // The center would refuse every report that has such an address.
+        if let Some(mistake) = self.address_mistake().filter(|_| self.ports.is_some()) {
+            return Err(mistake);
+        }
         let has = |kind| self.hook(kind).is_some();
         let is_per_shard = self.shard_command().is_some();
         if is_per_shard
@@ -84,22 +93,20 @@ impl Config {
         })
     }
 
+    fn address_mistake(&self) -> Option<String> {
+        let (host, port) = self.address.as_ref()?.rsplit_once(':')?;
+        if host.contains('/') {
+            return Some("`address` must be HOST:PORT, not a URL".to_owned());
+        }
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        (host == "*" || port == "0" || ip.is_ok_and(|ip| ip.is_unspecified())).then(|| {
+            format!("`address` is where others connect to the program, which they cannot at {host}:{port}")
+        })
+    }
+
     /// What `--check-config` also rejects. Version 0.2.0 has started with these, so a start only warns.
     pub fn mistakes(&self) -> Vec<String> {
-        let mut mistakes = Vec::new();
-        if let Some((host, port)) = self.address.as_ref().and_then(|it| it.rsplit_once(':')) {
-            if host.contains('/') {
-                mistakes.push("`address` must be HOST:PORT, not a URL".to_owned());
-            } else if host == "*"
-                || port == "0"
-                || host
-                    .trim_matches(['[', ']'])
-                    .parse()
-                    .is_ok_and(|ip: IpAddr| ip.is_unspecified())
-            {
-                mistakes.push(format!("`address` is where others connect to the program, which they cannot at {host}:{port}"));
-            }
-        }
+        let mut mistakes = Vec::from_iter(self.address_mistake());
         if self.cluster.contains(char::is_control)
             || self.cluster.split(':').any(|it| it.trim() != it)
         {
@@ -136,7 +143,8 @@ impl Config {
 
     /// Each command with its key and the names of its values.
     fn commands(&self) -> impl Iterator<Item = (String, &Vec<String>, Vec<&str>)> {
-        let program = self.program.iter().map(|it| {
+        let port: &[&str] = if self.ports.is_some() { &["port"] } else { &[] };
+        let program = self.program.iter().map(move |it| {
             let own = if it.per_shard {
                 values::SHARD
             } else {
@@ -145,16 +153,23 @@ impl Config {
             (
                 "program.command".to_owned(),
                 &it.command,
-                [values::BROKER, own].concat(),
+                [values::BROKER, own, port].concat(),
             )
         });
-        program.chain(self.hooks.iter().filter_map(|(kind, hook)| match hook {
-            Hook::Command(command) => Some((
-                format!("hooks.{kind}"),
-                command,
-                [values::BROKER, &kind.values()].concat(),
-            )),
-            Hook::Http(_) => None,
+        program.chain(self.hooks.iter().filter_map(move |(kind, hook)| {
+            match hook {
+                Hook::Command(command) => Some((
+                    format!("hooks.{kind}"),
+                    command,
+                    [
+                        values::BROKER,
+                        &kind.values(),
+                        if *kind == Kind::Ready { port } else { &[] },
+                    ]
+                    .concat(),
+                )),
+                Hook::Http(_) => None,
+            }
         }))
     }
 

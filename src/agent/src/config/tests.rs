@@ -20,6 +20,12 @@ fn mistakes_are_named() {
     let cases = [
         (key("rak = \"a\""), "unknown field `rak`"),
         (key("address = \"host\""), "HOST:PORT"),
+        (key("address = \"host:9-8\""), "HOST:FIRST-LAST"),
+        (key("address = \"0.0.0.0:8-9\""), "where others connect"),
+        (
+            format!("{BROKER}{HOOKS}address = \"host:8-9\""),
+            "per_shard",
+        ),
         (key("listen = \"0.0.0.0:1\""), "loopback"),
         (key("timing.hook_ms = 0"), "at least 1"),
         (key("timing.hook_ms = \"soon\""), "milliseconds"),

@@ -54,20 +54,24 @@ impl Runs {
 
 impl Driver<'_> {
     pub(super) async fn start_process(&mut self, command: &[String], goal: Goal) {
-        let guard = guard::command(
-            &self.session.config,
-            command,
-            &self.values(&Goal::Stop),
-            false,
-        );
-        match Guarded::start(guard, Some(&self.session.lease)).await {
+        let (session, slot) = (self.session, self.slot);
+        let starting = async {
+            if let Some(ports) = &session.config.ports {
+                slot.port.replace(Some(ports.take(slot.port.take())?));
+            }
+            let guard = guard::command(&session.config, command, &self.values(&Goal::Stop), false);
+            Guarded::start(guard, Some(&session.lease))
+                .await
+                .map_err(|it| it.to_string())
+        };
+        match starting.await {
             Ok(process) => {
                 self.slot.process.replace(Some(Rc::new(process)));
                 self.succeeded(goal);
             }
             Err(error) => {
                 self.runs.begin(&self.session.config);
-                self.process_ended(&Ending::NotStarted(error.to_string()));
+                self.process_ended(&Ending::NotStarted(error));
             }
         }
     }

@@ -3,12 +3,15 @@
 
 mod groups;
 mod layout;
+mod leaders;
 mod scheduling;
 
 pub use layout::{Layout, shard_of};
+pub use leaders::Leaders;
 pub use protocol::placement::v1::{
     Caps, ClusterName, Config, GetLoadResponse, Group, IsrMember, Labels, Load, LoadSettings, Node,
-    NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLogEnd, ShardState, ShardStatus,
+    NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLeader, ShardLogEnd, ShardState,
+    ShardStatus,
 };
 pub use scheduling::is_assignment_group;
 pub(crate) use scheduling::scheduling;

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::coordination::arguments::CoordinationCommand;
 use super::intents::Wait;
 use super::load::Load;
+use super::locate::Locate;
 use super::names::{NewCluster, NodeName, ShardName};
 use super::owner;
 use super::plans::Rebalance;
@@ -37,6 +38,9 @@ pub enum PlacementCommand {
     /// Inspect, move and recover shards
     #[command(after_help = "Example:\n  placement-ctl shard explain orders/17")]
     Shard(Shard),
+    /// Print HOST:PORT of the leader of a key's shard; JSON also has the shard, its epoch and its replicas
+    #[command(after_help = "Example:\n  placement-ctl locate orders customer-7")]
+    Locate(Locate),
     /// List and cancel operators (multi-step shard changes)
     #[command(after_help = "Example:\n  placement-ctl operator list --running")]
     Operator(Operator),

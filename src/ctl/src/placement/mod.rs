@@ -7,6 +7,7 @@ mod groups;
 mod health;
 mod intents;
 mod load;
+mod locate;
 mod names;
 mod nodes;
 mod owner;
@@ -37,6 +38,7 @@ pub async fn run(
         PlacementCommand::Node(node) => nodes::run(client, output, node).await,
         PlacementCommand::Group(group) => groups::run(client, output, group).await,
         PlacementCommand::Shard(shard) => shards::run(client, output, shard).await,
+        PlacementCommand::Locate(key) => locate::run(&ClusterApi::find(client, output, None)?, key),
         PlacementCommand::Operator(operator) => plans::operators(client, output, operator),
         PlacementCommand::Plan(plan) => plans::plans(client, output, plan).await,
         PlacementCommand::Rebalance(flags) => plans::rebalance(client, output, flags).await,

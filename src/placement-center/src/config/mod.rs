@@ -5,6 +5,7 @@ mod address;
 mod auth;
 pub mod bump;
 mod data_path;
+mod dns;
 mod placement;
 mod ports;
 pub mod settings;
@@ -20,6 +21,7 @@ use thiserror::Error;
 
 pub use address::{Addresses, Advertised};
 pub use auth::AuthConfig;
+pub use dns::DnsConfig;
 pub use placement::PlacementConfig;
 pub use replica::ClusterToken;
 pub(crate) use tls::MemberNames;
@@ -105,6 +107,8 @@ pub struct Config {
     pub auth: AuthConfig,
     /// Broker liveness settings.
     pub placement: PlacementConfig,
+    /// Lookups over DNS.
+    pub dns: DnsConfig,
 }
 
 /// Advertised addresses, as `host:port`. Absent ones are derived from the listeners.
@@ -243,6 +247,7 @@ impl Default for Config {
             tls: TlsConfig::default(),
             auth: AuthConfig::default(),
             placement: PlacementConfig::default(),
+            dns: DnsConfig::default(),
         }
     }
 }

@@ -14,6 +14,7 @@ impl Config {
             ("http_port", self.http_port),
             ("peer_port", self.peer_port),
             ("metrics_port", self.metrics_port.unwrap_or(0)),
+            ("dns.port", self.dns.port),
         ];
         ports.into_iter().filter(|(_, port)| *port != 0)
     }

@@ -136,6 +136,12 @@ fn each_invalid_limit_names_its_key() {
             c.limits.request_bytes_max = REQUEST_BYTES_LIMIT + 1
         }),
         ("metrics_port", |c| c.metrics_port = Some(c.http_port)),
+        ("dns.port", |c| c.dns.port = c.http_port),
+        ("dns.clusters", |c| c.dns.port = 8853),
+        ("dns.clusters", |c| {
+            c.dns.clusters = vec!["cache".to_owned()]
+        }),
+        ("dns.domain", |c| c.dns.domain = "a..b".to_owned()),
         ("limits.txn_ops_max", |c| c.limits.txn_ops_max = 0),
         ("limits.leases_max", |c| c.limits.leases_max = 0),
         ("limits.request_bytes_max", |c| {

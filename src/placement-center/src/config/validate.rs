@@ -29,6 +29,7 @@ impl Config {
         self.check_token()?;
         self.check_tls()?;
         self.check_auth()?;
+        self.check_dns()?;
         self.check_raft()?;
         self.check_storage()?;
         self.check_limits()?;

@@ -1,6 +1,7 @@
 //! Entry points for the fuzz targets in `fuzz/`. Also compiled for the tests, which replay the corpus; not part of the
 //! product.
 
+mod dns;
 #[cfg(any(test, feature = "fuzzing"))]
 mod grpc;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -12,6 +13,7 @@ use crate::maintenance::backup::fuzz_file;
 use crate::server::gateway::fuzz_gateway;
 use bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
+pub use dns::dns;
 use grpc::{fuzz_answers, fuzz_headers};
 use http::fuzz_request;
 use protocol::etcdserverpb::RangeRequest;
@@ -27,6 +29,7 @@ pub const TARGETS: &[Target] = &[
     ("backups", backups),
     ("commands", commands),
     ("config", config),
+    ("dns", dns),
     ("gateway", gateway),
     ("replies", replies),
     ("requests", requests),

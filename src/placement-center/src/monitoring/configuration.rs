@@ -75,7 +75,9 @@ fn value(key: &Key, settings: &mut Settings) -> Value {
         Kind::Level { field } => json!(field(settings).as_str().to_lowercase()),
         Kind::Switch { field } => json!(field(settings)),
         Kind::Members { field } => json!(field(settings)),
-        Kind::Addresses { field } | Kind::Origins { field } => json!(field(settings)),
+        Kind::Addresses { field } | Kind::Origins { field } | Kind::Clusters { field } => {
+            json!(field(settings))
+        }
         Kind::Target { field } => json!(field(settings)),
         Kind::File { field } => json!(field(settings).as_ref().map(|path| path.to_string_lossy())),
         Kind::Token { field } => json!(field(settings).is_set()),
@@ -116,7 +118,7 @@ fn key_schema(key: &Key) -> Value {
         Kind::Members { .. } => {
             json!({ "type": "object", "propertyNames": string, "additionalProperties": string })
         }
-        Kind::Addresses { .. } | Kind::Origins { .. } => {
+        Kind::Addresses { .. } | Kind::Origins { .. } | Kind::Clusters { .. } => {
             json!({ "type": "array", "items": string })
         }
         Kind::Target { .. } | Kind::File { .. } => json!({ "type": ["string", "null"] }),

@@ -4,7 +4,7 @@ use super::error::StartError;
 use crate::config::Addresses;
 use crate::config::Config;
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 
 /// Bound sockets of a node.
 #[derive(Debug)]
@@ -17,6 +17,8 @@ pub struct Listeners {
     pub peer: TcpListener,
     /// Health and metrics without TLS, if `metrics_port` is set.
     pub metrics: Option<TcpListener>,
+    /// DNS, if `dns.port` is set.
+    pub dns: Option<(UdpSocket, TcpListener)>,
 }
 
 /// A socket that could not be bound.
@@ -46,6 +48,7 @@ impl Listeners {
                 .metrics_port
                 .map(|port| bind("metrics_port", config.metrics_addr, port))
                 .transpose()?,
+            dns: bind_dns(config)?,
         })
     }
 
@@ -60,6 +63,7 @@ impl Listeners {
         listeners
             .into_iter()
             .filter_map(|(key, address, port)| bind(key, address, port?).err())
+            .chain(bind_dns(config).err())
             .collect()
     }
 
@@ -83,6 +87,22 @@ fn bind(key: &'static str, address: IpAddr, port: u16) -> Result<TcpListener, Bi
         address,
         source,
     })
+}
+
+fn bind_dns(config: &Config) -> Result<Option<(UdpSocket, TcpListener)>, BindError> {
+    let (key, address) = (
+        "dns.port",
+        SocketAddr::new(config.dns.addr, config.dns.port),
+    );
+    let bind = || Ok((UdpSocket::bind(address)?, TcpListener::bind(address)?));
+    (address.port() != 0)
+        .then(bind)
+        .transpose()
+        .map_err(|source| BindError {
+            key,
+            address,
+            source,
+        })
 }
 
 /// Hands a listener to the runtime.

@@ -46,7 +46,7 @@ pub fn check_listeners(effective: &Effective) -> anyhow::Result<Vec<String>> {
 /// Explains a bind error.
 pub fn explain_bind(error: &BindError) -> anyhow::Error {
     let (key, address) = (error.key, error.address);
-    let flag = key.replace('_', "-");
+    let flag = key.replace(['_', '.'], "-");
     match error.source.kind() {
         ErrorKind::AddrInUse => anyhow!(
             "port {} on {} is in use by another process ({key}): stop that process, or choose another port \
@@ -64,6 +64,7 @@ pub fn explain_bind(error: &BindError) -> anyhow::Error {
             match key {
                 "peer_port" => "peer_addr",
                 "metrics_port" => "metrics_addr",
+                "dns.port" => "dns.addr",
                 _ => "addr",
             }
         ),

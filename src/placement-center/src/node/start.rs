@@ -15,6 +15,7 @@ use crate::audit::AuditLog;
 use crate::auth::jwt::Jwt;
 use crate::config::Addresses;
 use crate::config::{Config, TlsFiles};
+use crate::dns;
 use crate::kv::compaction::compact;
 use crate::kv::http::no_key;
 use crate::maintenance::monitor::Monitor;
@@ -71,6 +72,14 @@ pub(super) async fn start(
             .metrics
             .map(|it| into_tokio("metrics", it))
             .transpose()?,
+        dns: listeners
+            .dns
+            .map(dns::Listener::new)
+            .transpose()
+            .map_err(|source| StartError::Listener {
+                listener: "DNS",
+                source,
+            })?,
         addresses,
         bounds: http::Bounds {
             connections_per_address_max: config.limits.connections_per_address_max,
@@ -98,6 +107,7 @@ struct Sockets {
     grpc: tokio::net::TcpListener,
     http: tokio::net::TcpListener,
     metrics: Option<tokio::net::TcpListener>,
+    dns: Option<dns::Listener>,
     addresses: Addresses,
     bounds: http::Bounds,
     log_level: Arc<dyn LogLevel>,
@@ -183,6 +193,10 @@ fn listen(
     tasks: &mut Tasks,
     stop: &CancellationToken,
 ) {
+    if let Some(listener) = sockets.dns {
+        let server = dns::Server::new(&config.dns, Arc::clone(&services.placement));
+        tasks.spawn("DNS", listener.serve(server, stop.clone()));
+    }
     let frontend = &services.frontend;
     let limits = http::Limits::of(&frontend.raft);
     let monitoring = Arc::new(Monitoring {

@@ -5,7 +5,6 @@
 use crate::config::Config;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, Uri, header};
-use std::net::IpAddr;
 
 const SITE: &str = "sec-fetch-site";
 /// Lets a page on a public address reach a private network.
@@ -115,16 +114,12 @@ impl Origins {
             return false;
         };
         let name = authority.host().trim_end_matches('.');
-        let address = name.trim_start_matches('[').trim_end_matches(']');
         let is_allowed = |origin: &String| {
             let authority = origin.split_once("://").map(|(_, authority)| authority);
             let allowed = authority.and_then(|authority| authority.parse::<Authority>().ok());
             allowed.is_some_and(|allowed| allowed.host().eq_ignore_ascii_case(name))
         };
-        address.parse::<IpAddr>().is_ok()
-            || !name.contains('.')
-            || name.to_ascii_lowercase().ends_with(".localhost")
-            || self.allowed.iter().any(is_allowed)
+        network::cannot_be_rebound(name) || self.allowed.iter().any(is_allowed)
     }
 }
 

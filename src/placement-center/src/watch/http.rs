@@ -12,7 +12,7 @@ use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::key::Key;
 use crate::server::http::reference::{Api, Parameter, Values, about};
-use crate::server::http::sse::{LAST, event, event_stream};
+use crate::server::http::sse::{LAST, error_event, event, event_stream};
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::response::sse::Event;
@@ -175,11 +175,7 @@ async fn next_events(
             let charge = Account::current().map(|account| account.hold(bytes));
             ((events(&batch), charge), Some(watcher))
         }
-        Err(error) => {
-            let (code, message, hint) = (error.code(), error.message(), error.hint());
-            let data = json!({ "event": "error", "code": code, "message": message, "hint": hint });
-            ((vec![event(None, &data)], None), None)
-        }
+        Err(error) => ((vec![error_event(&error)], None), None),
     })
 }
 

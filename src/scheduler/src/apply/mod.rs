@@ -1,6 +1,7 @@
 //! Applies commands, the only way the placement state changes. Every decision is made here, against the state at the
 //! command's position in the log, so a command built from an older state cannot undo newer changes.
 
+mod address;
 pub(crate) mod advance;
 mod cluster;
 pub(crate) mod election;
@@ -38,6 +39,7 @@ impl State {
             nodes_changed: BTreeSet::new(),
         };
         let reply = edit.run(command).unwrap_or_else(Reply::Refused);
+        edit.remove_stale_addresses();
         let removed_replicas = std::mem::take(&mut edit.removed_replicas);
         Outcome {
             reply,
@@ -139,6 +141,11 @@ impl Edit<'_> {
             Command::StartLoadBalancing(cluster) => self.start_load_balancing(cluster),
             Command::SetWatermark(node, watermark) => self.set_watermark(node, watermark),
             Command::StoreLoadPlan(plan) => self.store_load_plan(*plan),
+            Command::PublishAddresses {
+                session,
+                sequence,
+                addresses,
+            } => self.publish_addresses(session, sequence, addresses),
         }
     }
 

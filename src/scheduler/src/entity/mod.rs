@@ -25,7 +25,7 @@ pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};
 pub use plan::{Move, Plan, PlanState, StartedMove};
 pub use rules::{GroupMode, GroupOptions, Rules};
-pub use shard::{Handover, InSync, Leader, Role, Shard, Slot};
+pub use shard::{Handover, InSync, Leader, ReplicaAddress, Role, Shard, Slot};
 pub use trailing::{is_default, trailing_optional};
 
 use serde::{Deserialize, Serialize};

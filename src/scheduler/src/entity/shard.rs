@@ -49,6 +49,17 @@ pub struct Handover {
     pub revision: u64,
 }
 
+/// The address that a broker has published for one of its replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaAddress {
+    /// The broker epoch. A later run may use the port for another shard.
+    pub epoch: NodeEpoch,
+    /// Of the report that it came with, since a retry can overtake a report.
+    pub sequence: u64,
+    /// `host:port`; empty if it was withdrawn.
+    pub address: String,
+}
+
 /// A replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {

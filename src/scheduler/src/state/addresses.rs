@@ -1,10 +1,68 @@
-//! Finds the brokers that have registered the same address.
+//! Where clients reach shards, and which brokers have registered the same address.
 
 use super::State;
 use crate::entity::*;
+use crate::{NewAddress, Session};
 use std::collections::BTreeMap;
 
+/// Where to send a shard's requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShardLeader<'a> {
+    /// The shard's number in its group.
+    pub number: u32,
+    /// `None` during an election or a handover, and once the leader is fenced.
+    pub broker: Option<NodeId>,
+    /// See [`Shard::leader_epoch`].
+    pub epoch: u64,
+    /// See [`State::address`].
+    pub address: Option<&'a str>,
+}
+
 impl State {
+    /// Where clients reach a replica: the address that its broker has published for it, or else the broker's first.
+    pub fn address<'a>(&'a self, shard: ShardId, broker: &'a Node) -> Option<&'a str> {
+        let own = self.addresses.get(&(shard, broker.id));
+        let own = own.filter(|it| it.epoch == broker.epoch && !it.address.is_empty());
+        own.map(|it| &it.address)
+            .or(broker.addresses.first())
+            .map(String::as_str)
+    }
+
+    /// The broker that may serve a shard of `cluster` now.
+    pub fn leader_of(&self, cluster: ClusterId, id: ShardId, shard: &Shard) -> ShardLeader<'_> {
+        let broker = shard.acting_leader().and_then(|Leader { node, epoch }| {
+            let broker = self.node(NodeKey { cluster, node })?;
+            (broker.epoch == epoch && broker.liveness == Liveness::Serving).then_some(broker)
+        });
+        ShardLeader {
+            number: id.number,
+            broker: broker.map(|it| it.id),
+            epoch: shard.leader_epoch,
+            address: broker.and_then(|it| self.address(id, it)),
+        }
+    }
+
+    /// Whether publishing `new` with the report `sequence` changes anything.
+    pub fn is_new_address(
+        &self,
+        Session { node, epoch }: Session,
+        sequence: u64,
+        new: &NewAddress,
+    ) -> bool {
+        let stored = self
+            .addresses
+            .get(&(new.shard, node.node))
+            .filter(|it| it.epoch == epoch);
+        stored.map_or(!new.address.is_empty(), |it| {
+            it.sequence < sequence && it.address != new.address
+        }) && self
+            .group(new.shard.group)
+            .is_some_and(|it| it.cluster == node.cluster)
+            && self.shard(new.shard).is_some_and(|it| {
+                it.leader_epoch == new.leader_epoch && it.slot(node.node).is_some()
+            })
+    }
+
     /// The live brokers that share an address with another one, each with the lowest id among those that do. A follower
     /// could not tell such a leader from itself, so no shard is placed on two of them.
     pub fn address_clashes(&self, cluster: ClusterId) -> BTreeMap<NodeId, NodeId> {

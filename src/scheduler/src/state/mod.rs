@@ -14,6 +14,7 @@ mod shard_set;
 mod unhealthy;
 mod walk;
 
+pub use addresses::ShardLeader;
 pub(crate) use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
 use identities::Identities;
@@ -44,6 +45,7 @@ pub struct State {
     pub(crate) balances: BTreeMap<ClusterId, Balance>,
     pub(crate) identities: Identities,
     pub(crate) scheduling: Scheduling,
+    pub(crate) addresses: BTreeMap<(ShardId, NodeId), ReplicaAddress>,
     /// Derived: groups by name.
     names: BTreeMap<(ClusterId, String), GroupId>,
     /// Derived: groups by cluster and descending priority.
@@ -249,6 +251,9 @@ impl State {
             Key::ClusterLoad(id) => Record::ClusterLoad(id, *self.cluster_load(id)?),
             Key::DiskPressure(key) => Record::DiskPressure(key, *self.scheduling.disks.get(&key)?),
             Key::PlanLoad(id) => Record::PlanLoad(id, self.plan_load(id)?.clone()),
+            Key::Address(shard, node) => {
+                Record::Address(shard, node, self.addresses.get(&(shard, node))?.clone())
+            }
         })
     }
 
@@ -289,6 +294,11 @@ impl State {
             )
             .chain(self.identities.records())
             .chain(self.scheduling.records())
+            .chain(
+                self.addresses
+                    .iter()
+                    .map(|((shard, node), it)| Record::Address(*shard, *node, it.clone())),
+            )
     }
 
     pub(crate) fn node_entries(&self, cluster: ClusterId) -> impl Iterator<Item = &NodeEntry> {

@@ -113,6 +113,10 @@ impl State {
                 self.plan(plan)?;
                 self.scheduling.plans.insert(plan, effect);
             }
+            Record::Address(shard, node, address) => {
+                self.shard(shard)?.slot(node)?;
+                self.addresses.insert((shard, node), address);
+            }
         }
         Some(())
     }

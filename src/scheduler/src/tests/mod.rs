@@ -1,5 +1,6 @@
 //! Scheduler tests: examples on small clusters, and random histories checked against the invariants.
 
+mod addresses;
 mod assignments;
 mod balanced;
 mod changed;

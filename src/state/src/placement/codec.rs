@@ -130,6 +130,7 @@ pub(super) fn encode_key(key: Key) -> Vec<u8> {
         Key::GroupOptions(id) => table(12, &[id.0]),
         Key::ClusterLoad(id) => table(13, &[id.0]),
         Key::DiskPressure(key) => table(14, &[key.cluster.0, key.node.0]),
+        Key::Address(id, node) => table(16, &[id.group.0, id.number, node.0]),
         Key::PlanLoad(id) => {
             table(15, &[]);
             bytes.extend(id.0.to_be_bytes());

@@ -2,9 +2,9 @@
 //! too many to copy, so readers hold the lock briefly and read in small pages.
 
 use super::journal::{Draft, Journal, Page};
-use super::recent::{ChangeHistory, Changed, Delta, Interest};
+use super::recent::{ChangeHistory, Changed, Delta, Interest, Subject};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use scheduler::entity::NodeKey;
+use scheduler::entity::{ClusterId, NodeKey};
 use scheduler::{Command, Outcome, Rejection, Reply, State};
 use std::collections::BTreeSet;
 use tokio::sync::watch;
@@ -57,6 +57,19 @@ impl PlacementReader {
         let inner = self.inner.read();
         let newest = inner.state.revision();
         inner.recent.since(after, newest, interest, wanted)
+    }
+
+    /// Like [`PlacementReader::read`], with the changes of a cluster that lead from revision `after` to that state.
+    /// They are `None` if the history does not reach back to `after`.
+    pub fn read_with_changes<T>(
+        &self,
+        cluster: ClusterId,
+        after: u64,
+        read: impl FnOnce(&State, Option<&mut dyn Iterator<Item = Subject>>) -> T,
+    ) -> T {
+        let Inner { state, recent, .. } = &*self.inner.read();
+        let mut changes = recent.all_since(after, state.revision(), cluster);
+        read(state, changes.as_mut().map(|it| it as _))
     }
 
     /// Returns the journal entries after a revision. 0 starts at the oldest retained entry.

@@ -114,7 +114,9 @@ impl ChangeHistory {
                 Key::Node(node) => (Some(node.cluster), Subject::Node(node)),
                 Key::Group(group) => (cluster_of(group).or(changed.gone), Subject::Group(group)),
                 // Shards of a deleted group are implied by the group's change.
-                Key::Shard(shard) => (cluster_of(shard.group), Subject::Shard(shard)),
+                Key::Shard(shard) | Key::Address(shard, _) => {
+                    (cluster_of(shard.group), Subject::Shard(shard))
+                }
                 Key::Counters
                 | Key::Cluster(_)
                 | Key::Operator(_)
@@ -192,6 +194,17 @@ impl ChangeHistory {
                 !shards.is_empty()
             });
         }
+    }
+
+    /// Every change of a cluster after `after`, with repetitions. `None` if `after` is outside the retained history.
+    pub(super) fn all_since(
+        &self,
+        after: u64,
+        newest: u64,
+        cluster: ClusterId,
+    ) -> Option<impl Iterator<Item = Subject>> {
+        let changes = changes_after(&self.changes, after, cluster).map(|(_, subject)| subject);
+        (self.floor..=newest).contains(&after).then_some(changes)
     }
 
     /// Returns the changes after `after` that match `interest`: whole revisions, with at least `wanted` subjects if

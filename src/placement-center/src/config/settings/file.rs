@@ -109,7 +109,10 @@ impl Reader<'_> {
                 .map_or(Form::Other, Form::Whole),
             DeValue::Table(table) if matches!(key.kind, Kind::Members { .. }) => members(table),
             DeValue::Array(values)
-                if matches!(key.kind, Kind::Addresses { .. } | Kind::Origins { .. }) =>
+                if matches!(
+                    key.kind,
+                    Kind::Addresses { .. } | Kind::Origins { .. } | Kind::Clusters { .. }
+                ) =>
             {
                 texts(values)
             }

@@ -81,6 +81,10 @@ pub enum Kind {
     Origins {
         field: fn(&mut Settings) -> &mut Vec<String>,
     },
+    /// A list of broker clusters, validated by the node.
+    Clusters {
+        field: fn(&mut Settings) -> &mut Vec<String>,
+    },
     /// An optional `host:port`.
     Target {
         field: fn(&mut Settings) -> &mut Option<String>,
@@ -156,6 +160,7 @@ impl Key {
             Kind::Members { .. } => "ID=HOST:PORT,...",
             Kind::Addresses { .. } => "HOST:PORT,...",
             Kind::Origins { .. } => "ORIGIN,...",
+            Kind::Clusters { .. } => "KIND:NAME,...",
             Kind::Target { .. } => "HOST:PORT",
             Kind::File { .. } => "FILE",
             Kind::Token { .. } => "TOKEN",
@@ -184,6 +189,9 @@ impl Key {
             Kind::Origins { .. } => {
                 "origins: [\"https://host\"] in the file, https://host,https://host elsewhere".to_owned()
             }
+            Kind::Clusters { .. } => {
+                "clusters: [\"kind:name\"] in the file, kind:name,kind:name elsewhere".to_owned()
+            }
             Kind::Target { .. } => "host:port, or nothing".to_owned(),
             Kind::File { .. } => "a path without control characters, or nothing".to_owned(),
             Kind::Token { .. } => "text".to_owned(),
@@ -211,6 +219,9 @@ impl Key {
             }
             Kind::Origins { field } => {
                 each(raw, spelling::origin).map(|origins| *field(settings) = origins)
+            }
+            Kind::Clusters { field } => {
+                each(raw, str::to_owned).map(|clusters| *field(settings) = clusters)
             }
             Kind::Target { field } => raw.bare().map(|text| {
                 *field(settings) = (!text.is_empty()).then(|| spelling::host_port(text));
@@ -241,7 +252,9 @@ impl Key {
             Kind::Switch { field } => field(&mut settings).to_string(),
             Kind::Members { .. } => settings.node.nodes_text(),
             Kind::Addresses { .. } => settings.node.join_text(),
-            Kind::Origins { field } => format!("{:?}", field(&mut settings)),
+            Kind::Origins { field } | Kind::Clusters { field } => {
+                format!("{:?}", field(&mut settings))
+            }
             Kind::Target { field } => quoted(field(&mut settings).as_deref().unwrap_or_default()),
             Kind::File { field } => {
                 let path = field(&mut settings).clone().unwrap_or_default();

@@ -170,8 +170,14 @@ impl Effective {
     /// Fills in the defaults that depend on other values.
     fn derive(&mut self) {
         let unset = |name: &str| *self.origin(name) == Origin::Default;
-        let [alias, peer_addr, metrics_addr, nodes] =
-            ["node_alias", "peer_addr", "metrics_addr", "nodes"].map(unset);
+        let [alias, peer_addr, metrics_addr, dns_addr, nodes] = [
+            "node_alias",
+            "peer_addr",
+            "metrics_addr",
+            "dns.addr",
+            "nodes",
+        ]
+        .map(unset);
         let node = &mut self.settings.node;
         if alias {
             node.node_alias = format!("node-{}", node.node_id);
@@ -187,6 +193,9 @@ impl Effective {
         }
         if metrics_addr {
             node.metrics_addr = node.addr;
+        }
+        if dns_addr {
+            node.dns.addr = node.addr;
         }
         if nodes {
             node.nodes = if node.join.is_empty() {

@@ -5,6 +5,7 @@ mod clusters;
 mod groups;
 mod heartbeats;
 mod load;
+mod lookup;
 mod plans;
 mod readiness;
 mod shards;
@@ -15,6 +16,7 @@ use super::service::{Placement, names};
 use crate::auth::presented::presented_user;
 use crate::server::grpc::Grpc;
 use crate::server::grpc::call::Call;
+use crate::server::grpc::feed::feed;
 use crate::server::grpc::native::native_service;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::Streamed;
@@ -25,6 +27,7 @@ use protocol::placement::v1::scheduling_service_server::SchedulingService;
 use protocol::placement::v1::shard_service_server::ShardService;
 use protocol::placement::v1::*;
 use std::sync::Arc;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
 
@@ -133,9 +136,21 @@ native_service! {
 }
 
 native_service! {
-    impl ShardService for Grpc<Placement> {}
+    impl ShardService for Grpc<Placement> {
+        async fn watch_leaders(
+            &self,
+            request: Request<WatchLeadersRequest>,
+        ) -> Result<Response<BoxStream<WatchLeadersResponse>>, Status> {
+            let (call, request) = Call::native(&self.frontend, Rpc::WatchLeaders, request)?;
+            match lookup::LeaderWatch::open(&self.service, self.service.services(call.deadline()), request).await {
+                Ok(watch) => Ok(feed(call, watch).map(|stream| Box::pin(stream) as _)),
+                Err(failure) => call.finish_native(Err(failure)),
+            }
+        }
+    }
 
     unary {
         ReportShards: readiness::report_shards(ReportShardsRequest) -> ReportShardsResponse;
+        Locate: lookup::locate(LocateKeyRequest) -> Location;
     }
 }

@@ -1,18 +1,26 @@
 //! The `ReportShards` RPC.
 
 use super::translate;
+use crate::config::check_reachable;
 use crate::error::ServiceError;
 use crate::placement::service::{Result, Services};
 use protocol::placement::v1 as wire;
+use scheduler::NewAddress;
 use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
 use scheduler::entity::ShardId;
 
 const DETAIL_BYTES_MAX: usize = 1_024;
+const ADDRESS_BYTES_MAX: usize = 256;
 
 pub(super) async fn report_shards(
     services: Services<'_>,
     request: wire::ReportShardsRequest,
 ) -> Result<wire::ReportShardsResponse> {
+    let addresses = request
+        .shards
+        .iter()
+        .map(address_from)
+        .collect::<Result<_>>()?;
     let shards = request.shards.into_iter().map(status_from);
     let report = ShardReport {
         sequence: request.sequence,
@@ -20,8 +28,27 @@ pub(super) async fn report_shards(
         shards: (!request.unchanged).then(|| shards.collect()).transpose()?,
     };
     let session = translate::session_from(request.session)?;
-    let needs_full = services.readiness().report(&session, report).await?;
+    let needs_full = services
+        .readiness()
+        .report(&session, report, addresses)
+        .await?;
     Ok(wire::ReportShardsResponse { needs_full })
+}
+
+fn address_from(status: &wire::ShardStatus) -> Result<NewAddress> {
+    let address = status.address.clone();
+    if address.len() > ADDRESS_BYTES_MAX
+        || !address.is_empty() && check_reachable(&address).is_err()
+    {
+        return Err(ServiceError::Invalid(
+            "a shard's address must be a host:port of at most 256 bytes that others can connect to",
+        ));
+    }
+    Ok(NewAddress {
+        shard: translate::shard_id_from(status.shard)?,
+        leader_epoch: status.leader_epoch,
+        address,
+    })
 }
 
 fn status_from(status: wire::ShardStatus) -> Result<(ShardId, ShardStatus)> {

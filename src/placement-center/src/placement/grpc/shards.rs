@@ -2,7 +2,7 @@
 
 use super::translate::{self, cluster_from, session_from, shard_from, shard_id_from};
 use crate::error::ServiceError;
-use crate::placement::service::lookup::OwnerQuery;
+use crate::placement::service::lookup::{Located, OwnerQuery};
 use crate::placement::service::names::{any_broker, broker_id};
 use crate::placement::service::recovery::{Candidate, Election};
 use crate::placement::service::shard_problems::ShardProblem;
@@ -78,11 +78,24 @@ pub(super) async fn locate_key(
     request: LocateKeyRequest,
 ) -> Result<LocateKeyResponse> {
     let cluster = cluster_from(request.cluster)?;
-    let view = |id, shard: &_, leader: Option<&_>| {
-        (
-            Some(translate::shard(id, shard)),
-            leader.map(translate::node),
-        )
+    let view = |found: &Located<'_>| {
+        let broker = found
+            .shard
+            .acting_leader()
+            .and_then(|it| found.broker(it.node));
+        let leader = broker.map(|broker| {
+            let mut leader = translate::node(broker);
+            if let Some(address) = found.state.address(found.id, broker)
+                && leader
+                    .addresses
+                    .first()
+                    .is_none_or(|first| first != address)
+            {
+                leader.addresses.insert(0, address.to_owned());
+            }
+            leader
+        });
+        (Some(translate::shard(found.id, found.shard)), leader)
     };
     let locating = (services.lookup()).locate(&cluster, &request.group, &request.key, view);
     let ((shard, leader), revision) = locating.await?;

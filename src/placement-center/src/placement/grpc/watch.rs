@@ -7,6 +7,7 @@
 mod response;
 
 use super::translate;
+use crate::placement::service::Result;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Source, feed};
 use crate::server::grpc::streaming::Streamed;
@@ -104,8 +105,8 @@ fn initial_pause(options: WatchOptions) -> Duration {
 impl Source for Watcher {
     type Message = Encoded;
 
-    async fn message(&mut self) -> Option<Encoded> {
-        self.next_message().await.map(ResponseBuilder::finish)
+    async fn message(&mut self) -> Result<Option<Encoded>> {
+        Ok(self.next_message().await.map(ResponseBuilder::finish))
     }
 }
 

@@ -6,6 +6,7 @@ mod explain;
 mod groups;
 mod health;
 mod load;
+mod lookup;
 mod moves;
 pub(crate) mod names;
 mod nodes;
@@ -107,6 +108,7 @@ pub(crate) fn routes() -> Api<Shared> {
         .merge(owners::routes())
         .merge(groups::routes())
         .merge(shards::routes())
+        .merge(lookup::routes())
         .merge(recovery::routes())
         .merge(bulk_recovery::routes())
         .merge(moves::routes())

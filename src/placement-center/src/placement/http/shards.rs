@@ -102,6 +102,9 @@ pub(super) struct ShardView {
     /// Shard name: `group/number`.
     shard: String,
     leader: Option<NodeId>,
+    /// Where clients reach the leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address: Option<String>,
     /// The preferred leader.
     preferred: NodeId,
     /// Brokers with a replica.
@@ -140,6 +143,10 @@ impl ShardView {
         ShardView {
             shard: shard_name(state, id),
             leader: shard.acting_leader().map(|leader| leader.node),
+            address: state
+                .group(id.group)
+                .and_then(|group| state.leader_of(group.cluster, id, shard).address)
+                .map(str::to_owned),
             preferred: shard.preferred,
             replicas: shard.replicas().collect(),
             learners: shard.learners().collect(),

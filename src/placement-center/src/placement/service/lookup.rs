@@ -6,9 +6,9 @@ use super::store::Store;
 use super::{Result, Versioned};
 use crate::error::ServiceError;
 use bytes::Bytes;
-use scheduler::State;
-use scheduler::entity::{Node, NodeId, NodeKey, Shard, ShardId};
+use scheduler::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, Shard, ShardId};
 use scheduler::planner::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of, shard_of};
+use scheduler::{ShardLeader, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limits on the keys of a request. Each key is scored against every broker.
@@ -32,33 +32,94 @@ pub(crate) struct KeyOwners {
     pub(crate) partition: u32,
 }
 
+/// A shard that was looked up, while the state is locked.
+pub(crate) struct Located<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) cluster: ClusterId,
+    pub(crate) id: ShardId,
+    pub(crate) shard: &'a Shard,
+}
+
+pub(crate) struct Replica<'a> {
+    pub(crate) broker: NodeId,
+    pub(crate) address: Option<&'a str>,
+    /// It is in the ISR, and its broker serves.
+    pub(crate) is_in_sync: bool,
+}
+
+impl Located<'_> {
+    pub(crate) fn leader(&self) -> ShardLeader<'_> {
+        self.state.leader_of(self.cluster, self.id, self.shard)
+    }
+
+    pub(crate) fn broker(&self, node: NodeId) -> Option<&Node> {
+        self.state.node(NodeKey {
+            cluster: self.cluster,
+            node,
+        })
+    }
+
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = Replica<'_>> {
+        let brokers = self.shard.replicas().filter_map(|node| self.broker(node));
+        brokers.map(|broker| Replica {
+            broker: broker.id,
+            address: self.state.address(self.id, broker),
+            is_in_sync: broker.liveness == Liveness::Serving
+                && self.shard.isr().any(|it| it == broker.id),
+        })
+    }
+}
+
+/// The number of shards in a group.
+pub(crate) fn shard_count(state: &State, group: GroupId) -> u32 {
+    u32::try_from(state.shards(group).len()).unwrap_or(u32::MAX)
+}
+
 pub(crate) struct Lookup<'a> {
     pub(super) store: Store<'a>,
 }
 
 impl Lookup<'_> {
-    /// The shard of `key` in a group, and the broker that acts as its leader.
+    /// The shard of `key` in a group.
     pub(crate) async fn locate<T>(
         self,
         cluster: &ClusterName,
         group: &str,
         key: &[u8],
-        view: impl FnOnce(ShardId, &Shard, Option<&Node>) -> T,
+        view: impl FnOnce(&Located<'_>) -> T,
+    ) -> Result<Versioned<T>> {
+        self.shard(
+            cluster,
+            group,
+            |count| shard_of(key, count).unwrap_or_default(),
+            view,
+        )
+        .await
+    }
+
+    /// The shard whose number `choose` returns, given the size of the group.
+    pub(crate) async fn shard<T>(
+        self,
+        cluster: &ClusterName,
+        group: &str,
+        choose: impl FnOnce(u32) -> u32,
+        view: impl FnOnce(&Located<'_>) -> T,
     ) -> Result<Versioned<T>> {
         let read = |state: &State, cluster| {
             let group = find_group(state, cluster, group)?.id;
-            let count = u32::try_from(state.shards(group).len()).unwrap_or(u32::MAX);
-            let number = shard_of(key, count).unwrap_or_default();
-            let id = ShardId { group, number };
+            let id = ShardId {
+                group,
+                number: choose(shard_count(state, group)),
+            };
             let shard = state
                 .shard(id)
                 .ok_or_else(|| missing(format_args!("shard {id}")))?;
-            let leader = shard.acting_leader().map(|leader| leader.node);
-            Ok(view(
+            Ok(view(&Located {
+                state,
+                cluster,
                 id,
                 shard,
-                leader.and_then(|node| state.node(NodeKey { cluster, node })),
-            ))
+            }))
         };
         self.store.read_cluster(cluster, read).await
     }

@@ -5,6 +5,7 @@
 
 pub(crate) mod brokers;
 pub(crate) mod clusters;
+pub(crate) mod following;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod leader;

@@ -1,4 +1,4 @@
-//! The brokers' reports on whether their shards work.
+//! The brokers' reports on whether their shards work, and where.
 
 use super::Result;
 use super::leader::Leader;
@@ -8,9 +8,9 @@ use crate::error::ServiceError;
 use crate::placement::controller::BrokerRequest;
 use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::entity::ShardId;
-use scheduler::{BATCH_MAX, Command, Rejection, Session};
+use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session};
 
-/// The data format of [`Command::FinishHandoversOf`].
+/// The data format of [`Command::FinishHandoversOf`] and [`Command::PublishAddresses`].
 const FORMAT: u8 = 2;
 
 #[derive(Clone, Copy)]
@@ -21,7 +21,12 @@ pub(crate) struct ShardReports<'a> {
 
 impl ShardReports<'_> {
     /// Records a broker's report. Returns whether a full one is needed first.
-    pub(crate) async fn report(self, session: &SessionName, report: ShardReport) -> Result<bool> {
+    pub(crate) async fn report(
+        self,
+        session: &SessionName,
+        report: ShardReport,
+        addresses: Vec<NewAddress>,
+    ) -> Result<bool> {
         let session = self.store.session(session).await?;
         let request = BrokerRequest::ReportShards(session, report.clone());
         let recorded: Option<bool> = self
@@ -38,7 +43,38 @@ impl ShardReports<'_> {
         if let Err(error) = self.finish_handovers(session, &report).await {
             log::debug!("cannot finish single handovers: {error}");
         }
+        self.publish(session, &report, addresses).await?;
         Ok(!is_recorded)
+    }
+
+    /// Stores the addresses that have changed.
+    async fn publish(
+        self,
+        session: Session,
+        report: &ShardReport,
+        mut addresses: Vec<NewAddress>,
+    ) -> Result<()> {
+        let (store, sequence) = (self.store, report.sequence);
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        store
+            .read(|state| {
+                addresses.retain(|it| state.is_new_address(session, sequence, it));
+                Ok(())
+            })
+            .await?;
+        for addresses in addresses.chunks(BATCH_MAX).map(<[_]>::to_vec) {
+            store.members.require_format(FORMAT, store.deadline).await?;
+            store
+                .change(Command::PublishAddresses {
+                    session,
+                    sequence,
+                    addresses,
+                })
+                .await?;
+        }
+        Ok(())
     }
 
     /// Starts the next leaders of the shards that a broker has stopped, while it is still stopping others.

@@ -4,6 +4,7 @@
 //! behind gets a new snapshot.
 
 use super::translate;
+use crate::error::ServiceError;
 use crate::registry::service::filter::Filter;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Source, feed};
@@ -47,17 +48,19 @@ pub(super) fn watch(
 impl Source for Watcher {
     type Message = WatchRegistryResponse;
 
-    async fn message(&mut self) -> Option<WatchRegistryResponse> {
+    async fn message(&mut self) -> Result<Option<WatchRegistryResponse>, ServiceError> {
         let (known, mut has_paused) = (self.follower.known(), false);
         loop {
             self.revisions.mark_unchanged();
             if let Some(part) = self.follower.next(&self.registry, &self.filter) {
-                return Some(message(part));
+                return Ok(Some(message(part)));
             }
             if self.follower.known() == known {
-                self.revisions.changed().await.ok()?;
+                if self.revisions.changed().await.is_err() {
+                    return Ok(None);
+                }
             } else if has_paused {
-                return Some(message(self.follower.progress()));
+                return Ok(Some(message(self.follower.progress())));
             } else {
                 tokio::time::sleep(PROGRESS_PAUSE).await;
                 has_paused = true;

@@ -14,7 +14,9 @@ pub(crate) trait Source: Send + 'static {
     type Message: prost::Message + 'static;
 
     /// Waits for the next message; `None` on shutdown. Called only when the client can receive it.
-    fn message(&mut self) -> impl Future<Output = Option<Self::Message>> + Send;
+    fn message(
+        &mut self,
+    ) -> impl Future<Output = Result<Option<Self::Message>, ServiceError>> + Send;
 }
 
 struct Watch<T> {
@@ -64,7 +66,7 @@ impl<T: Source> Watch<T> {
             raft.auth().known().await;
             raft.reauthorize()?;
             raft.check_integrity()?;
-            message.ok_or(ServiceError::Stopping(Outcome::NotApplied))
+            message?.ok_or(ServiceError::Stopping(Outcome::NotApplied))
         };
         tokio::select! {
             biased;

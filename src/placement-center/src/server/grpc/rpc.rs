@@ -132,6 +132,8 @@ rpcs! {
     }
     "placement.v1.ShardService" {
         ReportShards: Broker, Unary;
+        Locate: User, Unary;
+        WatchLeaders: User, ServerStream;
     }
     "placement.v1.CoordinationService" {
         Acquire: User, Waiting;

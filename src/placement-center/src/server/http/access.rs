@@ -55,6 +55,13 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/clusters/{cluster}/nodes/{node}", User, Root),
     ("/v1/clusters/{cluster}/groups", User, Root),
     ("/v1/clusters/{cluster}/groups/{group}", User, Root),
+    ("/v1/clusters/{cluster}/groups/{group}/locate", User, Root),
+    ("/v1/clusters/{cluster}/groups/{group}/leaders", User, Root),
+    (
+        "/v1/clusters/{cluster}/groups/{group}/leaders/watch",
+        User,
+        Root,
+    ),
     ("/v1/clusters/{cluster}/shards", User, Root),
     ("/v1/clusters/{cluster}/shards/{group}/{number}", User, Root),
     (

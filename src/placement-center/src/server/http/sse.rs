@@ -1,9 +1,10 @@
 //! Server-sent events.
 
+use super::ApiError;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::Stream;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -31,4 +32,13 @@ pub(crate) fn event(number: Option<u64>, data: &Value) -> Event {
         None => event,
     };
     event.data(data.to_string())
+}
+
+/// The last event of a stream that has failed.
+pub(crate) fn error_event(error: &ApiError) -> Event {
+    let (code, message, hint) = (error.code(), error.message(), error.hint());
+    event(
+        None,
+        &json!({ "event": "error", "code": code, "message": message, "hint": hint }),
+    )
 }

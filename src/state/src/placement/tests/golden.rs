@@ -86,6 +86,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::SetWatermark(node, Watermark::High), "012f010102"),
         (Command::StoreLoadPlan(Box::new(LoadPlan { plan: NewPlan { cluster, base: 6, moves: Vec::new(), lower_bound: 0 }, effect: effect(), is_automatic: true })), "01300106000009080706010101101112132021222330313233010203404142435051525301020301"),
         (Command::FinishHandoversOf { from: Session { node, epoch: 2 }, revision: 3, shards: vec![ShardId { group: GroupId(4), number: 5 }] }, "013101010203010405"),
+        (Command::PublishAddresses { session: Session { node, epoch: 2 }, sequence: 3, addresses: vec![scheduler::NewAddress { shard: ShardId { group: GroupId(4), number: 5 }, leader_epoch: 6, address: "a:1".to_owned() }] }, "0132010102030104050603613a31"),
     ]
 }
 
@@ -156,6 +157,7 @@ fn variant_index(command: &Command) -> usize {
         Command::SetWatermark(..) => 47,
         Command::StoreLoadPlan(_) => 48,
         Command::FinishHandoversOf { .. } => 49,
+        Command::PublishAddresses { .. } => 50,
     }
 }
 
@@ -175,7 +177,7 @@ fn command_encoding_is_stable() {
         assert_eq!(decode_command(&bytes).as_ref(), Ok(&command));
         count = at + 1;
     }
-    assert_eq!(count, 50);
+    assert_eq!(count, 51);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -348,6 +350,7 @@ fn scheduling_record_encoding_is_stable() {
         (Record::GroupOptions(GroupId(2), options()), "010c02010103613d620103633d6401017a"),
         (Record::ClusterLoad(ClusterId(1), ClusterLoad { settings, by_load: false }), "010d0101505a0a050607080900"),
         (Record::DiskPressure(node_key(2), pressure), "010e01020107"),
+        (Record::Address(ShardId { group: GroupId(4), number: 5 }, NodeId(1), ReplicaAddress { epoch: 2, sequence: 3, address: "a:1".to_owned() }), "0110040501020303613a31"),
         (Record::PlanLoad(PlanId(9), effect()), "010f09090807060101011011121320212223303132330102034041424350515253010203"),
     ] {
         let bytes = encode_record(&record);

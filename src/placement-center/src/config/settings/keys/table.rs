@@ -230,4 +230,15 @@ pub const KEYS: &[Key] = keys! {
     "placement.fence_window_ms" => millis!(node.placement.fence_window, 0..=86_400_000),
     /// How long a shard waits for a complete replica before an unclean election, if its group allows one.
     "placement.unclean_wait_ms" => millis!(node.placement.unclean_wait, 0..=86_400_000),
+
+    /// Address that the DNS listener binds. If not set: addr.
+    "dns.addr" => field!(Address, node.dns.addr),
+    /// UDP and TCP port for looking up shards and services over DNS; 0 disables it.
+    "dns.port" => number!(node.dns.port: u16, 0..=65535),
+    /// The DNS zone.
+    "dns.domain" => field!(Text, node.dns.domain),
+    /// The broker clusters that DNS serves, to anyone who reaches its port.
+    "dns.clusters" => field!(Clusters, node.dns.clusters),
+    /// How long resolvers may keep an answer, in seconds.
+    "dns.ttl_seconds" => number!(node.dns.ttl_seconds: u32, 0..=3600),
 };

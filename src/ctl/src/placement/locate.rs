@@ -1,0 +1,47 @@
+//! `placement-ctl locate`: prints the address of a key's leader.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+
+use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+
+use super::{ClusterApi, cell, segment};
+use crate::Error;
+use crate::arguments::Format;
+
+/// `locate`
+#[derive(Debug, Args)]
+pub struct Locate {
+    /// Group name
+    pub group: String,
+    /// Key to look up
+    pub key: OsString,
+}
+
+/// Fails without an address, so that a script does not go on with an empty one.
+pub(super) fn run(
+    cluster_api: &ClusterApi<'_>,
+    Locate { group, key }: &Locate,
+) -> Result<(), Error> {
+    let (group, key) = (
+        segment(group),
+        percent_encode(key.as_bytes(), NON_ALPHANUMERIC),
+    );
+    let found = cluster_api.get(&format!("/groups/{group}/locate?key={key}"))?;
+    let address = found["address"].as_str();
+    if address.is_some() || cluster_api.output.format() == Some(Format::Json) {
+        cluster_api.done(&found, address.unwrap_or_default())?;
+    }
+    let shard = cell(&found["shard"]);
+    let problem = match (address, found["leader"].as_u64()) {
+        (Some(_), _) => return Ok(()),
+        (None, None) => format!("shard {shard} has no leader now"),
+        (None, Some(broker)) => {
+            format!("broker {broker} leads shard {shard}, but has published no address")
+        }
+    };
+    Err(Error::Unfinished(format!(
+        "{problem}; see `placement-ctl shard show {shard}`"
+    )))
+}

@@ -1,0 +1,192 @@
+use super::message::{Target, Transport, respond};
+use super::names::{Resource, Zone};
+use crate::config::DnsConfig;
+use futures::FutureExt;
+use simple_dns::rdata::RData;
+use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, Question, RCODE, TYPE};
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+const SHARD: &str = "0.cache.isr.main.redis.placement.internal";
+
+fn query(name: &str, kind: impl Into<QTYPE>) -> Vec<u8> {
+    let mut query = Packet::new_query(0);
+    query.questions.push(Question::new(
+        Name::new_unchecked(name),
+        kind.into(),
+        CLASS::IN.into(),
+        false,
+    ));
+    query.build_bytes_vec().unwrap()
+}
+
+/// The response if every resource has these addresses, and the resource that was looked up.
+fn ask(
+    packet: &[u8],
+    transport: Transport,
+    addresses: &[&str],
+) -> (Option<Vec<u8>>, Option<Resource>) {
+    let clusters = vec!["redis:main".to_owned(), "redis:EU 1".to_owned()];
+    let (zone, mut wanted) = (
+        Zone::new(&DnsConfig {
+            clusters,
+            ..DnsConfig::default()
+        }),
+        None,
+    );
+    let find = async |_, resource| {
+        wanted = Some(resource);
+        Ok(addresses
+            .iter()
+            .filter_map(|it| Target::parse(it, 1))
+            .collect())
+    };
+    (
+        respond(&zone, packet, transport, find)
+            .now_or_never()
+            .unwrap(),
+        wanted,
+    )
+}
+
+fn answers(name: &str, kind: TYPE, addresses: &[&str]) -> Vec<String> {
+    let response = ask(&query(name, kind), Transport::Udp, addresses)
+        .0
+        .unwrap();
+    let records = Packet::parse(&response).unwrap().answers.into_iter();
+    records
+        .map(|it| match it.rdata {
+            RData::A(it) => Ipv4Addr::from(it.address).to_string(),
+            RData::AAAA(it) => Ipv6Addr::from(it.address).to_string(),
+            RData::CNAME(it) => format!("alias {}", it.0),
+            RData::SRV(it) => format!("{} {}", it.port, it.target),
+            other => panic!("{other:?}"),
+        })
+        .collect()
+}
+
+#[test]
+fn names_select_resources_of_listed_clusters_only() {
+    let shard = |group: &str, number, only_leader| {
+        Some(Resource::Shard {
+            group: group.to_owned(),
+            number,
+            only_leader,
+        })
+    };
+    let cases = [
+        (
+            "7.CaChe.LEADER.Main.redis",
+            RCODE::NoError,
+            shard("cache", 7, true),
+        ),
+        (
+            "_redis._tcp.0.12.isr.main.redis",
+            RCODE::NoError,
+            shard("12", 0, false),
+        ),
+        (
+            "0._41_2e.gr_c3_b6.leader._45_55_201.redis",
+            RCODE::NoError,
+            shard("A.grö", 0, true),
+        ),
+        (
+            "leader.service.main.redis",
+            RCODE::NoError,
+            Some(Resource::Service("leader".to_owned())),
+        ),
+        ("cache.leader.main.redis", RCODE::NoError, None),
+        ("main.redis", RCODE::NoError, None),
+        ("redis", RCODE::NoError, None),
+        ("0.cache.leader.secret.redis", RCODE::NameError, None),
+        ("0.cache.leader.main.mqtt", RCODE::NameError, None),
+        ("0.my_group.leader.main.redis", RCODE::NameError, None),
+        ("0.cache.primary.main.redis", RCODE::NameError, None),
+    ];
+    for (name, code, resource) in cases {
+        let (response, wanted) = ask(
+            &query(&format!("{name}.placement.internal"), TYPE::A),
+            Transport::Udp,
+            &[],
+        );
+        let response = Packet::parse(response.as_ref().unwrap()).unwrap();
+        assert_eq!((response.rcode(), wanted), (code, resource), "{name}");
+        assert!(response.has_flags(PacketFlag::AUTHORITATIVE_ANSWER));
+        assert_eq!(response.name_servers[0].ttl, 1, "{name}");
+    }
+}
+
+#[test]
+fn records_follow_the_kind_of_address() {
+    let mixed = [
+        "10.0.0.1:1",
+        "10.0.0.1:2",
+        "[fd00::1]:3",
+        "tcp://db.example:4",
+        "no port",
+    ];
+    assert_eq!(answers(SHARD, TYPE::A, &mixed), ["10.0.0.1"]);
+    assert_eq!(answers(SHARD, TYPE::AAAA, &mixed), ["fd00::1"]);
+    assert_eq!(
+        answers(SHARD, TYPE::A, &["a.example:1", "b.example:1"]),
+        ["alias a.example"]
+    );
+    let services = answers(SHARD, TYPE::SRV, &mixed);
+    assert_eq!(services[3..], ["4 db.example"]);
+    assert_eq!(
+        answers(services[1].strip_prefix("2 ").unwrap(), TYPE::A, &[]),
+        ["10.0.0.1"]
+    );
+    assert_eq!(
+        answers(services[2].strip_prefix("3 ").unwrap(), TYPE::AAAA, &[]),
+        ["fd00::1"]
+    );
+}
+
+#[test]
+fn long_answer_is_truncated_over_udp_only() {
+    let addresses: Vec<String> = (0..100).map(|it| format!("10.0.0.{it}:1")).collect();
+    let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
+    let [udp, tcp] = [Transport::Udp, Transport::Tcp]
+        .map(|it| ask(&query(SHARD, TYPE::SRV), it, &addresses).0.unwrap());
+    assert!(
+        udp.len() <= 512
+            && Packet::parse(&udp)
+                .unwrap()
+                .has_flags(PacketFlag::TRUNCATION)
+    );
+    assert_eq!(Packet::parse(&tcp).unwrap().answers.len(), 100);
+}
+
+#[test]
+fn other_packets_are_refused_or_dropped() {
+    let valid = query(SHARD, TYPE::A);
+    let with_flags = |flags: u8| [&valid[..2], &[flags], &valid[3..]].concat();
+    let cases = [
+        (query("example.org", TYPE::A), Some(RCODE::Refused)),
+        (
+            query("placement.internal", QTYPE::AXFR),
+            Some(RCODE::Refused),
+        ),
+        (with_flags(5 << 3), Some(RCODE::NotImplemented)),
+        (with_flags(0x80), None),
+        (valid[..11].to_vec(), None),
+        (valid[..20].to_vec(), Some(RCODE::FormatError)),
+        (
+            [&valid[..12], b"\xc0\x0c\0\x01\0\x01"].concat(),
+            Some(RCODE::FormatError),
+        ),
+        ([&valid[..], &[0; 1232]].concat(), Some(RCODE::FormatError)),
+    ];
+    for (packet, code) in cases {
+        let (response, wanted) = ask(&packet, Transport::Udp, &[]);
+        assert!(response.as_ref().is_none_or(|it| it.len() <= packet.len()));
+        assert_eq!(
+            (
+                response.map(|it| Packet::parse(&it).unwrap().rcode()),
+                wanted
+            ),
+            (code, None),
+            "{packet:?}"
+        );
+    }
+}

@@ -1,0 +1,261 @@
+//! Routes that locate a key, and follow the leaders of a group.
+
+use super::Shared;
+use super::names::{Named, in_cluster};
+use crate::error::{Outcome, ServiceError};
+use crate::placement::service::following::{CONFIRM_INTERVAL, Follower, Position, Update};
+use crate::placement::service::lookup::{Located, shard_count};
+use crate::placement::service::names::shard_name;
+use crate::raft::Caller;
+use crate::server::http::ApiError;
+use crate::server::http::decode::Query;
+use crate::server::http::reference::{Api, Parameter, Values, about};
+use crate::server::http::sse::{error_event, event_stream};
+use crate::server::http::timeout_extension::TimeoutExtension;
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::IntoResponse;
+use axum::response::sse::Event;
+use futures::{StreamExt, stream};
+use http::Uri;
+use scheduler::ShardLeader;
+use scheduler::entity::NodeId;
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+use utoipa::ToSchema;
+
+const KEY: Parameter = Parameter::new(
+    "key",
+    Values::Text,
+    "The key to look up: any bytes, percent-encoded.",
+);
+const AFTER: Parameter = Parameter::new(
+    "after",
+    Values::Number(0, u64::MAX),
+    "Wait for changes after this revision. The `next` URL of a response sets it.",
+);
+const REST: Parameter = Parameter::new(
+    "rest",
+    Values::Number(0, u32::MAX as u64),
+    "The shard at which an incomplete response goes on. The `next` URL sets it.",
+);
+const WAIT: Parameter = Parameter::new(
+    "wait_ms",
+    Values::Number(0, 600_000),
+    "How long to wait for a change. Default: 30000.",
+);
+const WAIT_MS_DEFAULT: u64 = 30_000;
+const POLL: &[Parameter] = &[AFTER, REST, WAIT];
+
+pub(super) fn routes() -> Api<Shared> {
+    let locating = about(
+        "locate_key",
+        "Finds a key's shard, with the addresses of its leader and replicas.",
+    );
+    let polling = about(
+        "list_leaders",
+        "Lists the leaders of a group. Its `next` URL is a long poll for their changes.",
+    );
+    let watching = about(
+        "watch_leaders",
+        "Streams the leaders of a group and their changes as server-sent events.",
+    );
+    Api::section("shards")
+        .get(
+            "/v1/clusters/{cluster}/groups/{group}/locate",
+            locate,
+            locating.needs(&[KEY]).returns::<Location>(200),
+        )
+        .get(
+            "/v1/clusters/{cluster}/groups/{group}/leaders",
+            poll,
+            polling.query(POLL).returns::<Leaders>(200),
+        )
+        .get(
+            "/v1/clusters/{cluster}/groups/{group}/leaders/watch",
+            watch,
+            watching.returns_any(200, "text/event-stream"),
+        )
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ShardLeader)]
+struct Leader {
+    /// The shard's number in its group.
+    number: u32,
+    /// The broker that may serve the shard now.
+    leader: Option<NodeId>,
+    /// Where clients reach it, as `host:port`.
+    address: Option<String>,
+    /// Increases with each change of leader.
+    leader_epoch: u64,
+}
+
+impl Leader {
+    fn of(leader: ShardLeader<'_>) -> Leader {
+        Leader {
+            number: leader.number,
+            leader: leader.broker,
+            address: leader.address.map(str::to_owned),
+            leader_epoch: leader.epoch,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Location {
+    /// Shard name: `group/number`.
+    shard: String,
+    #[serde(flatten)]
+    leader: Leader,
+    replicas: Vec<ReplicaAddress>,
+    /// The number of shards in the group.
+    shards: u32,
+    revision: u64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct ReplicaAddress {
+    node: NodeId,
+    address: Option<String>,
+    /// It is in the ISR, and its broker serves.
+    in_sync: bool,
+}
+
+async fn locate(
+    State(shared): State<Shared>,
+    name: Named<(String, String)>,
+    uri: Uri,
+) -> Result<Json<Location>, ApiError> {
+    let (query, (cluster, group)) = (Query::parse(&uri, &[KEY])?, in_cluster(name)?);
+    let key = query.bytes(KEY).ok_or_else(|| {
+        ApiError::bad_request("parameter key is missing", "send ?key=, percent-encoded")
+    })?;
+    let view = |found: &Located<'_>| {
+        let replicas = found.replicas().map(|it| ReplicaAddress {
+            node: it.broker,
+            address: it.address.map(str::to_owned),
+            in_sync: it.is_in_sync,
+        });
+        Location {
+            shard: shard_name(found.state, found.id),
+            leader: Leader::of(found.leader()),
+            replicas: replicas.collect(),
+            shards: shard_count(found.state, found.id.group),
+            revision: found.state.revision(),
+        }
+    };
+    Ok(Json(
+        shared
+            .services()
+            .lookup()
+            .locate(&cluster, &group, key, view)
+            .await?
+            .0,
+    ))
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ShardLeaders)]
+struct Leaders {
+    /// A new table begins. It replaces the old one once it is complete.
+    reset: bool,
+    /// False while more leaders of this table or change follow.
+    complete: bool,
+    /// The number of shards in the group.
+    shards: u32,
+    /// May repeat leaders that have not changed.
+    leaders: Vec<Leader>,
+    revision: u64,
+    /// URL of the next leaders. Absent in a stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+impl Leaders {
+    fn of(update: Update<Leader>, next: Option<String>) -> Leaders {
+        Leaders {
+            reset: update.reset,
+            complete: update.next.rest.is_none(),
+            shards: update.shards,
+            leaders: update.leaders,
+            revision: update.next.after,
+            next,
+        }
+    }
+}
+
+async fn poll(
+    State(shared): State<Shared>,
+    name: Named<(String, String)>,
+    request: Request,
+) -> Result<Json<Leaders>, ApiError> {
+    let (uri, extension) = (request.uri().clone(), TimeoutExtension::of(&request));
+    let (query, (cluster, group)) = (Query::parse(&uri, POLL)?, in_cluster(name)?);
+    let position = Position {
+        after: query.number(AFTER)?.unwrap_or(0),
+        rest: query.number(REST)?.and_then(|it| it.try_into().ok()),
+    };
+    let wait_ms = query.number(WAIT)?.unwrap_or(WAIT_MS_DEFAULT);
+    let wait = extension.grant(Duration::from_millis(wait_ms));
+    let mut follower = Follower {
+        cluster,
+        group,
+        position,
+    };
+    let update = follower.next(&shared.service, wait, Leader::of).await?;
+    let rest = update
+        .next
+        .rest
+        .map(|it| format!("&rest={it}"))
+        .unwrap_or_default();
+    let next = format!(
+        "{}?after={}{rest}&wait_ms={wait_ms}",
+        uri.path(),
+        update.next.after
+    );
+    Ok(Json(Leaders::of(update, Some(next))))
+}
+
+async fn watch(
+    State(shared): State<Shared>,
+    name: Named<(String, String)>,
+    uri: Uri,
+) -> Result<impl IntoResponse, ApiError> {
+    Query::parse(&uri, &[])?;
+    let (cluster, group) = in_cluster(name)?;
+    let caller =
+        Caller::current().ok_or_else(|| ServiceError::internal("the request has no caller"))?;
+    let mut follower = Follower {
+        cluster,
+        group,
+        position: Position::default(),
+    };
+    let first = next_event(&shared, &mut follower).await?;
+    let later = stream::unfold(Some((shared, caller, follower)), async |watch| {
+        let (shared, caller, mut follower) = watch?;
+        Some(
+            match Arc::clone(&caller)
+                .serve(next_event(&shared, &mut follower))
+                .await
+            {
+                Ok(event) => (event, Some((shared, caller, follower))),
+                Err(error) => (error_event(&error.into()), None),
+            },
+        )
+    });
+    Ok(event_stream(stream::iter([first]).chain(later).map(Ok)))
+}
+
+async fn next_event(shared: &Shared, follower: &mut Follower) -> Result<Event, ServiceError> {
+    if shared.service.raft.draining.is_cancelled() {
+        return Err(ServiceError::Stopping(Outcome::NotApplied));
+    }
+    let update = follower
+        .next(&shared.service, CONFIRM_INTERVAL, Leader::of)
+        .await?;
+    Event::default()
+        .json_data(Leaders::of(update, None))
+        .map_err(ServiceError::internal)
+}
