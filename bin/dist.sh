@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Packages the build as DIST/placement-center-VERSION-linux-ARCH.tar.gz, and as a .deb if dpkg-deb is installed.
-# Each gets a .sha256 file.
-# Usage: bin/dist.sh    DIST (default: target/dist) receives the packages; BIN, CTL and AGENT override the binaries
+# With `wheel`, it packages the Python client instead. Each package gets a .sha256 file.
+# Usage: bin/dist.sh [wheel]    DIST (default: target/dist) receives the packages; BIN, CTL and AGENT name the binaries
 # FAST=1 compresses as little as possible, for tests.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -15,7 +15,17 @@ version=$(sed -n 's/^version = //p' version.ini)
 machine=$(uname -m)
 name=placement-center-$version-linux-$machine
 
-if [[ $# -ne 0 ]]; then
+# finish PACKAGE: writes its checksum for `sha256sum --check`, and prints its path.
+finish() {
+    (cd "$dist" && sha256sum "$1" >"$1.sha256")
+    echo "$dist/$1"
+}
+
+if [[ $* == wheel ]]; then
+    wheel=$(bin/python.sh hatchling build --target wheel --directory "$dist" 2>&1) || { echo "$wheel" >&2 && exit 1; }
+    finish "${wheel##*/}"
+    exit
+elif [[ $# -ne 0 ]]; then
     sed -n 's/^# Usage: /usage: /p' "$0" >&2
     exit 2
 fi
@@ -87,12 +97,6 @@ installed_configuration() {
         grep -q "^$key = " "$file"
         sed -i "s|^$key = .*|$key = \"${change#*=}\"|" "$file"
     done
-}
-
-# finish PACKAGE: writes its checksum for `sha256sum --check`, and prints its path.
-finish() {
-    (cd "$dist" && sha256sum "$1" >"$1.sha256")
-    echo "$dist/$1"
 }
 
 pack_tar() {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs a command in the repository's Python environment: the packages of requirements.txt, and the package `placement`,
-# generated from placement.proto. Installs both into target/python when they are missing or outdated.
+# Runs a command in the repository's Python environment: the `dev` group of pyproject.toml, installed into
+# target/python, and `placement_client` from src/python. Updates the packages and the client's stubs when needed.
 # Usage: bin/python.sh COMMAND [ARGUMENT...]
 set -euo pipefail
 
@@ -9,24 +9,27 @@ directory=$(cd "$root" && realpath --canonicalize-missing "${CARGO_TARGET_DIR:-t
 protos=$root/src/protocol/proto
 
 install_packages() {
-    cmp --silent "$root/requirements.txt" "$directory/requirements.txt" && return
-    echo "python.sh: installing requirements.txt into $directory" >&2
+    local wanted
+    wanted=$(sed -n '/^dev = \[/,/^]/s/^ *"\(.*\)",$/\1/p' "$root/pyproject.toml")
+    cmp --silent - "$directory/installed" <<<"$wanted" && return
+    echo "python.sh: installing packages into $directory" >&2
     if ! python3 -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))'; then
         echo "python.sh: Python 3.11 or later with venv is needed; bin/setup.sh python installs it" >&2
         exit 1
     fi
     python3 -m venv --clear "$directory"
-    "$directory/bin/pip" install --quiet --disable-pip-version-check --requirement "$root/requirements.txt"
-    cp "$root/requirements.txt" "$directory/"
+    xargs --delimiter='\n' "$directory/bin/pip" install --quiet --disable-pip-version-check <<<"$wanted"
+    echo "$wanted" >"$directory/installed"
 }
 
 generate_stubs() {
-    local out=$directory/generated
-    cmp --silent "$protos/placement/v1/placement.proto" "$out/placement.proto" && return
-    mkdir -p "$out"
-    "$directory/bin/python" -m grpc_tools.protoc --proto_path="$protos" --python_out="$out" --pyi_out="$out" \
-        --grpc_python_out="$out" placement/v1/placement.proto
-    cp "$protos/placement/v1/placement.proto" "$out/"
+    local out=$root/src/python/placement_client/_pb generator=$root/src/python/generate_stubs.py inputs
+    inputs=$(cat "$generator" "$directory/installed" "$protos"/{etcd,placement/v1}/*.proto | sha256sum)
+    cmp --silent - "$out/inputs" <<<"$inputs" && return
+    "$directory/bin/python" "$generator"
+    # tests/tidy also reads ignored files.
+    "$directory/bin/ruff" format --quiet --no-cache --no-respect-gitignore "$out"
+    echo "$inputs" >"$out/inputs"
 }
 
 if [[ $# -eq 0 ]]; then
@@ -41,6 +44,6 @@ mkdir -p "$(dirname "$directory")"
 ) 9>"$directory.lock" >&2
 
 export PATH=$directory/bin:$PATH PYTHONDONTWRITEBYTECODE=1
-export PYTHONPATH=$directory/generated:$root/example/redis:$root/tests/redis MYPYPATH=$directory/generated
+export PYTHONPATH=$root/src/python:$root/example/redis:$root/tests/redis
 export RUFF_CACHE_DIR=$directory/cache/ruff MYPY_CACHE_DIR=$directory/cache/mypy
 exec "$@"

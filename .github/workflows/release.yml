@@ -24,6 +24,9 @@ jobs:
         run: |
           git config --global --add safe.directory "$PWD"
           make dist
+      - name: Keep one copy of the wheel, which is the same on every architecture
+        if: runner.arch != 'X64'
+        run: rm target/dist/*.whl*
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ runner.arch }}

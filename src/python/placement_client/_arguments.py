@@ -1,0 +1,59 @@
+"""Checks and converts the caller's arguments."""
+
+import re
+
+from ._errors import InvalidError
+from ._pb.placement.v1.placement_pb2 import ClusterName
+
+Data = str | bytes
+# Ten years. gRPC and the thread primitives overflow on infinity.
+SECONDS_MAX = 315_360_000
+
+
+def data(name: str, value: Data) -> bytes:
+    if not isinstance(value, str | bytes):
+        raise InvalidError(f"{name} must be str or bytes, not {type(value).__name__}")
+    try:
+        return value.encode() if isinstance(value, str) else value
+    except UnicodeEncodeError as error:
+        raise InvalidError(f"{name} cannot be encoded as UTF-8: {error.reason}") from None
+
+
+def key(value: Data) -> bytes:
+    if not (encoded := data("the key", value)):
+        raise InvalidError("the key is empty")
+    return encoded
+
+
+def key_range(value: Data, prefix: bool) -> tuple[bytes, bytes]:
+    """etcd's `key` and `range_end`."""
+    if not prefix:
+        return key(value), b""
+    first = data("the prefix", value)
+    stem = first.rstrip(b"\xff")
+    return first or b"\0", stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
+
+
+def integer(name: str, value: int, least: int = 0, most: int = 2**63 - 1) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= most:
+        raise InvalidError(f"{name} must be an integer from {least} to {most}, not {value!r}")
+    return value
+
+
+def seconds(name: str, value: float) -> float:
+    if not isinstance(value, int | float) or not 0 < value <= SECONDS_MAX:
+        raise InvalidError(f"{name} must be more than 0 and at most {SECONDS_MAX} seconds, not {value!r}")
+    return value
+
+
+def address(value: str) -> str:
+    match = isinstance(value, str) and re.fullmatch(r"(\[[\da-fA-F:.]+\]|[\w.-]+):(\d{1,5})", value, re.ASCII)
+    if not match or not 0 < int(match[2]) < 65536 or len(value) > 256:
+        raise InvalidError(f"an address must be HOST:PORT, not {value!r}")
+    return value
+
+
+def cluster(value: str | None) -> ClusterName:
+    if not (match := isinstance(value, str) and re.fullmatch(r"([^:]+):(.+)", value)):
+        raise InvalidError(f'the client needs cluster="KIND:NAME", not {value!r}')
+    return ClusterName(kind=match[1], name=match[2])

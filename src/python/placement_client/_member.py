@@ -1,0 +1,102 @@
+"""The connection to one member."""
+
+import math
+import threading
+from dataclasses import dataclass
+from pathlib import Path
+
+import grpc
+
+from . import _arguments as check
+from ._errors import InvalidError
+from ._retry import AttemptError, Decision, classify
+from ._runtime import now
+
+Metadata = tuple[tuple[str, str], ...]
+CHANNEL_OPTIONS = [
+    # Pings end the streams of a member that hangs.
+    ("grpc.keepalive_time_ms", 2000),
+    ("grpc.keepalive_timeout_ms", 4000),
+    ("grpc.http2.ping_timeout_ms", 4000),
+    ("grpc.http2.max_pings_without_data", 0),
+    # Despite its name, the time allowed for connecting.
+    ("grpc.min_reconnect_backoff_ms", 3000),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    ("grpc.max_receive_message_length", -1),
+    ("grpc.use_local_subchannel_pool", 1),
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.enable_retries", 0),
+]
+# A member that has responded this recently gets a write without a probe.
+TRUSTED_S = 0.25
+# An encoded grpc.health.v1.HealthCheckResponse.
+SERVING = b"\x08\x01"
+
+
+@dataclass(frozen=True)
+class Tls:
+    """Paths of PEM files: the members' CA (default: gRPC's roots), and a client certificate with its key."""
+
+    ca: str | Path | None = None
+    cert: str | Path | None = None
+    key: str | Path | None = None
+
+    def _credentials(self) -> grpc.ChannelCredentials:
+        if (self.cert is None) != (self.key is None):
+            raise InvalidError("a client certificate needs both cert and key")
+        return grpc.ssl_channel_credentials(
+            _read_pem(self.ca, "CERTIFICATE"), _read_pem(self.key, "PRIVATE KEY"), _read_pem(self.cert, "CERTIFICATE")
+        )
+
+
+def _read_pem(path: str | Path | None, label: str) -> bytes | None:
+    if path is None:
+        return None
+    # The error must not repeat a key that was passed instead of its path.
+    if not isinstance(path, str | Path) or "-----BEGIN" in str(path):
+        raise InvalidError(f"Tls takes the path of a {label.lower()}, not its content")
+    try:
+        pem = Path(path).read_bytes()
+    except OSError as error:
+        raise InvalidError(f"cannot read {path}: {error.strerror}") from None
+    if f"{label}-----".encode() not in pem:
+        raise InvalidError(f"{path} has no {label.lower()} in PEM format")
+    return pem
+
+
+class Member:
+    def __init__(self, endpoint: str, tls: Tls | None) -> None:
+        if tls and endpoint.startswith("http://"):
+            raise InvalidError(f"{endpoint} is plaintext, but TLS is configured")
+        self.address = check.address(endpoint.removeprefix("http://").removeprefix("https://"))
+        target = f"dns:///{self.address}"
+        if tls or endpoint.startswith("https://"):
+            self.channel = grpc.secure_channel(target, (tls or Tls())._credentials(), CHANNEL_OPTIONS)
+        else:
+            self.channel = grpc.insecure_channel(target, CHANNEL_OPTIONS)
+        # One per member, so that a login on a member that hangs does not block the others.
+        self.login_lock = threading.Lock()
+        self._responded = -math.inf
+
+    def call(self, method: str, request: bytes, end: float, metadata: Metadata = ()) -> bytes:
+        if (left := end - now()) <= 0:
+            raise AttemptError(Decision.NOT_APPLIED, "timed out", "DEADLINE_EXCEEDED")
+        try:
+            rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes | None] = self.channel.unary_unary(method)
+            response = rpc(request, timeout=left, metadata=metadata)
+        except grpc.RpcError as error:
+            self._responded = -math.inf
+            raise classify(error) from None
+        except ValueError:
+            raise InvalidError("the client is closed") from None
+        if response is None:
+            raise AttemptError(Decision.UNKNOWN, "the call has ended without a response")
+        self._responded = now()
+        return response
+
+    def probe(self, end: float) -> None:
+        """Fails if the member is dead, hung or leaderless, where the outcome of a write could become unknown."""
+        if now() - self._responded > TRUSTED_S and self.call("/grpc.health.v1.Health/Check", b"", end) != SERVING:
+            self._responded = -math.inf
+            raise AttemptError(Decision.NOT_APPLIED, "the member has no leader, or is not serving")

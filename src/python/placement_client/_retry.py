@@ -1,0 +1,73 @@
+"""Classifies failed attempts. The only place that interprets gRPC statuses."""
+
+import enum
+import random
+
+import grpc
+
+from ._errors import CompactedError, RefusedError
+
+LOGIN_REASONS = ("user name is empty", "auth store is old", "invalid auth token")
+# Another member may not have these problems.
+MEMBER_REASONS = ("could not be read", "too many watchers on this node", "users and roles are being read")
+# grpcio marks a call that never had a connection only by its text.
+NEVER_SENT = ("failed to connect to all addresses", "DNS resolution failed", "errors resolving")
+REFUSALS = {
+    "ABORTED",
+    "ALREADY_EXISTS",
+    "FAILED_PRECONDITION",
+    "INVALID_ARGUMENT",
+    "NOT_FOUND",
+    "PERMISSION_DENIED",
+    "UNAUTHENTICATED",
+    "UNIMPLEMENTED",
+}
+
+
+class Decision(enum.Enum):
+    REFUSED = enum.auto()
+    LOG_IN = enum.auto()
+    NOT_APPLIED = enum.auto()
+    UNKNOWN = enum.auto()
+
+
+class AttemptError(Exception):
+    """One attempt on one member has failed."""
+
+    def __init__(self, decision: Decision, message: str, code: str = "UNAVAILABLE") -> None:
+        super().__init__(message)
+        self.decision, self.code = decision, code
+
+    def refusal(self) -> RefusedError:
+        is_compacted = self.code == "OUT_OF_RANGE" and "compacted" in str(self)
+        return (CompactedError if is_compacted else RefusedError)(str(self), self.code)
+
+
+def classify(error: grpc.RpcError) -> AttemptError:
+    code, text = error.code().name, error.details() or error.code().name
+    metadata = {it.key: str(it.value) for it in error.trailing_metadata() or ()}
+    outcome, decision = metadata.get("placement-outcome"), Decision.UNKNOWN
+    if outcome == "not-applied":
+        hints = {"yes": Decision.NOT_APPLIED, "after-login": Decision.LOG_IN, "no": Decision.REFUSED}
+        unhinted = Decision.NOT_APPLIED if code == "UNAVAILABLE" else classify_reason(text)
+        decision = hints.get(metadata.get("placement-retry", ""), unhinted)
+    elif outcome is None and code == "UNAVAILABLE" and text.startswith(NEVER_SENT):
+        decision = Decision.NOT_APPLIED
+    # Responses have no size limit, so it is the request that was too large.
+    elif outcome is None and (code in REFUSALS or (code == "RESOURCE_EXHAUSTED" and "larger than max" in text)):
+        decision = Decision.REFUSED
+    return AttemptError(decision, text, code)
+
+
+def classify_reason(text: str) -> Decision:
+    """For a rejection that has only a text, such as a cancelled watch."""
+    if any(reason in text for reason in LOGIN_REASONS):
+        return Decision.LOG_IN
+    return Decision.NOT_APPLIED if not text or any(it in text for it in MEMBER_REASONS) else Decision.REFUSED
+
+
+def backoff_s(failures: int, members: int) -> float:
+    """The pause before the next attempt: none until every member was tried."""
+    if failures % members:
+        return 0
+    return min(0.5, 0.01 * 2.0 ** min(failures // members, 6)) * random.uniform(0.5, 1)

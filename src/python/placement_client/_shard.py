@@ -1,0 +1,109 @@
+"""One period in which a worker owns a shard, and the thread that runs its callbacks."""
+
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from . import _arguments as check
+from ._assignments import Assignment, ShardName
+from ._pb.placement.v1 import shards_pb2 as pb
+from ._pb.placement.v1.placement_pb2 import ShardId
+from ._runtime import log, now
+
+RETRY_S = 1.0
+# Short, so that thousands of failures fit into one report.
+DETAIL_BYTES_MAX = 200
+
+
+class Shard:
+    """What the callbacks get. `epoch` is the fencing token: it is higher than that of every earlier owner.
+
+    The event `stopping` is set when the work has to end, even while `start` still runs. `data` is the caller's own.
+    """
+
+    def __init__(self, name: ShardName, epoch: int, is_held: Callable[[], bool], wake: threading.Event) -> None:
+        self.group, self.number, self.epoch = name[0], name[1], epoch
+        self.stopping = threading.Event()
+        self.data: Any = None
+        self._is_held, self._wake, self._address, self._failure = is_held, wake, "", ""
+
+    def is_held(self) -> bool:
+        """Whether this worker is the only owner now. Check it right before every side effect.
+
+        In an orderly transfer it stays true until `stop` returns. Once false, it stays false.
+        """
+        return self._is_held()
+
+    def publish(self, address: str) -> None:
+        """Has lookups return this HOST:PORT for the shard, instead of the worker's address."""
+        self._address = check.address(address)
+        self._wake.set()
+
+    def fail(self, reason: str) -> None:
+        """Stops the shard and reports it as failing. It starts again here unless the center moves it."""
+        self._failure = str(reason).encode(errors="replace")[:DETAIL_BYTES_MAX].decode(errors="ignore") or "failed"
+        self.stopping.set()
+        self._wake.set()
+
+    def __repr__(self) -> str:
+        return f"{self.group}/{self.number}"
+
+
+Callback = Callable[[Shard], object]
+
+
+class Ownership:
+    """The worker's side of a `Shard`."""
+
+    def __init__(
+        self,
+        name: ShardName,
+        assignment: Assignment,
+        has_lease: Callable[[], bool],
+        wake: threading.Event,
+        previous: "Ownership | None",
+    ) -> None:
+        self.assignment, self._wake = assignment, wake
+        # In this order: a lease that is renewed after the release must not count.
+        self.shard = Shard(name, assignment.epoch, lambda: has_lease() and not self.is_released, wake)
+        self.is_released = self._is_started = False
+        # The last revision that assigned it to this worker, and when a later one was seen not to.
+        self.revision = 0
+        self.lost_at: float | None = None
+        is_retry = previous is not None and previous.assignment == assignment
+        self._earlier_failure: str = previous.shard._failure if previous and is_retry else ""
+
+    def run(self, start: Callback, stop: Callback, abandoned: threading.Event) -> None:
+        self.shard.stopping.wait(RETRY_S if self._earlier_failure else 0)
+        if not self.shard.stopping.is_set() and self.shard.is_held() and self._call("start", start):
+            self._is_started, self._earlier_failure = True, ""
+            self._wake.set()
+            self.shard.stopping.wait()
+            # After an exception the work may still be running, so the shard cannot be given up.
+            while not self._call("stop", stop):
+                if abandoned.wait(RETRY_S):
+                    return
+        self.is_released = True
+        self._wake.set()
+
+    def _call(self, name: str, callback: Callback) -> bool:
+        try:
+            callback(self.shard)
+        except BaseException as error:
+            log.exception("cannot %s %s", name, self.shard)
+            self.shard.fail(f"{name} raised {error!r}")
+            return False
+        return True
+
+    def status(self) -> pb.ShardStatus:
+        failure = self.shard._failure or self._earlier_failure
+        works = self._is_started and not self.shard.stopping.is_set()
+        return pb.ShardStatus(
+            shard=ShardId(group=self.assignment.group_id, number=self.shard.number),
+            leader_epoch=self.assignment.epoch,
+            state=pb.SHARD_STATE_FAILING if failure else pb.SHARD_STATE_READY if works else pb.SHARD_STATE_STARTING,
+            detail=failure,
+            # In whole seconds, because each change is a new report.
+            stopping_ms=0 if self.lost_at is None else int(now() - self.lost_at) * 1000 + 1,
+            address=self.shard._address,
+        )

@@ -1,0 +1,112 @@
+"""The request loop: member selection, deadlines, retries and login."""
+
+import threading
+from typing import TypeVar
+
+from google.protobuf.message import Message
+
+from ._errors import InvalidError, OutcomeUnknownError, UnavailableError
+from ._member import Member, Metadata
+from ._pb.etcd.auth_pb2 import AuthenticateRequest, AuthenticateResponse
+from ._retry import AttemptError, Decision, backoff_s
+from ._runtime import now
+
+R = TypeVar("R", bound=Message)
+# Logins in a row. The second covers a user that was modified during the first.
+LOGINS_MAX = 2
+PROBE_S = 2.0
+
+
+class Transport:
+    def __init__(self, members: list[Member], login: AuthenticateRequest | None, timeout: float) -> None:
+        self.members, self.current, self.timeout = members, members[0], timeout
+        self.closed = threading.Event()
+        self._login = login
+        self._token: Metadata = ()
+
+    def call(
+        self,
+        method: str,
+        request: Message,
+        response: type[R],
+        *,
+        at_most_once: bool = False,
+        timeout: float | None = None,
+        only: Member | None = None,
+    ) -> R:
+        """Tries the members in turn until the deadline, or makes one attempt on `only`."""
+        end = now() + (self.timeout if timeout is None else timeout)
+        causes: dict[str, str] = {}
+        failures = logins = 0
+        while True:
+            self.check_open()
+            member, is_sent, token = only or self.current, False, self._token
+            # Half of the time is kept for the other members.
+            share = end if only or len(self.members) == 1 else (now() + end) / 2
+            try:
+                if at_most_once:
+                    member.probe(min(share, now() + PROBE_S))
+                token, is_sent = self.token(member, share), True
+                encoded = member.call(method, request.SerializeToString(), end if at_most_once else share, token)
+                return response.FromString(encoded)
+            except AttemptError as error:
+                if self.recover(error, member, token, logins):
+                    logins += 1
+                    continue
+                if error.decision is Decision.UNKNOWN and at_most_once and is_sent:
+                    raise OutcomeUnknownError(f"{member.address}: {error}") from None
+                # The timeout of a short last attempt must not hide why the earlier ones failed.
+                if error.code != "DEADLINE_EXCEEDED" or member.address not in causes:
+                    causes[member.address] = f"{member.address}: {error}"
+            failures, logins = failures + 1, 0
+            pause = backoff_s(failures, len(self.members))
+            if only or now() + pause >= end:
+                raise UnavailableError("; ".join(causes.values()))
+            self.closed.wait(pause)
+
+    def recover(self, error: AttemptError, member: Member, token: Metadata, logins: int) -> bool:
+        """Prepares the next attempt, and returns whether it logs in again. Raises if there is no point in one."""
+        if error.decision is Decision.LOG_IN and self._login and logins < LOGINS_MAX:
+            if self._token == token:
+                self._token = ()
+            return True
+        if error.decision in (Decision.REFUSED, Decision.LOG_IN):
+            raise error.refusal() from None
+        if self.current is member:
+            self.current = self.after(member)
+        return False
+
+    def after(self, member: Member) -> Member:
+        return self.members[(self.members.index(member) + 1) % len(self.members)]
+
+    def token(self, member: Member, end: float) -> Metadata:
+        """The metadata that authenticates a call. Logs in on `member` if there is no token."""
+        if (token := self._token) or self._login is None:
+            return token
+        if not member.login_lock.acquire(timeout=max(0, end - now())):
+            raise AttemptError(Decision.NOT_APPLIED, "the login timed out")
+        try:
+            self._token = token = self._token or (("token", _log_in(member, self._login, end)),)
+            return token
+        finally:
+            member.login_lock.release()
+
+    def check_open(self) -> None:
+        if self.closed.is_set():
+            raise InvalidError("the client is closed")
+
+    def close(self) -> None:
+        self.closed.set()
+        for member in self.members:
+            member.channel.close()
+
+
+def _log_in(member: Member, login: AuthenticateRequest, end: float) -> str:
+    try:
+        response = member.call("/etcdserverpb.Auth/Authenticate", login.SerializeToString(), end)
+    except AttemptError as error:
+        if error.code != "FAILED_PRECONDITION":
+            raise
+        # Authentication is off. This announces the user, and is rejected as an invalid token once it is on.
+        return "user-" + login.name.encode().hex()
+    return AuthenticateResponse.FromString(response).token
