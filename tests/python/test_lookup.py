@@ -55,7 +55,7 @@ class Lookup(unittest.TestCase):
         self.assertTrue(has_shards(2))
         center.ctl("group update jobs --shards 9")
         until("the growth", lambda: has_shards(9) and len(worker.shards) == 9)
-        center.ctl("group delete jobs --yes")
+        center.ctl("group delete jobs")
         until("the deletion", lambda: has_shards(0) and not worker.shards)
         # The worker ignores a log group. Its table spans several messages.
         center.ctl("group create jobs --shards 10000 --replicas 1")

@@ -1,5 +1,6 @@
 """The connection to one member."""
 
+import contextlib
 import math
 import threading
 from dataclasses import dataclass
@@ -9,7 +10,7 @@ import grpc
 
 from . import _arguments as check
 from ._errors import InvalidError
-from ._retry import AttemptError, Decision, classify
+from ._retry import NEVER_SENT, AttemptError, Decision, classify
 from ._runtime import now
 
 Metadata = tuple[tuple[str, str], ...]
@@ -30,6 +31,8 @@ CHANNEL_OPTIONS = [
 ]
 # A member that has responded this recently gets a write without a probe.
 TRUSTED_S = 0.25
+CONNECT_POLL_S = 0.03
+HEALTH = "/grpc.health.v1.Health/Check"
 # An encoded grpc.health.v1.HealthCheckResponse.
 SERVING = b"\x08\x01"
 
@@ -86,8 +89,7 @@ class Member:
             rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes | None] = self.channel.unary_unary(method)
             response = rpc(request, timeout=left, metadata=metadata)
         except grpc.RpcError as error:
-            self._responded = -math.inf
-            raise classify(error) from None
+            raise self.failure(error) from None
         except ValueError:
             raise InvalidError("the client is closed") from None
         if response is None:
@@ -95,8 +97,18 @@ class Member:
         self._responded = now()
         return response
 
+    def failure(self, error: grpc.RpcError) -> AttemptError:
+        """Records and classifies a failed call."""
+        self._responded, failure = -math.inf, classify(error)
+        if str(failure).startswith(NEVER_SENT):
+            # Older versions of grpcio finish reconnecting only while a call waits.
+            with contextlib.suppress(grpc.RpcError, ValueError):
+                rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self.channel.unary_unary(HEALTH)
+                rpc(b"", timeout=CONNECT_POLL_S, wait_for_ready=True)
+        return failure
+
     def probe(self, end: float) -> None:
         """Fails if the member is dead, hung or leaderless, where the outcome of a write could become unknown."""
-        if now() - self._responded > TRUSTED_S and self.call("/grpc.health.v1.Health/Check", b"", end) != SERVING:
+        if now() - self._responded > TRUSTED_S and self.call(HEALTH, b"", end) != SERVING:
             self._responded = -math.inf
             raise AttemptError(Decision.NOT_APPLIED, "the member has no leader, or is not serving")

@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 from ._errors import Error, InvalidError, RefusedError, UnavailableError
 from ._member import Member, Metadata
-from ._retry import AttemptError, Decision, backoff_s, classify
+from ._retry import AttemptError, Decision, backoff_s
 from ._runtime import log, now, spawn
 from ._transport import R, Transport
 
@@ -125,7 +125,7 @@ class Stream(ABC, Generic[R]):
                     self._received, self._interruption, self._failures, self._logins = now(), "", 0, 0
                     self._changed.notify_all()
         except grpc.RpcError as error:
-            raise classify(error) from None
+            raise member.failure(error) from None
         except ValueError as error:
             raise InvalidError("the client is closed") from error
         finally:
