@@ -1,6 +1,8 @@
 //! HTTP representations of keys and values: JSON, raw bytes and pagination links.
 
 use super::REVISION;
+use crate::kv::native::item;
+use crate::lease::http::shown;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::key::{Key, text};
@@ -9,8 +11,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use protocol::placement::v1::{Consistency, Item, ListPrefixRequest, ListPrefixResponse};
+use protocol::mvccpb;
+use protocol::placement::v1::{Consistency, Item, ListPrefixRequest};
 use serde::Serialize;
+use state::kv::Page;
 use utoipa::ToSchema;
 
 /// The bytes that are percent-encoded in a query.
@@ -54,6 +58,9 @@ pub(crate) struct KeyValue {
     mod_revision: i64,
     /// Number of writes since it was created.
     version: i64,
+    /// The lease that the key is attached to, in hexadecimal; omitted if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
 }
 
 impl KeyValue {
@@ -66,12 +73,25 @@ impl KeyValue {
             create_revision: item.create_revision,
             mod_revision: item.mod_revision,
             version: item.version,
+            lease: None,
+        }
+    }
+
+    pub(crate) fn with_lease(stored: mvccpb::KeyValue, keys_only: bool) -> KeyValue {
+        let lease = lease_of(&stored);
+        KeyValue {
+            lease,
+            ..KeyValue::of(&item(stored), keys_only)
         }
     }
 }
 
+fn lease_of(stored: &mvccpb::KeyValue) -> Option<String> {
+    (stored.lease != 0).then(|| shown(stored.lease))
+}
+
 /// The raw value, with the key's metadata in headers.
-pub(super) fn raw(item: Item) -> Response {
+pub(super) fn raw(item: mvccpb::KeyValue) -> Response {
     let headers = [
         (
             header::CONTENT_TYPE,
@@ -95,7 +115,8 @@ pub(super) fn raw(item: Item) -> Response {
             HeaderValue::from(item.version),
         ),
     ];
-    (headers, item.value).into_response()
+    let lease = lease_of(&item).map(|id| [("placement-lease", id)]);
+    (headers, lease, item.value).into_response()
 }
 
 /// A page of keys, in byte order.
@@ -112,21 +133,14 @@ pub(super) struct Keys {
 
 impl Keys {
     /// One page, with the link to the next one.
-    pub(super) fn page(response: &ListPrefixResponse, request: &ListPrefixRequest) -> Keys {
-        let ListPrefixResponse {
-            revision,
-            items,
-            more,
-        } = response;
-        let last = items.last().filter(|_| *more);
-        let next = last.map(|last| next_page(request, &last.key, *revision));
+    pub(super) fn page(page: Page, request: &ListPrefixRequest) -> Keys {
+        let last = page.kvs.last().filter(|_| page.more);
+        let next = last.map(|last| next_page(request, &last.key, page.read_at));
+        let view = |stored| KeyValue::with_lease(stored, request.keys_only);
         Keys {
-            revision: *revision,
-            items: items
-                .iter()
-                .map(|item| KeyValue::of(item, request.keys_only))
-                .collect(),
-            more: *more,
+            revision: page.read_at,
+            items: page.kvs.into_iter().map(view).collect(),
+            more: page.more,
             next,
         }
     }
@@ -153,17 +167,18 @@ mod tests {
     use crate::server::http::decode::AFTER;
     use serde_json::{Value, json};
 
-    fn to_json(item: &Item, keys_only: bool) -> Value {
-        json!(KeyValue::of(item, keys_only))
+    fn to_json(item: &mvccpb::KeyValue, keys_only: bool) -> Value {
+        json!(KeyValue::with_lease(item.clone(), keys_only))
     }
 
-    fn sample(key: &[u8], value: &[u8]) -> Item {
-        Item {
+    fn sample(key: &[u8], value: &[u8]) -> mvccpb::KeyValue {
+        mvccpb::KeyValue {
             key: key.to_vec().into(),
             value: value.to_vec().into(),
             create_revision: 2,
             mod_revision: 5,
             version: 3,
+            lease: 0,
         }
     }
 
@@ -191,10 +206,10 @@ mod tests {
     #[test]
     fn next_link_encodes_any_key() {
         let items = vec![sample(b"a", b""), sample(b"a&b=\xff+", b"")];
-        let response = ListPrefixResponse {
-            revision: 9,
-            items,
-            more: true,
+        let page = |more| Page {
+            read_at: 9,
+            kvs: items.clone(),
+            more,
         };
         let request = ListPrefixRequest {
             prefix: "a".into(),
@@ -203,7 +218,7 @@ mod tests {
             consistency: Consistency::Serializable.into(),
             ..ListPrefixRequest::default()
         };
-        let next = Keys::page(&response, &request).next.expect("a link");
+        let next = Keys::page(page(true), &request).next.expect("a link");
         let query = Query::parse(&next.parse().expect("a URI"), LIST);
         let query = query.expect("our own link");
         assert_eq!(query.bytes(AFTER), Some(&b"a&b=\xff+"[..]));
@@ -211,10 +226,6 @@ mod tests {
         assert_eq!(revision(&query).expect("a number"), 9);
         assert!(query.flag(KEYS_ONLY).expect("a flag"));
         assert!(query.serializable().expect("a word"));
-        let last = ListPrefixResponse {
-            more: false,
-            ..response
-        };
-        assert_eq!(Keys::page(&last, &request).next, None);
+        assert_eq!(Keys::page(page(false), &request).next, None);
     }
 }

@@ -167,12 +167,12 @@ async fn get(
     let raw = query.flag(RAW)?;
     let deadline = shared.deadline();
     shared.reached(&headers, deadline).await?;
-    let found = shared.service.get_key(request, deadline).await?;
-    let item = found.item.ok_or_else(json::key_not_found)?;
+    let mut found = shared.service.get_key(request, deadline).await?;
+    let item = found.kvs.pop().ok_or_else(json::key_not_found)?;
     let tag = condition::etag(item.mod_revision);
     Ok(match raw {
         true => (tag, json::raw(item)).into_response(),
-        false => (tag, Json(KeyValue::of(&item, false))).into_response(),
+        false => (tag, Json(KeyValue::with_lease(item, false))).into_response(),
     })
 }
 
@@ -314,7 +314,7 @@ async fn list(
     let deadline = shared.deadline();
     shared.reached(&headers, deadline).await?;
     let page = shared.service.list(request.clone(), deadline).await?;
-    Ok(Json(Keys::page(&page, &request)))
+    Ok(Json(Keys::page(page, &request)))
 }
 
 /// Rejects `/v1/kv/`, which names no key, for every method.

@@ -11,7 +11,7 @@ use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::Bytes;
-use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
+use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
 use protocol::placement::internal::v1::Fence;
 use protocol::placement::v1::kv_service_server::KvService as Service;
 use protocol::placement::v1::{
@@ -30,7 +30,7 @@ impl KvService {
         &self,
         request: ListPrefixRequest,
         deadline: Deadline,
-    ) -> Result<ListPrefixResponse, ServiceError> {
+    ) -> Result<kv::Page, ServiceError> {
         let (mut page, serializable) = translate::list_page(request)?;
         // A page is read without a reservation, and is several times larger as JSON.
         page.bytes_max = page
@@ -44,13 +44,7 @@ impl KvService {
             .claim(AccessRequest::Range(&page.key, &page.range_end));
         let reader = Arc::clone(&self.raft.published.kv);
         let reading = move |view: &View| reader.page(view, &page);
-        let page = self.raft.read(claim, deadline, reading).await?;
-        Ok(ListPrefixResponse {
-            // Later pages are pinned to this, so report the revision read and not the latest.
-            revision: page.read_at,
-            items: page.kvs.into_iter().map(translate::item).collect(),
-            more: page.more,
-        })
+        self.raft.read(claim, deadline, reading).await
     }
 
     pub(crate) async fn set_key(
@@ -97,9 +91,8 @@ impl KvService {
         &self,
         request: GetRequest,
         deadline: Deadline,
-    ) -> Result<GetResponse, ServiceError> {
-        let range = translate::get_range(request)?;
-        Ok(translate::get_response(self.range(range, deadline).await?))
+    ) -> Result<RangeResponse, ServiceError> {
+        self.range(translate::get_range(request)?, deadline).await
     }
 
     async fn key_exists(
@@ -142,7 +135,7 @@ impl Service for Grpc<KvService> {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let (call, request) = Call::native(&self.frontend, Rpc::Get, request)?;
         let got = self.service.get_key(request, call.deadline()).await;
-        call.finish_native(got)
+        call.finish_native(got.map(translate::get_response))
     }
 
     async fn delete(
@@ -177,7 +170,7 @@ impl Service for Grpc<KvService> {
     ) -> Result<Response<ListPrefixResponse>, Status> {
         let (call, request) = Call::native(&self.frontend, Rpc::ListPrefix, request)?;
         let listed = self.service.list(request, call.deadline()).await;
-        call.finish_native(listed)
+        call.finish_native(listed.map(translate::list_response))
     }
 
     async fn pipeline(

@@ -14,7 +14,7 @@ use protocol::etcdserverpb::{
 use protocol::mvccpb::KeyValue;
 use protocol::placement::v1::{
     Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
-    GetResponse, Item, ListPrefixRequest, SetRequest, SetResponse,
+    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
 };
 use state::kv::prefix_end;
 use state::kv::{self, PageRequest};
@@ -182,6 +182,16 @@ pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool
         keys_only: request.keys_only,
     };
     Ok((page, serializable))
+}
+
+/// Builds the response to a `ListPrefix`.
+pub(super) fn list_response(page: kv::Page) -> ListPrefixResponse {
+    ListPrefixResponse {
+        // Later pages are pinned to this, so report the revision read and not the latest.
+        revision: page.read_at,
+        items: page.kvs.into_iter().map(item).collect(),
+        more: page.more,
+    }
 }
 
 /// Key and range end of all keys that start with `prefix`.

@@ -340,3 +340,18 @@ async fn deleting_all_keys_requires_all_flag() {
     }
     node.stop().await;
 }
+
+#[tokio::test]
+async fn reads_show_the_lease() {
+    let node = TestNode::start().await;
+    let lease = node.put("/v1/kv/a?ttl=600", b"1").await.json()["lease"].clone();
+    node.put("/v1/kv/b", b"1").await;
+    assert!(lease.is_string());
+    assert_eq!(node.get("/v1/kv/a").await.json()["lease"], lease);
+    let raw = node.get("/v1/kv/a?raw").await;
+    assert_eq!(json!(raw.header("placement-lease")), lease);
+    let list = node.get("/v1/kv?keys_only").await.json();
+    assert_eq!(list["items"][0]["lease"], lease);
+    assert_eq!(list["items"][1].get("lease"), None);
+    node.stop().await;
+}
