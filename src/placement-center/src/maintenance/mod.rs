@@ -6,6 +6,7 @@ mod defragment;
 mod downgrade;
 pub mod grpc;
 mod hash;
+pub(crate) mod http;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 mod snapshot;

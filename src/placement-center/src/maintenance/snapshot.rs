@@ -4,7 +4,7 @@
 use super::MaintenanceService;
 use super::backup::file::{self, Header};
 use crate::error::{Outcome, ServiceError};
-use crate::raft::Caller;
+use crate::raft::{Caller, Deadline};
 use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use consensus::ProposeError;
@@ -33,11 +33,11 @@ enum ReaderMessage {
     Chunk(Bytes),
 }
 
-struct BackupSender {
+/// A backup in transfer, over gRPC or HTTP.
+pub(super) struct BackupSender {
     service: Arc<MaintenanceService>,
-    call: Call,
     chunks_rx: mpsc::Receiver<Result<ReaderMessage, storage::Error>>,
-    header: ResponseHeader,
+    pub(super) header: ResponseHeader,
     /// The unsent part of the current chunk.
     chunk: Bytes,
     remaining: u64,
@@ -45,17 +45,29 @@ struct BackupSender {
     hash: Option<Sha256>,
 }
 
-/// Takes a snapshot that includes every acknowledged write. Without a leader that cannot be established, and the backup
-/// holds this member's local state, unless the client `requires_leader`.
+/// Responds to `Snapshot`.
 pub(super) async fn open(
     service: Arc<MaintenanceService>,
     call: Call,
     requires_leader: bool,
 ) -> Result<Response<BackupStream>, Status> {
-    let frozen = match take_snapshot(&service, &call, requires_leader).await {
-        Ok(frozen) => frozen,
-        Err(failure) => return call.finish_etcd(Err(failure)),
-    };
+    match start(service, call.deadline(), requires_leader).await {
+        Ok(sender) => Ok(Response::new(Box::pin(stream::unfold(
+            Some((sender, call)),
+            next,
+        )))),
+        Err(failure) => call.finish_etcd(Err(failure)),
+    }
+}
+
+/// Takes a snapshot that includes every acknowledged write. Without a leader that cannot be established, and the backup
+/// holds this member's local state, unless the client `requires_leader`.
+pub(super) async fn start(
+    service: Arc<MaintenanceService>,
+    deadline: Deadline,
+    requires_leader: bool,
+) -> Result<BackupSender, ServiceError> {
+    let frozen = take_snapshot(&service, deadline, requires_leader).await?;
     let (chunks_tx, chunks_rx) = mpsc::channel(CHUNKS_AHEAD);
     let cluster_id = service.raft.identity.cluster_id;
     // The reader stops at the latest when the stream drops the receiver.
@@ -65,27 +77,25 @@ pub(super) async fn open(
             let _ = chunks_tx.blocking_send(Err(error));
         }
     }));
-    let sender = BackupSender {
+    Ok(BackupSender {
         header: service.raft.header(0),
         service,
-        call,
         chunks_rx,
         chunk: Bytes::new(),
         remaining: 0,
         hash: Some(Sha256::new()),
-    };
-    Ok(Response::new(Box::pin(stream::unfold(Some(sender), next))))
+    })
 }
 
 async fn take_snapshot(
     service: &MaintenanceService,
-    call: &Call,
+    deadline: Deadline,
     requires_leader: bool,
 ) -> Result<(Snapshot, OwnedSemaphorePermit), ServiceError> {
     let permit = Arc::clone(&service.backups).try_acquire_owned();
     let permit = permit.map_err(|_| ServiceError::Propose(ProposeError::Overloaded))?;
     if service.raft.handle.status().leader.is_some() {
-        service.raft.read_barrier(call.deadline()).await?;
+        service.raft.read_barrier(deadline).await?;
     } else if requires_leader {
         return Err(ServiceError::NoLeader);
     } else {
@@ -127,9 +137,12 @@ fn read(
 }
 
 async fn next(
-    sender: Option<BackupSender>,
-) -> Option<(Result<SnapshotResponse, Status>, Option<BackupSender>)> {
-    let mut sender = sender?;
+    transfer: Option<(BackupSender, Call)>,
+) -> Option<(
+    Result<SnapshotResponse, Status>,
+    Option<(BackupSender, Call)>,
+)> {
+    let (mut sender, mut call) = transfer?;
     match sender.blob().await {
         Ok(Some(blob)) => {
             let response = SnapshotResponse {
@@ -138,23 +151,32 @@ async fn next(
                 blob,
                 version: env!("CARGO_PKG_VERSION").to_owned(),
             };
-            Some((Ok(response), Some(sender)))
+            Some((Ok(response), Some((sender, call))))
         }
         Ok(None) => {
-            sender.call.end(Code::Ok);
+            call.end(Code::Ok);
             None
         }
         Err(failure) => {
             let status = failure.into_etcd_status();
-            sender.call.end(status.code());
+            call.end(status.code());
             Some((Err(status), None))
         }
     }
 }
 
 impl BackupSender {
+    /// The bytes that follow, including the hash. Known after the first [`BackupSender::blob`].
+    pub(super) fn unsent_bytes(&self) -> u64 {
+        self.remaining
+            + self
+                .hash
+                .as_ref()
+                .map_or(0, |_| Sha256::output_size() as u64)
+    }
+
     /// Returns the next bytes; `None` after the trailing hash.
-    async fn blob(&mut self) -> Result<Option<Bytes>, ServiceError> {
+    pub(super) async fn blob(&mut self) -> Result<Option<Bytes>, ServiceError> {
         while self.chunk.is_empty() {
             let message = tokio::select! {
                 message = self.chunks_rx.recv() => message,

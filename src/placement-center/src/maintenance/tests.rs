@@ -1,6 +1,8 @@
 //! The less common `Maintenance` RPCs: hashes, defragmentation, leadership transfer, downgrade and backup.
 
 use super::backup::file::Reader;
+use crate::audit::testing::{is_recorded, record};
+use crate::testing::node::TestNode;
 use crate::testing::*;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;
 use protocol::etcdserverpb::*;
@@ -135,4 +137,18 @@ async fn concurrent_backups_are_limited_until_one_is_dropped() {
     );
     streams.pop();
     bounded(async { while client.snapshot(SnapshotRequest {}).await.is_err() {} }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rest_backup_is_complete_and_audited() {
+    record();
+    let node = TestNode::start().await;
+    node.put("/v1/kv/large", &vec![7; 600_000]).await;
+    let response = node.get("/v1/backup").await;
+    let length = response.body.len().to_string();
+    assert_eq!(response.header("content-length"), Some(length));
+    let reader = Reader::open(&response.body[..]).expect("a backup");
+    assert_eq!(reader.finish().expect("a whole backup").header.keys, 1);
+    assert!(is_recorded("start a backup download: done"));
+    node.stop().await;
 }

@@ -1,8 +1,12 @@
-//! `/v1/status/history`: the last hour of every member's status, sampled by this member and kept in memory. The
-//! console's charts start from it.
+//! `/v1/status/history`: the last hour of every member's status and every cluster's peak load, sampled by this member
+//! and kept in memory. The console's charts start from it.
 
 use super::Shared;
+use crate::members::service::MembersService;
 use crate::members::{MemberStats, NodeStatus};
+use crate::placement::service::Placement;
+use crate::placement::service::names::{ClusterName, full_name};
+use crate::raft::Deadline;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::reference::{Api, about};
@@ -10,10 +14,14 @@ use axum::Json;
 use axum::extract::State;
 use http::Uri;
 use parking_lot::Mutex;
+use scheduler::entity::Resources;
+use scheduler::load::{Freshness, Summary};
 use serde::Serialize;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
@@ -22,10 +30,12 @@ use utoipa::ToSchema;
 const INTERVAL: Duration = Duration::from_secs(15);
 /// How long a sample is kept.
 const RETENTION: Duration = Duration::from_secs(3600);
+/// How long a sample waits for the leader, which has the load reports.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The samples, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct History(Mutex<VecDeque<(Instant, Vec<MemberSample>)>>);
+pub(crate) struct History(Mutex<VecDeque<(Instant, StatusSample)>>);
 
 #[derive(Debug, Serialize, ToSchema)]
 struct StatusHistory {
@@ -33,12 +43,15 @@ struct StatusHistory {
     samples: Vec<StatusSample>,
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
 struct StatusSample {
     /// How long ago it was taken, so that the reader's clock does not matter.
     age_ms: u64,
     /// The members that responded.
     members: Vec<MemberSample>,
+    /// By cluster, the highest utilization of any resource on any broker, in thousandths. Omits a cluster without fresh
+    /// reports of a capacity.
+    peak_permille: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -61,16 +74,16 @@ impl From<NodeStatus> for MemberSample {
 }
 
 impl History {
-    fn add(&self, now: Instant, members: Vec<MemberSample>) {
+    fn add(&self, now: Instant, sample: StatusSample) {
         let mut samples = self.0.lock();
         samples.retain(|(taken, _)| now - *taken < RETENTION);
-        samples.push_back((now, members));
+        samples.push_back((now, sample));
     }
 
     fn read(&self, now: Instant) -> Vec<StatusSample> {
-        let sample = |(taken, members): &(Instant, Vec<MemberSample>)| StatusSample {
+        let sample = |(taken, sample): &(Instant, StatusSample)| StatusSample {
             age_ms: u64::try_from((now - *taken).as_millis()).unwrap_or(u64::MAX),
-            members: members.clone(),
+            ..sample.clone()
         };
         self.0.lock().iter().map(sample).collect()
     }
@@ -97,13 +110,30 @@ async fn history(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusHi
 
 /// Takes samples until `stop`.
 pub(crate) async fn record(shared: Shared, stop: CancellationToken) -> Result<(), Infallible> {
+    let placement = Placement {
+        raft: Arc::clone(&shared.raft),
+        members: Arc::new(MembersService {
+            raft: Arc::clone(&shared.raft),
+            admin: Arc::clone(&shared.service.admin),
+        }),
+        controller: Arc::clone(&shared.service.brokers),
+        config: shared.service.config.placement.clone(),
+        // Sampling never plans.
+        planning: Arc::new(Semaphore::new(0)),
+    };
     let recording = async {
         loop {
+            let peak_permille = peak_loads(&placement).await;
             // A failure leaves a sample without members, which shows as a gap.
             let all = shared.service.admin.status_all().await.unwrap_or_default();
             let members = all.into_iter().filter_map(|(_, status)| status.ok());
             let members = members.map(MemberSample::from).collect();
-            shared.service.history.add(Instant::now(), members);
+            let sample = StatusSample {
+                age_ms: 0,
+                members,
+                peak_permille,
+            };
+            shared.service.history.add(Instant::now(), sample);
             sleep(INTERVAL).await;
         }
     };
@@ -111,21 +141,77 @@ pub(crate) async fn record(shared: Shared, stop: CancellationToken) -> Result<()
     Ok(())
 }
 
+async fn peak_loads(placement: &Placement) -> BTreeMap<String, u64> {
+    let names: Vec<String> = placement.raft.published.placement.read(|state| {
+        let reporting = state
+            .clusters()
+            .filter(|it| state.cluster_load(it.id).is_some());
+        reporting.map(full_name).collect()
+    });
+    let load = placement.services(Deadline::after(LOAD_TIMEOUT)).load();
+    let mut peaks = BTreeMap::new();
+    for name in names {
+        let cluster = ClusterName::Text(name.clone());
+        let peak = load.status(&cluster, Some(0), |_, it| measured_peak(&it.summary));
+        if let Ok(Some(peak)) = peak.await {
+            peaks.insert(name, peak);
+        }
+    }
+    peaks
+}
+
+fn measured_peak(summary: &Summary) -> Option<u64> {
+    let fresh = summary
+        .nodes
+        .iter()
+        .filter(|it| it.reports == Freshness::Fresh);
+    let measured = fresh.filter(|it| it.capacity != Resources::default());
+    measured.map(|it| it.permille().peak()).max()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::http_client::TIMEOUT;
     use crate::testing::node::TestNode;
+    use scheduler::entity::{NodeId, Watermark};
+    use scheduler::load::NodeUsage;
 
     #[test]
     fn only_the_last_hour_is_kept() {
         let (history, start) = (History::default(), Instant::now());
         for number in 0..=1000 {
-            history.add(start + INTERVAL * number, Vec::new());
+            history.add(start + INTERVAL * number, StatusSample::default());
         }
         let samples = history.read(start + INTERVAL * 1000);
         let ages: Vec<u64> = samples.iter().map(|sample| sample.age_ms).collect();
         assert_eq!(ages, Vec::from_iter((0..240).rev().map(|n| n * 15_000)));
+    }
+
+    #[test]
+    fn peak_load_needs_a_fresh_report_with_a_capacity() {
+        let peak = |reports, disk| {
+            let usage = NodeUsage {
+                node: NodeId(1),
+                reports,
+                watermark: Watermark::None,
+                capacity: Resources {
+                    disk,
+                    ..Resources::default()
+                },
+                used: Resources {
+                    disk: 30,
+                    ..Resources::default()
+                },
+            };
+            measured_peak(&Summary {
+                nodes: vec![usage],
+                ..Summary::default()
+            })
+        };
+        assert_eq!(peak(Freshness::Fresh, 100), Some(300));
+        assert_eq!(peak(Freshness::Fresh, 0), None);
+        assert_eq!(peak(Freshness::Stale, 100), None);
     }
 
     #[tokio::test]

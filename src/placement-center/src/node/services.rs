@@ -23,7 +23,7 @@ use crate::server::http::reference::Api;
 use crate::server::http::{Http, Limits};
 use crate::server::origin::Origins;
 use crate::watch::WatchService;
-use crate::{auth, kv, lease, members, placement, registry, watch};
+use crate::{auth, kv, lease, maintenance, members, placement, registry, watch};
 use protocol::etcdserverpb::auth_server::AuthServer;
 use protocol::etcdserverpb::cluster_server::ClusterServer;
 use protocol::etcdserverpb::kv_server::KvServer;
@@ -174,6 +174,11 @@ impl Services {
             .merge(auth::http::routes().with_state(Http::new(limits, raft, &self.auth)))
             .merge(placement::http::routes().with_state(Http::new(limits, raft, &self.placement)))
             .merge(registry::http::routes().with_state(Http::new(limits, raft, &self.placement)))
+            .merge(maintenance::http::routes().with_state(Http::new(
+                limits,
+                raft,
+                &self.maintenance,
+            )))
             .merge(members::http::routes().with_state(Http::new(limits, raft, &self.members)))
     }
 }

@@ -2,13 +2,14 @@
 
 use super::Shared;
 use super::names::{Named, shard};
+use super::shard_order::Conditions;
 use super::shards::ShardView;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
-use scheduler::entity::{InSync, NodeId, OperatorId, Resources, Role};
+use scheduler::entity::{InSync, NodeId, OperatorId, Resources, Role, Shard, ShardId};
 use scheduler::{LogReport, Reason};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -87,8 +88,14 @@ pub(super) async fn explain(
     uri: Uri,
 ) -> Result<Json<ExplanationView>, ApiError> {
     Query::parse(&uri, &[])?;
-    let shards = shared.services().shards();
-    let (explained, _) = shards.explain(&shard(name)?, ShardView::of).await?;
+    let (name, services) = (shard(name)?, shared.services());
+    let conditions = Conditions::read(&shared, &name.cluster).await?;
+    let view = |state: &scheduler::State, id: ShardId, shard: &Shard| {
+        ShardView::diagnosed(&conditions, state, id, shard)
+    };
+    let (mut explained, _) = services.shards().explain(&name, view).await?;
+    let readiness = services.readiness().get(&name.cluster).await?;
+    explained.shard.add_readiness(&readiness);
     let (operator, waits) = explained.explanation.operator.unzip();
     let reasons = explained.explanation.nodes.into_iter();
     Ok(Json(ExplanationView {

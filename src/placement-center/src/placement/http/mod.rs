@@ -16,6 +16,7 @@ mod planning;
 mod plans;
 mod recovery;
 mod settings;
+mod shard_order;
 mod shards;
 
 use super::service::names::full_name;

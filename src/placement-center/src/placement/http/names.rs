@@ -14,7 +14,7 @@ pub(crate) fn named<T>(name: Named<T>) -> Result<T, ApiError> {
     let Path(name) = name.map_err(|error| {
         ApiError::bad_request(
             format!("invalid path: {error}"),
-            "percent-encode names, and refer to nodes, shards, operators and plans by number",
+            "percent-encode names, and refer to brokers, shards, operators and plans by number",
         )
     })?;
     Ok(name)

@@ -3,9 +3,10 @@
 use super::Shared;
 use super::explain::{ExplanationView, explain};
 use super::names::{Named, cluster, shard, shard_parts};
-use super::next_of;
+use super::shard_order::{Conditions, DESCENDING, Order, SEARCH, SORT, WorstProblem};
+use super::{next_of, next_page};
 use crate::placement::service::Versioned;
-use crate::placement::service::names::shard_name;
+use crate::placement::service::names::{ClusterName, shard_name};
 use crate::placement::service::shard_problems::ShardProblem;
 use crate::placement::service::shards::{Cursor, Selection};
 use crate::server::http::ApiError;
@@ -54,7 +55,7 @@ const PROBLEMS: [ShardProblem; PROBLEM_NAMES.len()] = [
     ShardProblem::Reported(ShardState::Failing),
     ShardProblem::Reported(ShardState::Starting),
 ];
-const LIST: &[Parameter] = &[GROUP, NODE, ONLY, LIMIT, AFTER];
+const LIST: &[Parameter] = &[GROUP, NODE, ONLY, SEARCH, SORT, DESCENDING, LIMIT, AFTER];
 
 pub(super) fn routes() -> Api<Shared> {
     let shard = "/v1/clusters/{cluster}/shards/{group}/{number}";
@@ -127,6 +128,9 @@ pub(super) struct ShardView {
     /// The broker on which it is starting or failing, with the progress or the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     detail: Option<String>,
+    /// Its worst problem, if one is known. Only in sorted lists and explanations.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<WorstProblem>,
     #[serde(skip)]
     id: ShardId,
 }
@@ -136,6 +140,9 @@ struct Shards {
     shards: Vec<ShardView>,
     /// URL of the next page.
     next: Option<String>,
+    /// The number of matching shards. Only in sorted lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total: Option<usize>,
 }
 
 impl ShardView {
@@ -157,12 +164,26 @@ impl ShardView {
             recovering: shard.recovering,
             state: None,
             detail: None,
+            problem: None,
             id,
         }
     }
 
+    /// Like [`ShardView::of`], with the shard's problem.
+    pub(super) fn diagnosed(
+        conditions: &Conditions,
+        state: &scheduler::State,
+        id: ShardId,
+        shard: &Shard,
+    ) -> ShardView {
+        ShardView {
+            problem: conditions.problem(state, id, shard),
+            ..ShardView::of(state, id, shard)
+        }
+    }
+
     /// `readiness` must be newer than the view, or a new leader could pass for ready.
-    fn add_readiness(&mut self, readiness: &Readiness) {
+    pub(super) fn add_readiness(&mut self, readiness: &Readiness) {
         let worst = readiness.worst(self.id);
         let is_reported = self
             .leader
@@ -179,6 +200,17 @@ impl ShardView {
 
 /// The shards that the parameters of a list select.
 pub(super) fn selection(query: &Query) -> Result<Selection, ApiError> {
+    let after = (query.text(AFTER)).map(|text| {
+        shard_parts(&text).map(|(group, number)| Cursor::Name(group.to_owned(), number))
+    });
+    Ok(Selection {
+        after: after.transpose()?,
+        ..filters(query)?
+    })
+}
+
+/// The same without the cursor.
+fn filters(query: &Query) -> Result<Selection, ApiError> {
     let problem = query.text(ONLY).map(|word| {
         let known = PROBLEM_NAMES.iter().position(|name| *name == word);
         known.map(|at| PROBLEMS[at]).ok_or_else(|| {
@@ -186,14 +218,11 @@ pub(super) fn selection(query: &Query) -> Result<Selection, ApiError> {
             ApiError::bad_request(format!("parameter only is {word:?}"), hint)
         })
     });
-    let after = (query.text(AFTER)).map(|text| {
-        shard_parts(&text).map(|(group, number)| Cursor::Name(group.to_owned(), number))
-    });
     Ok(Selection {
         group: query.text(GROUP),
         broker: (query.number(NODE)?).and_then(|broker| u32::try_from(broker).ok().map(NodeId)),
         problem: problem.transpose()?,
-        after: after.transpose()?,
+        after: None,
     })
 }
 
@@ -203,19 +232,60 @@ async fn list(
     uri: Uri,
 ) -> Result<Json<Shards>, ApiError> {
     let query = Query::parse(&uri, LIST)?;
-    let (limit, selection) = (query.limit()?, selection(&query)?);
-    let (cluster, shards) = (cluster(name)?, shared.services().shards());
-    let (mut page, _) = shards
-        .list(&cluster, &selection, limit, ShardView::of)
-        .await?;
+    let cluster = cluster(name)?;
+    let mut list = match Order::of(&query)? {
+        Some(order) => sorted_page(&shared, &cluster, order, &query, &uri).await?,
+        None => {
+            let (limit, selection) = (query.limit()?, selection(&query)?);
+            let shards = shared.services().shards();
+            let (page, _) = shards
+                .list(&cluster, &selection, limit, ShardView::of)
+                .await?;
+            Shards {
+                next: next_of(&page, &uri, |last| last.shard.clone()),
+                shards: page.items,
+                total: None,
+            }
+        }
+    };
     let readiness = shared.services().readiness().get(&cluster).await?;
-    page.items
-        .iter_mut()
-        .for_each(|it| it.add_readiness(&readiness));
-    Ok(Json(Shards {
-        next: next_of(&page, &uri, |last| last.shard.clone()),
-        shards: page.items,
-    }))
+    for shard in &mut list.shards {
+        shard.add_readiness(&readiness);
+    }
+    Ok(Json(list))
+}
+
+async fn sorted_page(
+    shared: &Shared,
+    cluster: &ClusterName,
+    order: Order,
+    query: &Query,
+    uri: &Uri,
+) -> Result<Shards, ApiError> {
+    let (limit, selection) = (query.limit()?, filters(query)?);
+    let skipped = usize::try_from(query.number(super::AFTER)?.unwrap_or(0)).unwrap_or(usize::MAX);
+    let conditions = Conditions::read(shared, cluster).await?;
+    let all = order
+        .shards(shared, cluster, &selection, &conditions)
+        .await?;
+    let shards = shared.raft.published.placement.read(|state| {
+        let page = all.iter().skip(skipped).take(limit);
+        let view = |id: &ShardId| {
+            Some(ShardView::diagnosed(
+                &conditions,
+                state,
+                *id,
+                state.shard(*id)?,
+            ))
+        };
+        page.filter_map(view).collect()
+    });
+    let end = skipped.saturating_add(limit);
+    Ok(Shards {
+        shards,
+        next: (end < all.len()).then(|| next_page(uri, &end.to_string())),
+        total: Some(all.len()),
+    })
 }
 
 async fn one(

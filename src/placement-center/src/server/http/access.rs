@@ -185,7 +185,13 @@ mod tests {
 
     #[test]
     fn unlisted_routes_require_root() {
-        for route in [None, Some("/v1/config"), Some("/v1/users"), Some("/v1/kv2")] {
+        for route in [
+            None,
+            Some("/v1/config"),
+            Some("/v1/backup"),
+            Some("/v1/users"),
+            Some("/v1/kv2"),
+        ] {
             assert_eq!(rule(&Method::GET, route), Root, "{route:?}");
         }
         assert_eq!(rule(&Method::GET, Some("/health")), Public);
