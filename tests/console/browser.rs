@@ -19,10 +19,11 @@ use super::driver::{Driver, Element};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Screenshot suffix, window width and preferred color scheme.
-const VIEWPORTS: [(&str, u32, &str); 3] = [
+const VIEWPORTS: [(&str, u32, &str); 4] = [
     ("wide", 1280, "light"),
     ("dark", 1280, "dark"),
     ("narrow", 360, "light"),
+    ("narrow-dark", 360, "dark"),
 ];
 
 /// Window height, and the maximum height of a screenshot.
@@ -34,16 +35,16 @@ const FIND: &str = "
     const [label, near] = arguments;
     const root = [...document.querySelectorAll('dialog[open]')].at(-1) ?? document;
     const named = (it) => [it.innerText.trim(), it.title, it.ariaLabel].includes(label);
-    const isNear = (it) => !near || it.closest('tr, li, .tile, .notice, section')?.innerText.includes(near);
+    const isNear = (it) => !near || it.closest('tr, li, .notice, section')?.innerText.includes(near);
     const usable = (it) => it.checkVisibility() && !it.disabled && named(it) && isNear(it);
     const found = [...root.querySelectorAll('button, a, summary')].find(usable);
     found?.scrollIntoView({ block: 'center' });
     return found ?? null;";
 
-/// Script: finds a field of the topmost dialog, or the given option of a select.
+/// Script: finds a field of the topmost dialog or else of the page, or the given option of a select.
 const FIELD: &str = "
     const [name, choice] = arguments;
-    const field = [...document.querySelectorAll(`dialog[open] [name=${name}]`)].at(-1);
+    const field = [...document.querySelectorAll(`:is(dialog[open], .filter) [name=${name}]`)].at(-1);
     return field?.options ? [...field.options].find((option) => option.value === choice) : field;";
 
 /// Script: returns the visible text.
@@ -61,7 +62,7 @@ pub struct Browser {
     // Drop order: the session, then chromedriver, then its directory.
     driver: Driver,
     _process: Process,
-    _dir: TempDir,
+    dir: TempDir,
     base: String,
 }
 
@@ -100,7 +101,7 @@ impl Browser {
         let browser = Browser {
             driver: Driver::start(port, &arguments)?,
             _process: process,
-            _dir: dir,
+            dir,
             base: base.to_owned(),
         };
         browser.set_viewport(VIEWPORTS[0], HEIGHT)?;
@@ -138,7 +139,8 @@ impl Browser {
         ))
     }
 
-    fn read(&self, script: &str) -> Result<String> {
+    /// Runs a script that returns text.
+    pub fn read(&self, script: &str) -> Result<String> {
         let text = self.driver.run(script, &[])?;
         Ok(text.as_str().unwrap_or_default().to_owned())
     }
@@ -199,6 +201,17 @@ impl Browser {
         })
     }
 
+    /// Clicks, and waits until the file `name` is downloaded.
+    pub fn download(&self, label: &str, name: &str) -> Result<PathBuf> {
+        let behavior = json!({ "behavior": "allow", "downloadPath": self.dir.path() });
+        self.driver.cdp("Browser.setDownloadBehavior", &behavior)?;
+        self.click(label)?;
+        let file = self.dir.path().join(name);
+        self.until(name, || {
+            (file.metadata().ok()?.len() > 0).then(|| file.clone())
+        })
+    }
+
     /// Clicks, confirms the dialog that opens, and waits for it to close.
     pub fn confirm(&self, near: &str, label: &str, button: &str) -> Result<()> {
         self.click_near(near, label)?;
@@ -206,12 +219,12 @@ impl Browser {
         self.closed()
     }
 
-    /// Types into a dialog field, selects an option, or toggles a checkbox.
+    /// Types into a field, selects an option, or toggles a checkbox.
     pub fn fill(&self, name: &str, value: &str) -> Result<()> {
         let field = || self.driver.find(FIELD, &[name, value]).ok()?;
         let field: Element = self.until(&format!("the field {name}"), field)?;
         let kind = self.read(&format!(
-            "return [...document.querySelectorAll('dialog[open] [name={name}]')].at(-1).type;"
+            "return [...document.querySelectorAll('[name={name}]')].at(-1).type;"
         ))?;
         match kind.as_str() {
             "select-one" | "checkbox" => self.driver.click(&field),

@@ -1,6 +1,9 @@
 //! User mistakes, failed requests and other edge cases. Each test has its own empty server.
 
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
+use harness::binary;
 use harness::cluster::Plan;
 use serde_json::{Value, json};
 
@@ -8,10 +11,10 @@ use super::browser::Browser;
 use super::fixture::Fixture;
 
 /// A cluster that has no brokers.
-const FLEET: &str = "/v1/clusters/a:b";
+pub const FLEET: &str = "/v1/clusters/a:b";
 
 /// Runs `test` against a single member.
-fn with_one_member(test: fn(&Browser, &Fixture) -> Result<()>) -> Result<()> {
+pub fn with_one_member(test: fn(&Browser, &Fixture) -> Result<()>) -> Result<()> {
     let one = Plan {
         size: 1,
         ..Plan::default()
@@ -148,7 +151,7 @@ fn overview_shows_members_without_leader() -> Result<()> {
         browser.go("keys")?;
         browser.intercept("GET /v1/clusters", "503", &refusal)?;
         browser.go("overview")?;
-        browser.sees(&["there is no leader", "node-1", "On disk"])
+        browser.sees(&["there is no leader", "member 1", "On disk"])
     })
 }
 
@@ -256,7 +259,10 @@ fn learners_do_not_count_toward_quorum() -> Result<()> {
             members.push(learner);
         }
         browser.intercept("GET /v1/status?all", "200", &response)?;
-        browser.sees(&["new-3 is not responding", "node-1 leads"])
+        browser.sees(&[
+            "2 members not responding: new-2 and new-3",
+            "member 1 leads",
+        ])
     })
 }
 
@@ -281,4 +287,85 @@ fn group_filter_is_text_field_when_groups_are_many() -> Result<()> {
         browser.go("shards")?;
         browser.has(".filter input[placeholder=all]")
     })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn page_says_that_it_is_loading() -> Result<()> {
+    with_one_member(|browser, _| {
+        browser.intercept("GET /v1/", "held", &Value::Null)?;
+        browser.go("brokers")?;
+        browser.sees(&["Loading"])
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn only_root_downloads_a_backup() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        make_root(fixture, "secret")?;
+        fixture.post("/v1/users", r#"{"name":"ann","password":"secret"}"#)?;
+        fixture.put("/v1/access", r#"{"restricted":true}"#)?;
+        ensure!(fixture.get("/v1/backup")?["code"] == "user_missing");
+        let sign_in = |name| {
+            browser.fill("name", name)?;
+            browser.fill("password", "secret")?;
+            browser.click("Sign in")?;
+            browser.click("Download backup")
+        };
+        sign_in("ann")?;
+        browser.click("Download")?;
+        browser.sees(&["permission denied"])?;
+        browser.click("Cancel")?;
+        browser.click("Sign out")?;
+        sign_in("root")?;
+        let file = browser.download("Download", "placement-1.backup")?;
+        let mut status = Command::new(binary::placement_ctl()?);
+        let output = status.args(["snapshot", "status"]).arg(file).output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn load_page_shows_the_peak_of_the_last_hour() -> Result<()> {
+    with_one_member(|browser, _| {
+        let sample = |(age_ms, peak)| json!({ "age_ms": age_ms, "members": [], "peak_permille": { "a:b": peak } });
+        let samples = [(900_000, 200), (600_000, 870), (0, 300)].map(sample);
+        browser.intercept(
+            "GET /v1/status/history",
+            "200",
+            &json!({ "samples": samples }),
+        )?;
+        browser.go("load")?;
+        browser.sees(&["Peak load of the last hour: 87 %", "30 %"])?;
+        browser.screenshot("load-peak")
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn overview_shows_every_reported_problem() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        let mut health = fixture.get(&format!("{FLEET}/health"))?;
+        let problem = json!({ "severity": "warning", "code": "overloaded", "message": "at 120 %", "remedy": "" });
+        health["problems"] = json!([problem]);
+        browser.intercept("GET /v1/clusters/a%3Ab/health", "200", &health)?;
+        browser.sees(&["a:b: at 120 %"])
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn lost_quorum_comes_first_and_refuses_a_backup() -> Result<()> {
+    let mut fixture = Fixture::empty(Plan::default())?;
+    fixture.center.kill(2)?;
+    fixture.center.kill(3)?;
+    fixture.until("/v1/backup", |refusal| refusal["code"] == "no_leader")?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.sees(&["2 members not responding", "Health is unknown"])?;
+    let first = browser.text(".attention > :first-child")?;
+    ensure!(first.contains("The center has no leader"), "{first}");
+    browser.screenshot("no-quorum")
 }

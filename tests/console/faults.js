@@ -10,6 +10,15 @@ for (const it of document.querySelectorAll('.scroll, dialog')) {
     if (it.scrollWidth > it.clientWidth) faults.push(`cut off at the side: ${it.innerText.slice(0, 80)}`);
 }
 
+// What a browser leaves of a laptop screen with 768 rows, less the foot of the menu.
+const MENU_BOTTOM_MAX = 520;
+const menu = document.querySelector('#menu .foot').previousElementSibling.getBoundingClientRect();
+if (menu.bottom > MENU_BOTTOM_MAX) faults.push(`the menu ends at ${menu.bottom}`);
+for (const it of document.querySelectorAll('.plot span')) {
+    const [label, lines] = [it, it.parentElement.querySelector('svg')].map((part) => part.getBoundingClientRect());
+    if (label.bottom > lines.top + 1 && label.top < lines.bottom - 1) faults.push(`covers a chart: ${it.innerText}`);
+}
+
 if (document.querySelectorAll('h1').length !== 1) faults.push('there is not exactly one h1');
 for (const it of document.querySelectorAll('button, a, input, select, textarea, [role=img]')) {
     const labels = [...(it.labels ?? [])].map((label) => label.innerText).join('');

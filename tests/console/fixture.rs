@@ -23,7 +23,7 @@ pub const FLEET: &str = "/v1/clusters/example:test";
 pub struct Fixture {
     // Dropped before the center.
     pub brokers: Brokers,
-    center: Cluster,
+    pub center: Cluster,
     agent: ureq::Agent,
 }
 

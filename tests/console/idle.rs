@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::StreamExt;
+use futures::stream::{AbortHandle, abortable};
 use harness::client;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::{
@@ -12,25 +13,32 @@ use protocol::placement::v1::{
 use tokio::runtime::Runtime;
 use tokio_stream::wrappers::IntervalStream;
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+const RACKS: u32 = 10;
 
 /// Running brokers, stopped on drop.
 pub struct IdleBrokers {
+    heartbeats: Vec<AbortHandle>,
     _runtime: Runtime,
 }
 
 impl IdleBrokers {
-    /// Registers `count` brokers of a cluster `idle:spare`, each in a rack of its own.
-    pub fn start(url: &str, count: u32) -> Result<IdleBrokers> {
+    /// Registers `count` brokers of a cluster `idle:spare`, in up to ten racks, with a heartbeat every `interval`.
+    pub fn start(url: &str, count: u32, interval: Duration) -> Result<IdleBrokers> {
         let runtime = Runtime::new()?;
-        for node in 1..=count {
-            runtime.block_on(register(url, node))?;
-        }
-        Ok(IdleBrokers { _runtime: runtime })
+        let heartbeats = (1..=count).map(|node| runtime.block_on(register(url, node, interval)));
+        Ok(IdleBrokers {
+            heartbeats: heartbeats.collect::<Result<_>>()?,
+            _runtime: runtime,
+        })
+    }
+
+    /// Ends a broker's heartbeats.
+    pub fn kill(&self, node: usize) {
+        self.heartbeats[node - 1].abort();
     }
 }
 
-async fn register(url: &str, node: u32) -> Result<()> {
+async fn register(url: &str, node: u32, interval: Duration) -> Result<AbortHandle> {
     let mut client = PlacementServiceClient::new(client::connect(url).await?);
     let cluster = Some(ClusterName {
         kind: "idle".to_owned(),
@@ -41,7 +49,7 @@ async fn register(url: &str, node: u32) -> Result<()> {
         node,
         incarnation: vec![7; 16].into(),
         labels: Some(Labels {
-            rack: format!("r{node}"),
+            rack: format!("r{}", node % RACKS),
             ..Labels::default()
         }),
         ..RegisterNodeRequest::default()
@@ -56,9 +64,9 @@ async fn register(url: &str, node: u32) -> Result<()> {
         applied_revision: registered.revision,
         ..HeartbeatRequest::default()
     };
-    let beats =
-        IntervalStream::new(tokio::time::interval(HEARTBEAT_INTERVAL)).map(move |_| beat.clone());
+    let beats = IntervalStream::new(tokio::time::interval(interval)).map(move |_| beat.clone());
+    let (beats, handle) = abortable(beats);
     let mut responses = client.heartbeat(beats).await?.into_inner();
     tokio::spawn(async move { while let Ok(Some(_)) = responses.message().await {} });
-    Ok(())
+    Ok(handle)
 }

@@ -13,7 +13,7 @@ const PAGES: &[(&str, &str, &[&str])] = &[
         &[
             "Writes per second",
             "Watch lag",
-            "node-3",
+            "member 3",
             "example:test",
             "Nothing needs attention",
         ],
@@ -23,8 +23,7 @@ const PAGES: &[(&str, &str, &[&str])] = &[
         "brokers?node=4",
         &[
             "6 brokers in 3 racks: 6 serving",
-            "Rack a",
-            "Rack c",
+            "rack a",
             "Broker 6",
             "Weight",
         ],

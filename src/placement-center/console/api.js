@@ -80,8 +80,11 @@ function exact(_, value, { source } = {}) {
 }
 
 async function ask(path, options) {
-    const response = await send(path, options);
-    const text = await unbroken(response.text(), options.method);
+    return parsed(await send(path, options), path, options.method);
+}
+
+async function parsed(response, path, method) {
+    const text = await unbroken(response.text(), method);
     let body = {};
     try {
         body = text ? JSON.parse(text, /\d{16}/.test(text) ? exact : undefined) : {};
@@ -94,6 +97,19 @@ async function ask(path, options) {
 
 export function get(path, signal) {
     return ask(path, { signal });
+}
+
+/** Saves a response as a file, and returns its name. A plain link could not carry the token. */
+export async function download(path) {
+    const response = await send(path);
+    if (!response.ok) return parsed(response, path);
+    const file = await response.blob().catch(() => Promise.reject(new Error('The download was interrupted.')));
+    const link = document.createElement('a');
+    link.download = /filename="(.*)"/.exec(response.headers.get('content-disposition'))[1];
+    link.href = URL.createObjectURL(file);
+    link.click();
+    URL.revokeObjectURL(link.href);
+    return link.download;
 }
 
 export function post(path, body) {

@@ -70,7 +70,7 @@ function rule(part) {
     return svg('line', { class: 'rule', x1: 0, x2: WIDTH, y1: y, y2: y });
 }
 
-/** The path through the values; it is interrupted where one is missing. */
+/** The path through the values; it is interrupted where one is missing. `h0` makes a lone value a dot. */
 function trace(values, xs, top) {
     let drawn = false;
     return values
@@ -81,7 +81,7 @@ function trace(values, xs, top) {
             }
             const command = drawn ? 'L' : 'M';
             drawn = true;
-            return `${command}${xs[index].toFixed(1)} ${(HEIGHT - (value / top) * HEIGHT).toFixed(1)}`;
+            return `${command}${xs[index].toFixed(1)} ${(HEIGHT - (value / top) * HEIGHT).toFixed(1)}h0`;
         })
         .join('');
 }

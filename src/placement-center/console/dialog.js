@@ -11,7 +11,7 @@ const SEEN_MS = 6_000;
  * Puts a question, with fields if it has any, and has `run` act on the answers. What `run` is refused is shown where it
  * was asked, so that it can be corrected. Resolves with what `run` returns; undefined: nothing was done. When `signal` is
  * aborted, nobody wants to know any more. While `run` acts, the question stays: it can no longer be taken back, and what
- * comes of it has to be seen.
+ * comes of it has to be seen. The second argument of `run` has only the fields that were edited.
  */
 export function ask({ title, text, fields = [], confirm, danger = false, run }, signal) {
     return new Promise((resolve) => {
@@ -29,7 +29,9 @@ export function ask({ title, text, fields = [], confirm, danger = false, run }, 
             hold(true);
             answer.replaceChildren();
             try {
-                done = await run(answers(event.target));
+                const given = answers(event.target);
+                const edited = Object.entries(given).filter(([name, value]) => value !== initial[name]);
+                done = await run(given, Object.fromEntries(edited));
                 hold(false);
                 dialog.close();
             } catch (error) {
@@ -54,6 +56,7 @@ export function ask({ title, text, fields = [], confirm, danger = false, run }, 
                 h('footer', null, cancel, yes),
             ),
         );
+        const initial = answers(dialog.querySelector('form'));
         const leave = () => dialog.close();
         signal?.addEventListener('abort', leave);
         dialog.addEventListener('cancel', (event) => isRunning && event.preventDefault());

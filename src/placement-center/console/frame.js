@@ -91,13 +91,13 @@ export function drawMenu(parts, current, foot) {
                 page.title,
             ),
         );
-    const part = ([heading, pages]) =>
-        h(
-            'div',
-            { 'data-key': heading || 'first' },
-            heading && h('h2', null, heading),
-            h('ul', null, Object.entries(pages).map(entry)),
-        );
+    const [opened] = parts.find(([heading, pages]) => heading && current in pages) ?? parts[1];
+    const part = ([heading, pages]) => {
+        const list = h('ul', null, Object.entries(pages).map(entry));
+        // A new key replaces the element, which would otherwise stay open or closed.
+        const properties = { name: 'menu', open: heading === opened, 'data-key': `${heading} at ${opened}` };
+        return heading ? h('details', properties, h('summary', null, heading), list) : list;
+    };
     show(menu, parts.map(part), h('div', { class: 'foot', 'data-key': 'foot' }, foot, theme()));
 }
 

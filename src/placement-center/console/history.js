@@ -7,15 +7,15 @@ import * as pulse from './pulse.js';
 /**
  * @typedef {{ node_id: number }} Status
  * @typedef {{ time: number, members: { member: { id: number }, status: Status | null }[] }} Sample
- * @typedef {{ samples: { age_ms: number, members: Status[] }[] }} Recorded
+ * @typedef {{ samples: { age_ms: number, members: Status[], peak_permille: Record<string, number> }[] }} Recorded
  */
 
-/** Shorter than the five minutes that `pulse` keeps, so that no gap opens between the two. */
-const REFRESH_MS = 60_000;
+/** The server's interval between samples. */
+const REFRESH_MS = 15_000;
 /** Rates over a shorter interval would be noise. */
 const INTERVAL_MIN_MS = 1_000;
 
-/** @type {Sample[]} */
+/** @type {(Sample & { peaks: Record<string, number> })[]} */
 let recorded = [];
 let loadedAt = -Infinity;
 
@@ -28,8 +28,9 @@ export async function refresh() {
     const history = /** @type {Recorded | null} */ (await get('/v1/status/history').catch(() => null));
     if (!history) return;
     loadedAt = performance.now();
-    recorded = history.samples.map(({ age_ms: age, members }) => ({
+    recorded = history.samples.map(({ age_ms: age, members, peak_permille: peaks }) => ({
         time: loadedAt - age,
+        peaks,
         members: members.map((status) => ({ member: { id: status.node_id }, status })),
     }));
 }
@@ -45,4 +46,17 @@ export function samples() {
     const apart = recorded.filter(({ time }) => live.every((own) => Math.abs(own.time - time) >= INTERVAL_MIN_MS));
     const retained = live.filter(({ time }) => time >= start);
     return [...apart, ...retained].sort((one, other) => one.time - other.time);
+}
+
+/**
+ * A cluster's highest utilization in each of the server's samples, in thousandths; null where it is unknown.
+ * @param {string} cluster `kind:name`, or only the name
+ * @returns {{ times: number[], values: (number | null)[] }}
+ */
+export function peakLoad(cluster) {
+    const isMeant = (/** @type {[string, number]} */ [name]) => `:${name}`.endsWith(`:${cluster}`);
+    return {
+        times: recorded.map(({ time }) => time),
+        values: recorded.map(({ peaks }) => Object.entries(peaks).find(isMeant)?.[1] ?? null),
+    };
 }

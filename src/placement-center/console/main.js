@@ -4,6 +4,7 @@ import * as api from './api.js';
 import { show } from './dom.js';
 import { choice } from './form.js';
 import * as frame from './frame.js';
+import { loading } from './parts.js';
 import * as pulse from './pulse.js';
 import { Visit, address, to } from './visit.js';
 import * as who from './who.js';
@@ -29,7 +30,7 @@ import users from './pages/users.js';
 /** Every page by the name in its address, in the parts of the menu. */
 const MENU = [
     ['', { overview }],
-    ['Brokers', { brokers, load, groups, shards, moves, restarts, broadcasts, settings }],
+    ['Placement', { brokers, load, groups, shards, moves, restarts, broadcasts, settings }],
     ['Coordination', { services, ...claims, counters }],
     ['Data', { keys, leases }],
     ['Administration', { users, audit, events, routes }],
@@ -86,7 +87,7 @@ async function travel() {
     document.title = `${page.title} – Placement center`;
     show(frame.title, page.title);
     draw();
-    frame.place.replaceChildren();
+    frame.place.replaceChildren(loading());
     // Without a majority, that takes seconds. Only pages about brokers cannot do without.
     const learning = learn();
     if (page.ofBrokers) await learning;

@@ -46,6 +46,16 @@ export function notice(kind, ...content) {
     return h('div', { class: `notice ${kind}`, role: kind === 'bad' ? 'alert' : null }, parts);
 }
 
+/** Stands in for content that has not arrived yet. */
+export function loading() {
+    return h('p', { class: 'none', role: 'status' }, 'Loading …');
+}
+
+/** One line that opens to show more. */
+export function fold(line, ...content) {
+    return h('details', { class: 'fold' }, h('summary', null, line), h('div', null, content));
+}
+
 /** The status of long-running work, with its constraint and remedy if it is blocked. */
 export function intentNotice({ title, state, remaining, unit, reason, remedy }) {
     const kind = { blocked: 'warn', cancelled: 'warn', done: 'good' }[state] ?? '';

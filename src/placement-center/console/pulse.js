@@ -58,7 +58,7 @@ export function leader() {
     return best && best[1] > voters.length / 2 ? best[0] : null;
 }
 
-/** How a member is called. */
+/** How a member is called. The default alias says no more than the id. */
 export function called(member) {
-    return member.alias || `node-${member.id}`;
+    return member.alias && member.alias !== `node-${member.id}` ? member.alias : `member ${member.id}`;
 }

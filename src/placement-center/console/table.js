@@ -1,15 +1,22 @@
 // Tables.
 
 import { h } from './dom.js';
+import { button } from './parts.js';
 
 /**
  * A column is `{ name, cell, align }`; `cell` makes the content from a row. On a narrow screen each row becomes a card,
  * unless the table is `small` enough to stay one; readers of screens need the roles to know it for a row still.
+ * With `sorting` from listing.js, the heading of a column that has a `sort` name sorts by it.
  */
-export function table({ label, columns, rows, key, none, chosen, small }) {
+export function table({ label, columns, rows, key, none, chosen, small, ...more }) {
+    const { sorting } = more;
     if (rows.length === 0) return h('p', { class: 'none' }, none);
-    const heading = ({ name, align }) => {
+    const heading = ({ name, align, sort }) => {
         const properties = { role: 'columnheader', scope: 'col', class: align };
+        if (sorting && sort) {
+            const sorter = button(name, () => sorting.choose(sort), { kind: 'quiet' });
+            return h('th', { ...properties, 'aria-sort': sort === sorting.sort && sorting.direction }, sorter);
+        }
         return h('th', properties, name || h('span', { class: 'spoken' }, 'Actions'));
     };
     const cell = ({ name, align, cell: made }, row) =>

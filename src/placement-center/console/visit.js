@@ -2,7 +2,7 @@
 
 import { get, path, query } from './api.js';
 import { h, show } from './dom.js';
-import { problem } from './parts.js';
+import { loading, problem } from './parts.js';
 
 export const NO_BROKERS = 'No broker has registered yet. See docs/placement.md, or run make demo to start six.';
 
@@ -56,6 +56,12 @@ export class Visit {
         }
     }
 
+    /** The entries `name` of all pages of a list. */
+    async all(path, name) {
+        const page = await this.get(path);
+        return page.next ? page[name].concat(await this.all(page.next, name)) : page[name];
+    }
+
     /** The path of the broker cluster that is looked at. */
     get cluster() {
         return path`/v1/clusters/${this.values.cluster}`;
@@ -76,6 +82,7 @@ export class Visit {
 
     /** Loads what the page shows and shows it. Who asks while that is under way waits for the next round. */
     async refresh() {
+        this.#markBusy();
         const before = this.#loading;
         const loading = (async () => {
             await before;
@@ -112,12 +119,18 @@ export class Visit {
     draw() {
         if (this.signal.aborted) return;
         show(this.#place, this.#failure && problem(this.#failure), this.#content());
+        this.#markBusy();
+    }
+
+    /** Dims what is shown while the answer to another choice is on its way. */
+    #markBusy() {
+        this.#place.ariaBusy = Boolean(this.#told && !this.#failure && this.#told.values !== this.values);
     }
 
     #content() {
         if (this.#told?.data) return this.#view(this.#told);
         if (this.#failure) return null;
-        return h('p', { class: 'none' }, this.#told ? NO_BROKERS : 'Loading …');
+        return this.#told ? h('p', { class: 'none' }, NO_BROKERS) : loading();
     }
 
     /**

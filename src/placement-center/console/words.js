@@ -2,6 +2,7 @@
 
 const NUMBER = new Intl.NumberFormat('en');
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
+const LISTED = 8;
 const SPANS = [
     ['d', 86_400],
     ['h', 3_600],
@@ -66,4 +67,11 @@ function date(time) {
 /** under_replicated: under replicated */
 export function plain(word) {
     return String(word ?? '').replaceAll('_', ' ');
+}
+
+/** 1, 2, and 3; of a long list, only the beginning. `type` may be `disjunction`. */
+export function listed(items, type = 'conjunction') {
+    const more = items.length - LISTED;
+    const named = more > 1 ? [...items.slice(0, LISTED), `${count(more)} more`] : items;
+    return new Intl.ListFormat('en', { type }).format(named.map(String));
 }

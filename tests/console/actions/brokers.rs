@@ -1,5 +1,7 @@
 //! Broker actions, leadership transfers and replica moves.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use serde_json::Value;
 
@@ -92,7 +94,7 @@ fn plans(browser: &Browser, fixture: &Fixture) -> Result<()> {
 /// Cancels a move to a broker that never catches up.
 pub fn check_moves(browser: &Browser, fixture: &Fixture) -> Result<()> {
     const CLUSTER: &str = "/v1/clusters/idle:spare";
-    let _idle = IdleBrokers::start(&fixture.grpc()?, 4)?;
+    let _idle = IdleBrokers::start(&fixture.grpc()?, 4, Duration::from_millis(500))?;
     let nodes = format!("{CLUSTER}/nodes");
     let serves = |node: &Value| node["state"] == "serving";
     fixture.until(&nodes, |response| {

@@ -21,7 +21,8 @@ pub fn check_data(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click("Save")?;
     browser.closed()?;
     ensure!(value("new/one")? == "second");
-    browser.click("Previous version")?;
+    browser.click("Versions")?;
+    browser.click("Version 1")?;
     browser.sees(&["first", "old"])?;
     browser.click("Latest version")?;
     browser.confirm("", "Delete", "Delete")?;

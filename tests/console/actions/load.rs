@@ -61,6 +61,10 @@ pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {
         group["mode"] == "assignment" && group["shards"] == 13,
         "{group}"
     );
+    browser.sees(&["All 13 shards"])?;
+    // Or a refresh could ask for the deleted group.
+    browser.click("Close")?;
+    browser.has("#page:not(:has(.panel))")?;
     fixture.delete(&jobs)?;
     browser.ensure_no_errors(None)
 }

@@ -32,9 +32,10 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     let serves = |node: &Value| node["state"] == "serving";
     fixture.until(&format!("{FLEET}/nodes/{behind}"), serves)?;
     browser.go("shards?shard=fragile%2F0")?;
-    browser.sees(&["No leader: no running broker"])?;
+    browser.sees(&["No leader", "Start broker 5"])?;
     browser.screenshot("shard-lost")?;
-    browser.click_near(&format!("Broker {behind}"), "Unclean election")?;
+    browser.click("Last resort")?;
+    browser.click(&format!("Unclean election of broker {behind}"))?;
     browser.sees(&["are lost permanently"])?;
     browser.screenshot("shard-recover")?;
     browser.fill("repeated", "fragile/0")?;

@@ -52,11 +52,11 @@ export function about(node, visit) {
         title: called(node),
         told: node,
         tools: () => actions(node, visit),
-        view: () =>
+        view: () => [
+            node.intents.map(intentNotice),
             facts([
                 ['ID', String(node.id)],
                 ['State', h('span', { class: 'marks' }, marks(node))],
-                node.intents.length > 0 && ['Work', node.intents.map(intentNotice)],
                 ['Addresses', node.addresses.join(', ') || '–'],
                 ['Location', labelled.join(', ') || 'no rack, zone or host'],
                 ['Weight', count(node.weight)],
@@ -66,6 +66,7 @@ export function about(node, visit) {
                 ['Epoch', count(node.epoch)],
                 ...(load ? busy(load) : []),
             ]),
+        ],
     });
 }
 

@@ -1,13 +1,14 @@
-// The brokers of a cluster, rack by rack: how they stand, and what they carry.
+// The brokers of a cluster: how they stand, and what they carry.
 
+import { choose } from '../detail.js';
 import { h } from '../dom.js';
-import { part, pager } from '../pager.js';
-import { bar } from '../parts.js';
+import { choice, filter } from '../form.js';
+import { listing, searchField } from '../listing.js';
+import { isDown } from '../problems.js';
 import { count, plural, span } from '../words.js';
 import { KINDS, about, called, marks } from './broker.js';
 
-/** Brokers that are silent for longer are worth a word. */
-const SILENT_MS = 3_000;
+const WORST_FIRST = ['bad', 'warn', 'busy', 'good'];
 
 export default {
     title: 'Brokers',
@@ -22,23 +23,24 @@ export default {
     view(nodes, visit) {
         if (nodes.length === 0) return h('p', { class: 'none' }, 'No broker of this cluster has registered.');
         const chosen = nodes.find((node) => String(node.id) === visit.values.node);
-        const most = (read) => Math.max(1, ...nodes.map(read));
-        const scale = { replicas: most((node) => node.replicas), leaders: most((node) => node.leaders) };
-        const { rows, next } = part(
-            visit,
-            racks(nodes).flatMap(([, inside]) => inside),
-        );
-        const rack = ([name, inside]) => {
-            const title = name ? `Rack ${name}` : 'No rack';
-            const tiles = inside.map((node) => tile(node, scale, node === chosen, visit));
-            const properties = { class: 'rack', 'data-key': `rack ${name}`, 'aria-label': title };
-            return h('section', properties, h('h2', null, title), tiles);
-        };
+        const { rack = '' } = visit.values;
+        const options = [['', 'all'], ...racks(nodes).flatMap(([name]) => (name ? [[name, name]] : []))];
         return [
             h('p', { class: 'summary', 'data-key': 'summary' }, summary(nodes)),
             chosen && about(chosen, visit),
-            h('div', { class: 'racks', 'data-key': 'racks' }, racks(rows).map(rack)),
-            pager(visit, next),
+            filter(
+                searchField(visit, 'name, state, label …'),
+                choice('Rack', options, rack, (value) => visit.filter({ rack: value })),
+            ),
+            listing(visit, {
+                label: 'Brokers',
+                rows: nodes.filter(({ labels }) => !rack || labels.rack === rack),
+                key: ({ id }) => id,
+                none: 'No brokers in this rack.',
+                chosen: (node) => node === chosen,
+                words,
+                columns: columns(visit),
+            }),
         ];
     },
 };
@@ -55,26 +57,41 @@ function racks(nodes) {
     );
 }
 
-function tile(node, scale, chosen, visit) {
-    const line = (name, value, most, kind) =>
-        h('span', { class: 'load' }, h('span', null, name), bar(value / most, kind), h('b', null, count(value)));
-    const silent = node.last_contact_ms > SILENT_MS;
-    const properties = {
-        href: visit.at({ node: chosen ? undefined : String(node.id) }),
-        class: `tile ${KINDS[node.status]}`,
-        'data-key': `node ${node.id}`,
-        'aria-current': chosen && 'true',
+function words(node) {
+    const { others, ...location } = node.labels;
+    const labels = Object.entries({ ...location, ...others }).map(([name, value]) => value && `${name}=${value}`);
+    const states = marks(node).map((mark) => mark?.textContent);
+    return [`broker ${node.id}`, node.alias, ...node.addresses, ...labels, ...states];
+}
+
+/** Brokers that are down come first, and then the worst mark counts. An observer is not meant to serve. */
+function rank(node) {
+    const shown = marks(node).filter(Boolean);
+    const worst = WORST_FIRST.findIndex((kind) => shown.some((mark) => mark.classList.contains(kind)));
+    return isDown(node) && !node.hidden ? worst : WORST_FIRST.length + worst;
+}
+
+function columns(visit) {
+    const name = (node) => [
+        choose(visit, 'node', String(node.id), called(node)),
+        node.alias && h('span', { class: 'dim' }, ` #${node.id}`),
+    ];
+    const counted = (title, sort) => {
+        const value = (node) => node[sort];
+        return { name: title, align: 'number', sort, value, cell: (node) => count(value(node)) };
     };
-    return h(
-        'a',
-        properties,
-        h('span', { class: 'name' }, h('b', null, called(node)), h('span', { class: 'marks' }, marks(node))),
-        line('leads', node.leaders, scale.leaders, 'leads'),
-        line('copies', node.replicas, scale.replicas),
-        h(
-            'small',
-            { class: silent ? 'late' : '' },
-            node.last_contact_ms === null ? 'no heartbeat' : `last heartbeat ${span(node.last_contact_ms)} ago`,
-        ),
-    );
+    const silence = (node) => node.last_contact_ms ?? Number.MAX_VALUE;
+    return [
+        { name: 'Broker', sort: 'broker', value: ({ id }) => id, cell: name },
+        { name: 'State', sort: 'problem', value: rank, cell: (node) => h('span', { class: 'marks' }, marks(node)) },
+        { name: 'Rack', sort: 'rack', value: ({ labels }) => labels.rack, cell: ({ labels }) => labels.rack || '–' },
+        counted('Leaders', 'leaders'),
+        counted('Replicas', 'replicas'),
+        { name: 'Last heartbeat', align: 'number', sort: 'heartbeat', value: silence, cell: heartbeat },
+    ];
+}
+
+/** Late is what the center finds late, by the configured lease. */
+function heartbeat({ status, last_contact_ms: ms }) {
+    return h('span', { class: KINDS[status] === 'bad' && 'late' }, ms === null ? 'none' : `${span(ms)} ago`);
 }

@@ -16,11 +16,17 @@ export function probeOf({ probe }) {
     return probe.http === undefined ? 'grpc' : 'http';
 }
 
-/** The question about the checks of a service, as they are now. */
-export function checking({ name, check, protect_percent: percent }, visit) {
+/** The settings of a service as the fields hold them. */
+function asFields({ check, protect_percent: percent }) {
     const kind = check ? probeOf(check) : '';
-    const asked = check?.probe[kind] ?? '';
     const seconds = (check?.interval_ms ?? 10_000) / 1_000;
+    return { kind, what: check?.probe[kind] ?? '', seconds, percent: percent ?? 0 };
+}
+
+/** The question about the checks of a service, as they are now. */
+export function checking(service, visit) {
+    const { name } = service;
+    const { kind, what: asked, seconds, percent } = asFields(service);
     const share = { min: 0, max: 100, hint: 'Below this, clients get all instances. 0: disabled' };
     return {
         title: `Health check of ${name}`,
@@ -33,14 +39,17 @@ export function checking({ name, check, protect_percent: percent }, visit) {
                 value: asked,
                 placeholder: '/health',
             },
-            number('seconds', 'Interval (seconds)', seconds, { min: 2, max: 60 }),
-            number('percent', 'Protection threshold (percent healthy)', percent ?? 0, share),
+            number('seconds', 'Interval (seconds)', seconds, { min: 2, max: 60, step: 'any' }),
+            number('percent', 'Protection threshold (percent healthy)', percent, share),
         ],
         confirm: 'Set',
-        run: (answers) => {
+        run: async (_, edited) => {
+            const url = `${visit.cluster}${path`/services/${name}`}`;
+            const current = await visit.get(url);
+            const answers = { ...asFields(current), ...edited };
             const body = { protect_percent: Number(answers.percent) };
-            if (answers.kind) body.check = wanted(answers, check);
-            return change('PUT', `${visit.cluster}${path`/services/${name}`}`, body);
+            if (answers.kind) body.check = wanted(answers, current.check);
+            return change('PUT', url, body);
         },
     };
 }
@@ -50,5 +59,6 @@ function wanted({ kind, what, seconds }, before) {
     const { timeout_ms, unhealthy_after, healthy_after } = before ?? {};
     const probe = { tcp: {}, http: what || '/', grpc: what }[kind];
     const status = kind === 'http' ? before?.probe.status : undefined;
-    return { [kind]: probe, status, interval_ms: Number(seconds) * 1_000, timeout_ms, unhealthy_after, healthy_after };
+    const interval_ms = Math.round(seconds * 1_000);
+    return { [kind]: probe, status, interval_ms, timeout_ms, unhealthy_after, healthy_after };
 }

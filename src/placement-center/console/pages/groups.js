@@ -1,24 +1,21 @@
 // Groups of shards: how many copies each shard has, where they may stand, and what happens when they are lost.
 
-import { change, path, post } from '../api.js';
+import { change, path, post, query } from '../api.js';
 import { choose, detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
-import { number, repeat } from '../form.js';
-import { paged, pager } from '../pager.js';
+import { filter, number, repeat } from '../form.js';
+import { broker } from '../links.js';
+import { listing, searchField } from '../listing.js';
 import { facts, intentNotice, link, mark, section } from '../parts.js';
-import { table } from '../table.js';
+import { PROBLEMS } from '../problems.js';
 import { to } from '../visit.js';
 import { count, plural } from '../words.js';
 import { described, fields, policyOf } from './policy.js';
 import { describedRules, editingRules } from './rules.js';
 
-const CONDITIONS = [
-    ['unavailable', 'bad', 'unavailable'],
-    ['under_min_isr', 'bad', 'under min ISR'],
-    ['stalled', 'bad', 'stalled'],
-    ['under_replicated', 'warn', 'under-replicated'],
-];
+/** Shards of an assignment group whose owners its panel names. */
+const OWNERS_LISTED = 12;
 
 export default {
     title: 'Shard groups',
@@ -27,15 +24,19 @@ export default {
 
     async load(visit) {
         const { group } = visit.values;
-        const [{ groups, next }, chosen, { intents }] = await Promise.all([
-            paged(visit, `${visit.cluster}/groups`),
+        const [groups, chosen, { intents }] = await Promise.all([
+            visit.all(`${visit.cluster}/groups`, 'groups'),
             group && visit.look(`${visit.cluster}${path`/groups/${group}`}`),
             visit.get(`${visit.cluster}/intents`),
         ]);
-        return { groups, next, chosen, intents };
+        if (chosen?.mode === 'assignment') {
+            const first = await visit.get(`${visit.cluster}/shards${query({ group, limit: OWNERS_LISTED })}`);
+            chosen.owned = first.shards;
+        }
+        return { groups, chosen, intents };
     },
 
-    view({ groups, next, chosen, intents }, visit) {
+    view({ groups, chosen, intents }, visit) {
         const made = ({ name }) => `Group ${name} was created.`;
         return section(
             'Groups',
@@ -45,33 +46,50 @@ export default {
             ],
             intents.filter(({ kind }) => ['replica_count', 'rules'].includes(kind)).map(intentNotice),
             chosen && about(chosen, visit),
+            filter(searchField(visit, 'name or problem')),
             list(groups, visit),
-            pager(visit, next),
         );
     },
 };
 
 function list(groups, visit) {
-    return table({
+    // An assignment group has no replicas, so most of a policy means nothing for it.
+    const ofReplicas = (name, sort, align, instead = '') => {
+        const value = ({ mode, policy }) => (mode === 'assignment' ? instead : String(policy[sort]));
+        return { name, align, sort, value, cell: value };
+    };
+    const replicated = [ofReplicas('Min ISR', 'min_isr', 'number'), ofReplicas('Spread over', 'spread')];
+    const priority = ({ policy }) => policy.priority;
+    return listing(visit, {
         label: 'Shard groups',
         rows: groups,
-        key: ({ id }) => id,
+        key: ({ name }) => name,
+        words: (group) => [group.name, group.mode, health(group).textContent],
         none: 'No groups. Create one here or from a client.',
         chosen: ({ name }) => name === visit.values.group,
         columns: [
-            { name: 'Group', cell: ({ name }) => choose(visit, 'group', name) },
-            { name: 'Shards', align: 'number', cell: shards },
-            { name: 'Health', cell: health },
-            { name: 'Replicas', align: 'number', cell: ({ policy }) => policy.replicas },
-            { name: 'Min ISR', align: 'number', cell: ({ policy }) => policy.min_isr || '–' },
-            { name: 'Spread over', cell: ({ policy }) => `${policy.spread}s` },
-            { name: 'Priority', align: 'number', cell: ({ policy }) => policy.priority },
+            { name: 'Group', sort: 'name', value: (it) => it.name, cell: ({ name }) => choose(visit, 'group', name) },
+            { name: 'Shards', align: 'number', sort: 'shards', value: (group) => group.shards, cell: shards },
+            { name: 'Health', sort: 'problem', value: rank, cell: health },
+            ofReplicas('Replicas', 'replicas', 'number', 'one owner'),
+            ...(groups.some(({ mode }) => mode !== 'assignment') ? replicated : []),
+            { name: 'Priority', align: 'number', sort: 'priority', value: priority, cell: priority },
         ],
     });
 }
 
+function rank({ health: counts }) {
+    const worst = PROBLEMS.findIndex(({ code }) => counts[code] > 0);
+    return worst < 0 ? PROBLEMS.length : worst;
+}
+
+function owners({ name, shards: size, owned }) {
+    const pairs = owned.map(({ shard, leader }) => [shard, leader === null ? mark('no owner', 'bad') : broker(leader)]);
+    return section('Owners', link(`All ${plural(size, 'shard')}`, to('shards', { group: name })), facts(pairs));
+}
+
 function health({ name, health: counts }) {
-    const found = CONDITIONS.filter(([only]) => counts[only] > 0).map(([only, kind, text]) =>
+    const found = PROBLEMS.filter(({ code }) => counts[code] > 0).map(({ code: only, kind, name: text }) =>
         link(mark(`${count(counts[only])} ${text}`, kind), to('shards', { group: name, only })),
     );
     return found.length > 0 ? h('span', { class: 'marks' }, found) : mark('healthy', 'good');
@@ -87,12 +105,14 @@ function about(told, visit) {
         title: visit.values.group,
         told,
         tools: (group) => tools(group, visit),
-        view: (group) =>
+        view: (group) => [
             facts([
                 ['Shards', shards(group)],
                 ...(group.mode === 'assignment' ? [['Mode', 'one owner per shard']] : described(group.policy)),
                 ...describedRules(group.rules),
             ]),
+            group.owned && owners(group),
+        ],
     });
 }
 

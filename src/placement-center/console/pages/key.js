@@ -1,19 +1,21 @@
 // One key: its value, the versions before, and how it is changed while others may change it too.
 
-import { change, write } from '../api.js';
+import { change, query, write } from '../api.js';
 import { dump, escaped, indented, legible, raw } from '../bytes.js';
 import { detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { editing } from '../form.js';
+import { owner } from '../links.js';
 import { button, facts, mark } from '../parts.js';
 import { bytes, count } from '../words.js';
+import { versions } from './versions.js';
 
 /** Bytes of a value that are shown and can be edited. */
 const SHOWN = 64 * 1024;
 
 /** The key that is chosen, as the center has `told` of it. */
-export function about(told, visit) {
+export function about(told, past, visit) {
     const { key, revision } = visit.values;
     const at = (other) => () => visit.set({ revision: other });
     return detail(visit, {
@@ -22,7 +24,7 @@ export function about(told, visit) {
         told,
         always: revision && button('Latest version', at(undefined)),
         tools: (item) => [
-            item.version > 1 && button('Previous version', at(String(item.mod_revision - 1))),
+            item.version > 1 && !past && button('Versions', () => visit.set({ versions: 'true' })),
             !revision && changes(item, visit),
         ],
         view: (item) => {
@@ -33,6 +35,7 @@ export function about(told, visit) {
                     ['Version', count(item.version), ' ', revision && mark('old', 'warn')],
                     ['Created at revision', count(item.create_revision)],
                     ['Modified at revision', count(item.mod_revision)],
+                    ['Lease', item.lease ? owner(item) : 'none, never expires'],
                 ]),
                 h(
                     'pre',
@@ -40,6 +43,7 @@ export function about(told, visit) {
                     shown(item, value),
                 ),
                 value.length > SHOWN && h('p', { class: 'more' }, `The first ${bytes(SHOWN)} are shown.`),
+                past && versions(past, (version) => shown(version, raw(version.value_base64)), visit),
             ];
         },
     });
@@ -84,7 +88,9 @@ export function writing(visit, named, item) {
         fields: item ? [value] : [{ name: 'key', label: 'Key', value: named, required: true }, value],
         confirm: item ? 'Save' : 'Create',
         async run({ key = named, value: text }) {
-            return { key, ...(await explained(write(`/v1/kv/${escaped(key)}`, text, condition))) };
+            // A put without the lease would detach the key from it.
+            const url = `/v1/kv/${escaped(key)}${query({ lease: item?.lease })}`;
+            return { key, ...(await explained(write(url, text, condition))) };
         },
         goOn: ({ key }) => visit.set({ key, revision: undefined }),
     };

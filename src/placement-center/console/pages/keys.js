@@ -6,31 +6,32 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { beginning, filter } from '../form.js';
 import { pager } from '../pager.js';
-import { link } from '../parts.js';
+import { link, mark } from '../parts.js';
 import { table } from '../table.js';
 import { count, plural } from '../words.js';
 import { folders } from './folders.js';
 import { about, writing, written } from './key.js';
+import { loadVersions } from './versions.js';
 
 export default {
     title: 'Keys',
     every: 5_000,
 
     async load(visit) {
-        const { key, revision } = visit.values;
+        const { key, revision, versions } = visit.values;
         const [page, item] = await Promise.all([
             folders(visit).catch(onlySome),
             key && visit.look(`/v1/kv/${escaped(key)}${query({ revision })}`),
         ]);
-        return { page, item };
+        return { page, item, past: versions && item?.version && (await loadVersions(item, visit)) };
     },
 
-    view({ page, item }, visit) {
+    view({ page, item, past }, visit) {
         const { prefix = '' } = visit.values;
         const add = acting(visit)('New key', writing(visit, prefix), written, { kind: 'primary' });
         return [
             filter(beginning(visit), add),
-            item && about(item, visit),
+            item && about(item, past, visit),
             prefix && crumbs(prefix, visit),
             list(page, prefix, visit),
             pager(visit, page.next),
@@ -62,7 +63,7 @@ function list({ rows, refused }, prefix, visit) {
         none: refused ? 'You may not read all of these keys. Enter a longer prefix.' : none,
         chosen: ({ item }) => item && name(item) === visit.values.key,
         columns: [
-            { name: 'Key', cell: open },
+            { name: 'Key', cell: (row) => [open(row), row.item?.lease && [' ', mark('leased')]] },
             { name: 'Version', align: 'number', cell: inside },
             { name: 'Revision', align: 'number', cell: ({ item }) => item && count(item.mod_revision) },
         ],

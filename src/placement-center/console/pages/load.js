@@ -2,15 +2,17 @@
 // The load that brokers report: a heat map by resource, the hottest shards, and the settings of load balancing.
 
 import { change } from '../api.js';
+import { chart } from '../chart.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { number } from '../form.js';
+import * as history from '../history.js';
 import { broker, shard } from '../links.js';
 import { part, pager } from '../pager.js';
 import { facts, mark, notice, section } from '../parts.js';
 import { table } from '../table.js';
 import { RESOURCES, heat, percent } from '../utilization.js';
-import { plain } from '../words.js';
+import { plain, span } from '../words.js';
 
 /**
  * @typedef {import('../visit.js').Visit} Visit
@@ -56,6 +58,7 @@ export default {
      * @returns {Promise<Load>}
      */
     load(visit) {
+        history.refresh().then(() => visit.draw());
         return /** @type {Promise<Load>} */ (visit.get(`${visit.cluster}/load`));
     },
 
@@ -71,6 +74,7 @@ export default {
         const values = SETTINGS.map(({ key, name }) => [name, settings[key]]);
         return [
             summary(load),
+            peak(load, visit),
             section('Brokers by resource', null, heatMap(rows), pager(visit, next)),
             section('Hottest shards', null, hottest(load.hottest)),
             section('Settings', edit, facts([['Balancing by load', settings.enabled ? 'on' : 'off'], ...values])),
@@ -87,9 +91,39 @@ function summary({ nodes, waiting, left_out: leftOut, peak_permille: peak, lower
         return notice('', 'No broker reports its load, so shards are balanced by count.');
     }
     if (waiting) return notice('warn', `Load balancing is waiting: ${waiting}`);
+    if (nodes.every(({ capacity }) => RESOURCES.every(({ key }) => !capacity[key]))) {
+        return notice('', 'No broker reports a capacity, so utilization is unknown.');
+    }
     const figures = `Highest utilization ${percent(peak)}, lower bound ${percent(bound)}`;
     if (leftOut.length > 0) return notice('warn', `${figures}. Left out of load balancing: ${leftOut.join('; ')}`);
     return h('p', { class: 'summary' }, figures);
+}
+
+/**
+ * @param {Load} load
+ * @param {Visit} visit
+ * @returns {HTMLElement | null}
+ */
+function peak(load, visit) {
+    const { times, values } = history.peakLoad(visit.values.cluster);
+    const known = values.filter((value) => value !== null);
+    if (known.length === 0) return null;
+    const highest = Math.max(load.peak_permille, ...known);
+    const kept = /** @type {{ at?: number | null }} */ (visit.kept);
+    return chart({
+        title: `Peak load of the last hour: ${percent(highest)}`,
+        hint: 'The highest utilization of any resource on any broker',
+        lines: [{ name: 'busiest broker', values }],
+        format: (/** @type {number | null} */ value) => (value === null ? '–' : percent(value)),
+        least: 1000,
+        span: `${span(performance.now() - times[kept.at ?? 0])} ago`,
+        times,
+        at: kept.at ?? values.length - 1,
+        look: (/** @type {number | null} */ index) => {
+            kept.at = index;
+            visit.draw();
+        },
+    });
 }
 
 /**
@@ -113,7 +147,7 @@ function heatMap(nodes) {
         small: false,
         chosen: null,
         key: (/** @type {NodeLoad} */ { node }) => node,
-        none: 'No broker of this cluster has registered.',
+        none: 'No broker load has been reported.',
         columns: [
             { name: 'Broker', cell: (/** @type {NodeLoad} */ { node }) => broker(node) },
             { name: 'Rack', cell: (/** @type {NodeLoad} */ { rack }) => rack || '–' },
@@ -168,9 +202,13 @@ function editing(settings, visit) {
             ...SETTINGS.map(({ key, name }) => number(key, name, settings[key], { min: 0 })),
         ],
         confirm: 'Save',
-        run: (/** @type {Record<string, string>} */ form) => {
-            const numbers = Object.fromEntries(SETTINGS.map(({ key }) => [key, Number(form[key])]));
-            return change('PATCH', `${visit.cluster}/load/settings`, { ...numbers, enabled: form.enabled === 'on' });
+        run: (/** @type {unknown} */ _, /** @type {Record<string, string>} */ edited) => {
+            const typed = Object.entries(edited).map(([key, text]) => [
+                key,
+                key === 'enabled' ? text === 'on' : Number(text),
+            ]);
+            if (typed.length === 0) return undefined;
+            return change('PATCH', `${visit.cluster}/load/settings`, Object.fromEntries(typed));
         },
     };
 }

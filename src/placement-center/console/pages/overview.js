@@ -1,27 +1,27 @@
 // How the center is: what needs attention, its members, and how they did in the last hour.
 
-import { path, post } from '../api.js';
+import { download, path, post } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import * as history from '../history.js';
-import { intentNotice, link, mark, notice, problem, section } from '../parts.js';
+import { link, loading, mark, problem, section } from '../parts.js';
+import { PROBLEMS } from '../problems.js';
 import * as pulse from '../pulse.js';
 import { table } from '../table.js';
 import { committed, trends } from '../trends.js';
 import { NO_BROKERS, to } from '../visit.js';
-import { bytes, count, plural, span } from '../words.js';
+import { bytes, count, span } from '../words.js';
+import { attention } from './attention.js';
 
 /** Followers that lack more entries than this are worth a word. */
 const LAG_NOTED = 1_000;
 
-/** What can be wrong with shards: its name in the API, how bad it is, in a sentence, and above a column. */
-const AILMENTS = [
-    ['unavailable', 'bad', 'without a serving leader', 'Unavailable'],
-    ['under_min_isr', 'bad', 'under min ISR, refusing writes', 'Under min ISR'],
-    ['stalled', 'bad', 'waiting for a dead replica', 'Stalled'],
-    ['under_replicated', 'warn', 'with too few in-sync replicas', 'Under-replicated'],
-    ['crowded', 'warn', 'with poorly spread replicas', 'Crowded'],
-];
+const BACKUP = {
+    title: 'Download a backup',
+    text: 'It holds every key, all placement state and the password hashes of all users. Store it safely.',
+    confirm: 'Download',
+    run: () => download('/v1/backup'),
+};
 
 export default {
     title: 'Overview',
@@ -47,6 +47,7 @@ export default {
         const told = ({ leader }) => `Member ${leader} is now the leader.`;
         const few = { disabled: members.length < 2 };
         const handOver = acting(visit)('Transfer leadership', transfer(members), told, few);
+        const backup = acting(visit)('Download backup', BACKUP, (name) => `Downloaded ${name}.`);
         return [
             attention(own, members, brokers),
             h(
@@ -55,8 +56,8 @@ export default {
                 trends(visit.kept, () => visit.draw()),
             ),
             section('Members', handOver, memberTable(members)),
-            section('Brokers', null, brokers?.error && problem(brokers.error), brokers && fleetTable(brokers)),
-            section('Store', link('Browse keys', to('keys')), store(own)),
+            section('Brokers', null, brokers?.error && problem(brokers.error), fleetTable(brokers)),
+            section('Store', [link('Browse keys', to('keys')), backup], store(own)),
         ];
     },
 };
@@ -71,40 +72,6 @@ async function askForBrokers(visit) {
     const fleets = await Promise.all(asked);
     visit.kept.brokers = { fleets, error: error ?? fleets.find(({ health }) => health.error)?.health.error };
     visit.draw();
-}
-
-/** What is wrong, each with where to look. */
-function attention(own, members, brokers) {
-    const found = [];
-    const add = (kind, text, href) => found.push(notice(kind, text, href && link('View', href)));
-    if (members.length > 0 && pulse.leader() === null) {
-        add('bad', 'The center has no leader: writes fail until a majority of its members is running.');
-    }
-    for (const { member, error } of members) {
-        if (error) add('warn', `${pulse.called(member)} is not responding: ${error}`);
-    }
-    if (own.kv.over_quota) {
-        add(
-            'bad',
-            'The store is over its quota. Writes that grow it are refused: compact, delete, or raise the quota.',
-        );
-    }
-    const fleets = brokers?.fleets ?? [];
-    for (const { cluster, health } of fleets.filter(({ health }) => !health.error)) {
-        const silent = health.nodes_not_serving.length;
-        if (silent > 0) add('warn', `${cluster}: ${plural(silent, 'broker')} not serving`, to('brokers', { cluster }));
-        for (const { message, remedy } of health.problems.filter(({ code }) => code === 'fencing_frozen')) {
-            add('bad', `${cluster}: ${message}; ${remedy}`, to('brokers', { cluster }));
-        }
-        found.push(...health.intents.map((work) => intentNotice({ ...work, title: `${cluster}: ${work.title}` })));
-        for (const [only, kind, text] of AILMENTS) {
-            const shards = health[only];
-            if (shards > 0)
-                add(kind, `${cluster}: ${plural(shards, 'shard')} ${text}`, to('shards', { cluster, only }));
-        }
-    }
-    if (found.length === 0 && brokers && !brokers.error) add('good', 'Nothing needs attention.');
-    return h('div', { class: 'attention', 'data-key': 'attention' }, found);
 }
 
 function memberTable(members) {
@@ -146,10 +113,11 @@ function consoleOf({ http_url: url }) {
     return /^https?:/.test(url) ? link(url.replace(/^https?:\/\//, ''), `${url}/`) : '–';
 }
 
-function fleetTable({ fleets, error }) {
+function fleetTable({ fleets, error } = {}) {
+    if (!fleets) return loading();
     if (error && fleets.length === 0) return null;
-    const ailing = ([only, kind, , name]) => ({
-        name,
+    const ailing = ({ code: only, kind, name }) => ({
+        name: name[0].toUpperCase() + name.slice(1),
         align: 'number',
         cell: ({ cluster, health }) =>
             health[only] > 0
@@ -170,7 +138,7 @@ function fleetTable({ fleets, error }) {
                 align: 'number',
                 cell: (row) => link(count(row.shards), to('shards', { cluster: row.cluster })),
             },
-            ...AILMENTS.map(ailing),
+            ...PROBLEMS.filter(({ code }) => !['failing', 'starting'].includes(code)).map(ailing),
         ],
     });
 }

@@ -62,7 +62,7 @@ function part({ name, description }, found, visit) {
     if (rows.length === 0) return null;
     const open = ({ id, path }) => choose(visit, 'route', id, path, { kind: 'key' });
     return section(
-        name[0].toUpperCase() + name.slice(1),
+        name === 'node' ? 'This member' : name[0].toUpperCase() + name.slice(1),
         null,
         h('p', { class: 'dim' }, prose(description)),
         table({

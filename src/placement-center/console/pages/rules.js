@@ -1,7 +1,7 @@
 // @ts-check
 // A group's placement rules: how they are shown and edited.
 
-import { change } from '../api.js';
+import { change, get } from '../api.js';
 
 /** @typedef {Partial<Record<(typeof RULES)[number]['key'], string[]>>} Rules */
 
@@ -38,7 +38,10 @@ export function editingRules(name, group, rules = {}) {
         text: 'Replicas that violate the rules move to brokers that satisfy them.',
         fields: RULES.map(({ key, label, hint }) => ({ name: key, label, hint, value: (rules[key] ?? []).join(', ') })),
         confirm: 'Save',
-        run: (/** @type {Record<string, string>} */ form) =>
-            change('PUT', `${group}/rules`, Object.fromEntries(RULES.map(({ key }) => [key, list(form[key])]))),
+        run: async (/** @type {unknown} */ _, /** @type {Record<string, string>} */ edited) => {
+            const { rules: current } = /** @type {{ rules?: Rules }} */ (await get(group));
+            const lists = Object.entries(edited).map(([key, text]) => [key, list(text)]);
+            return change('PUT', `${group}/rules`, { ...current, ...Object.fromEntries(lists) });
+        },
     };
 }

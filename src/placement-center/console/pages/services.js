@@ -116,7 +116,7 @@ function described(metadata) {
 }
 
 function tools(instance, hasWeight, visit) {
-    const { service, id, epoch, address, weight: now } = instance;
+    const { service, id, epoch, weight: now } = instance;
     const act = acting(visit);
     const base = `${visit.cluster}${path`/services/${service}/instances/${id}`}`;
     const weighing = {
@@ -125,8 +125,10 @@ function tools(instance, hasWeight, visit) {
         fields: [number('weight', 'Weight', now, { max: 100 })],
         confirm: 'Set',
         // As the process has registered, so that it counts as the same one.
-        run: ({ weight }) => {
-            const { owner: lives, metadata, process_id, started_ms, incarnation } = instance;
+        run: async ({ weight }) => {
+            const current = await registered(service, id, visit);
+            if (!current) throw new Error(`${id} is no longer registered.`);
+            const { owner: lives, address, metadata, process_id, started_ms, incarnation } = current;
             const known = { owner: lives, address, metadata, process_id, started_ms, incarnation };
             return change('PUT', base, registration({ ...known, weight: Number(weight) }));
         },
@@ -142,6 +144,13 @@ function tools(instance, hasWeight, visit) {
         hasWeight && act('Weight', weighing, `The weight of ${id} was changed.`),
         act('Remove', removal, `${id} was removed from ${service}.`, { kind: 'danger' }),
     ];
+}
+
+/** An instance as it is now, because a registration replaces all of it. */
+async function registered(service, id, visit) {
+    const url = `${visit.cluster}${path`/services/${service}/instances`}`;
+    const instances = await visit.all(url, 'instances').catch((it) => (it.status === 404 ? [] : Promise.reject(it)));
+    return instances.find((instance) => instance.id === id);
 }
 
 /** What says nothing is left out. */
@@ -167,6 +176,7 @@ function adding(visit) {
         ],
         confirm: 'Add',
         run: async ({ service: name, id, address, weight }) => {
+            if (await registered(name, id, visit)) throw new Error(`${name} already has an instance ${id}.`);
             const body = registration({ address, weight: Number(weight) });
             await change('PUT', `${visit.cluster}${path`/services/${name}/instances/${id}`}`, body);
             return { name };

@@ -103,7 +103,10 @@ function setting(config, name, value = '') {
         text: 'The brokers define which settings exist and what they do.',
         fields: name ? [field] : [{ name: 'setting', label: 'Name', required: true }, field],
         confirm: 'Save',
-        run: ({ setting: named = name, value: next }) => tell(config, { [named]: next }),
+        run: ({ setting: named = name, value: next }) => {
+            if (!name && Object.hasOwn(config.values, named)) throw new Error(`${named} exists. Edit it instead.`);
+            return tell(config, { [named]: next });
+        },
     };
 }
 
@@ -133,15 +136,17 @@ function limiting(limits, visit) {
             }),
             number('patience', 'Move timeout (minutes)', limits.operator_timeout_ms / MINUTE_MS, {
                 step: 'any',
+                min: 0,
             }),
         ],
         confirm: 'Save',
-        run: ({ replace, patience, ...counts }) => {
+        run: async (_, { replace, patience, ...counts }) => {
             const given = Object.entries(counts).map(([name, value]) => [name, Number(value)]);
             return change('PUT', `${visit.cluster}/limits`, {
+                ...(await visit.get(visit.cluster)).limits,
                 ...Object.fromEntries(given),
-                replace_after_ms: Math.round(replace * MINUTE_MS),
-                operator_timeout_ms: Math.round(patience * MINUTE_MS),
+                ...(replace && { replace_after_ms: Math.round(replace * MINUTE_MS) }),
+                ...(patience && { operator_timeout_ms: Math.round(patience * MINUTE_MS) }),
             });
         },
     };

@@ -6,15 +6,40 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { repeat } from '../form.js';
 import { broker } from '../links.js';
-import { facts, link, notice } from '../parts.js';
+import { facts, fold, link, mark, notice } from '../parts.js';
+import { PROBLEMS, isDown } from '../problems.js';
 import { table } from '../table.js';
 import { to } from '../visit.js';
-import { count } from '../words.js';
+import { count, plural } from '../words.js';
+import { marks } from './broker.js';
+import { cause } from './cause.js';
 
 /** Group and number, as a path has them. */
 export function named(shard) {
     const at = shard.lastIndexOf('/');
     return path`${shard.slice(0, at)}/${shard.slice(at + 1)}`;
+}
+
+/** Loads the explanation of a shard, with its group and the status of each broker. */
+export async function explain(shard, visit) {
+    const [told, group, { nodes }] = await Promise.all([
+        visit.look(`${visit.cluster}/shards/${named(shard)}/explain`),
+        visit.look(`${visit.cluster}/groups/${named(shard).split('/')[0]}`),
+        visit.get(`${visit.cluster}/nodes`),
+    ]);
+    const error = told.error ?? group.error;
+    if (error) return { error };
+    const brokers = new Map(nodes.map((node) => [node.id, node]));
+    const known = told.nodes.filter(({ node }) => brokers.has(node));
+    return { ...told, group, nodes: known.map((row) => ({ ...brokers.get(row.node), ...row })) };
+}
+
+/** A shard's worst problem, and what its brokers report. */
+export function state({ problem, state: reported, detail: text }) {
+    const found = PROBLEMS.filter(({ code }) => code === problem || code === reported);
+    if (found.length === 0) return reported ? mark(reported, 'good') : '–';
+    const words = found.map(({ name, kind }) => mark(name, kind));
+    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, text)];
 }
 
 /** What the center has `told` of the shard that is chosen. */
@@ -23,29 +48,37 @@ export function explanation(told, visit) {
         name: 'shard',
         title: `Placement of ${visit.values.shard}`,
         told,
-        view: ({ shard, nodes, operator, waits_for: waits, limit }) => [
-            shard.leader === null && lost(shard),
-            (operator || limit) &&
+        view: ({ shard, group, nodes, operator, waits_for: waits, limit }) => {
+            const { own = [], others = [] } = Object.groupBy(nodes, ({ role }) => (role ? 'own' : 'others'));
+            const isAssigned = group.mode === 'assignment';
+            return [
+                cause(shard, own, isAssigned),
                 facts([
+                    ['State', state(shard)],
+                    [isAssigned ? 'Owner' : 'Leader', shard.leader === null ? 'none' : broker(shard.leader)],
+                    ['Address', shard.address ?? '–'],
                     operator && ['In progress', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
                     limit && ['Limited by', limit],
                 ]),
-            reasons(nodes, shard, visit),
-        ],
+                reasons(own, shard, visit),
+                folded(others),
+                !isAssigned && lastResort(shard, own, group.policy, visit),
+            ];
+        },
     });
 }
 
 function reasons(nodes, shard, visit) {
-    // Those that have to do with the shard first.
-    const order = ({ node, role }) => (node === shard.leader ? 0 : role ? 1 : 2);
+    const order = ({ node }) => (node === shard.leader ? 0 : 1);
     return table({
         label: `Each broker’s role in ${shard.shard}`,
         rows: nodes.sort((one, other) => order(one) - order(other) || one.node - other.node),
         key: ({ node }) => node,
-        none: 'There are no brokers.',
+        none: 'No broker has this shard.',
         columns: [
             { name: 'Broker', cell: ({ node }) => broker(node) },
-            { name: 'Reason', cell: ({ role, reason }) => h('span', { class: role ? '' : 'dim' }, reason) },
+            { name: 'State', cell: (row) => h('span', { class: 'marks' }, marks(row)) },
+            { name: 'Reason', cell: ({ reason }) => reason },
             { name: 'Leaders', align: 'number', cell: ({ leaders }) => count(leaders) },
             { name: 'Replicas', align: 'number', cell: ({ replicas }) => count(replicas) },
             { name: '', align: 'tools', cell: (row) => tool(row, shard, visit) },
@@ -53,20 +86,33 @@ function reasons(nodes, shard, visit) {
     });
 }
 
-/** What it takes for a shard without a leader to have one again. */
-function lost({ elr }) {
-    const awaited = elr.length > 0 ? ` Start broker ${elr.join(' or ')}, which has all of them.` : '';
-    return notice('bad', `No leader: no running broker has every committed record.${awaited}`);
+/** The brokers without a replica: one line for each kind of reason, which opens to the reasons. */
+function folded(nodes) {
+    const line = ([reason, same]) =>
+        h('p', null, reason, h('small', { class: 'below' }, same.map(({ node }) => node).join(', ')));
+    return [...Map.groupBy(nodes, ({ reason }) => reason.split(/[:;,]/)[0])].map(([kind, all]) =>
+        fold(`${plural(all.length, 'other broker')}: ${kind}`, [...Map.groupBy(all, (row) => row.reason)].map(line)),
+    );
 }
 
-function tool({ node, role, sync, reason }, shard, visit) {
-    const act = acting(visit);
-    const told = `Broker ${node} leads ${shard.shard}.`;
-    const couldLead = reason.startsWith('could take over the lead');
-    if (couldLead) return act('Make leader', handingOver(node, shard, visit), told);
-    const isIncomplete = role && role !== 'learner' && sync !== 'eligible';
-    if (shard.leader !== null || !isIncomplete) return null;
-    return act('Unclean election', recovering(node, shard, visit), told, { kind: 'danger' });
+function tool(row, shard, visit) {
+    if (isDown(row) || !row.reason.startsWith('could take over the lead')) return null;
+    const told = `Broker ${row.node} leads ${shard.shard}.`;
+    return acting(visit)('Make leader', handingOver(row.node, shard, visit), told);
+}
+
+/** An unclean election, offered only where it can work: on a running broker, while no complete replica runs. */
+function lastResort(shard, nodes, policy, visit) {
+    const running = nodes.filter((row) => row.role !== 'learner' && !isDown(row));
+    const isComplete = ({ node }) => shard.isr.includes(node) || shard.elr.includes(node);
+    if (shard.leader !== null || policy.unclean === 'never' || !running.length || running.some(isComplete)) return null;
+    const elect = ({ node, log }) => {
+        const [label, told] = [`Unclean election of broker ${node}`, `Broker ${node} leads ${shard.shard}.`];
+        const end = log && h('small', null, ` Its log ends at ${count(log.end)}, in epoch ${log.last_epoch}.`);
+        return h('p', null, acting(visit)(label, recovering(node, shard, visit), told, { kind: 'danger' }), end);
+    };
+    const warning = 'If no complete replica will return, an incomplete one can lead. The records it lacks are lost.';
+    return fold('Last resort', h('p', null, warning), running.map(elect));
 }
 
 function handingOver(node, { shard, shard_epoch: epoch }, visit) {

@@ -1,24 +1,20 @@
 // The shards of a cluster, or those that ail.
 
-import { query } from '../api.js';
+import { path, query } from '../api.js';
 import { choose } from '../detail.js';
+import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { choice, field, filter } from '../form.js';
 import { broker } from '../links.js';
+import { searchField, sorting } from '../listing.js';
 import { paged, pager } from '../pager.js';
 import { mark } from '../parts.js';
+import { PROBLEMS } from '../problems.js';
 import { table } from '../table.js';
-import { count } from '../words.js';
-import { explanation, named } from './shard.js';
+import { count, plural } from '../words.js';
+import { explain, explanation, state } from './shard.js';
 
-const AILMENTS = [
-    ['', 'all'],
-    ['unavailable', 'without a serving leader'],
-    ['under_min_isr', 'under min ISR'],
-    ['stalled', 'waiting for a dead replica'],
-    ['under_replicated', 'with too few in-sync replicas'],
-    ['crowded', 'with poorly spread replicas'],
-];
+const AILMENTS = [['', 'all'], ...PROBLEMS.map(({ code, text }) => [code, text])];
 
 const LEGEND = [
     ['leads', 'leader'],
@@ -34,27 +30,34 @@ export default {
     every: 3_000,
 
     async load(visit) {
-        const { group, node, only, shard } = visit.values;
-        const [groups, { shards, next }, chosen] = await Promise.all([
+        const { group, node, only, shard, search, descending, after } = visit.values;
+        // A page that starts after a shard's name belongs to the unsorted list.
+        const order = /\D/.test(after ?? '') ? {} : { sort: sorting(visit).sort, descending, search };
+        const [groups, page, chosen] = await Promise.all([
             visit.get(`${visit.cluster}/groups`),
-            paged(visit, `${visit.cluster}/shards`, { group, node, only }),
-            shard && visit.look(`${visit.cluster}/shards/${named(shard)}/explain`),
+            paged(visit, `${visit.cluster}/shards`, { group, node, only, ...order }),
+            shard && explain(shard, visit),
         ]);
-        return { groups, shards, next, chosen };
+        return { groups, ...page, chosen };
     },
 
-    view({ groups, shards, next, chosen }, visit) {
+    view({ groups, shards, next, total, chosen }, visit) {
+        const assigned = new Set(groups.groups.filter(({ mode }) => mode === 'assignment').map(({ name }) => name));
+        const isAssigned = ({ shard }) => assigned.has(shard.slice(0, shard.lastIndexOf('/')));
         const { node = '', only = '' } = visit.values;
         const number = { placeholder: 'any', pattern: '[0-9]*', inputmode: 'numeric' };
         return [
+            chosen && explanation(chosen, visit),
             filter(
+                searchField(visit, 'shard name'),
                 ofGroup(groups, visit),
                 choice('Show', AILMENTS, only, (value) => visit.filter({ only: value })),
                 field('Replica on broker', node, (value) => visit.filter({ node: value }), number),
+                acting(visit)('Locate a key', locating(groups, visit), located, { disabled: !groups.groups.length }),
             ),
-            chosen && explanation(chosen, visit),
-            shards.length > 0 && legend(),
-            list(shards, visit),
+            total > 0 && h('p', { class: 'summary' }, plural(total, 'shard')),
+            !shards.every(isAssigned) && legend(),
+            list(shards, isAssigned, visit),
             pager(visit, next),
         ];
     },
@@ -69,33 +72,54 @@ function ofGroup({ groups, next }, visit) {
     return choice('Group', names, group, choose);
 }
 
+function locating({ groups, next }, visit) {
+    const options = !next && groups.map(({ name }) => [name, name]);
+    return {
+        title: 'Locate a key',
+        fields: [
+            { name: 'group', label: 'Group', value: visit.values.group, options, required: true },
+            { name: 'key', label: 'Key' },
+        ],
+        confirm: 'Locate',
+        run: ({ group, key }) => visit.get(visit.cluster + path`/groups/${group}/locate?key=${key}`),
+        goOn: ({ shard }) => visit.set({ shard }),
+    };
+}
+
+function located({ shard }) {
+    return `The key belongs to ${shard}.`;
+}
+
 function legend() {
     const sample = (kind) => h('span', { class: `copy ${kind}`, 'aria-hidden': 'true' }, 'n');
     const entries = LEGEND.map(([kind, meaning]) => h('span', null, sample(kind), ` ${meaning}`));
     return h('p', { class: 'legend' }, h('span', { class: 'dim' }, 'Replica on broker n:'), entries);
 }
 
-function list(shards, visit) {
-    const { shard: chosen, group, node, only } = visit.values;
+function list(shards, isAssigned, visit) {
+    const { shard: chosen, group, node, only, search } = visit.values;
+    const hasReplicas = !shards.every(isAssigned);
     const none = 'No shards. Create a shard group here or from a client.';
     const why = { title: 'Explain placement' };
     return table({
         label: 'Shards',
         rows: shards,
         key: ({ shard }) => shard,
-        none: query({ group, node, only }) ? 'No matching shards.' : none,
+        none: query({ group, node, only, search }) ? 'No matching shards.' : none,
         chosen: ({ shard }) => shard === chosen,
+        sorting: sorting(visit),
         columns: [
-            { name: 'Shard', cell: ({ shard }) => choose(visit, 'shard', shard, shard, why) },
-            { name: 'Leader', cell: leader },
-            { name: 'Replicas', cell: copies },
-            { name: 'Leader epoch', align: 'number', cell: (row) => count(row.leader_epoch) },
-            { name: 'Shard epoch', align: 'number', cell: (row) => count(row.shard_epoch) },
-        ],
+            { name: 'Shard', sort: 'shard', cell: ({ shard }) => choose(visit, 'shard', shard, shard, why) },
+            { name: 'State', sort: 'problem', cell: state },
+            { name: hasReplicas ? 'Leader' : 'Owner', sort: 'leader', cell: leader },
+            hasReplicas && { name: 'Replicas', cell: (row) => (isAssigned(row) ? 'one owner' : copies(row)) },
+            { name: 'Leader epoch', sort: 'leader_epoch', align: 'number', cell: (row) => count(row.leader_epoch) },
+            { name: 'Shard epoch', sort: 'shard_epoch', align: 'number', cell: (row) => count(row.shard_epoch) },
+        ].filter(Boolean),
     });
 }
 
-function leader({ leader: node, preferred, recovering }) {
+function leader({ leader: node, preferred, recovering, address }) {
     if (node === null) return mark('none', 'bad');
     const isOther = !recovering && node !== preferred;
     return [
@@ -103,6 +127,7 @@ function leader({ leader: node, preferred, recovering }) {
         ' ',
         recovering && mark('recovering', 'warn'),
         isOther && h('span', { class: 'dim' }, `prefers ${preferred}`),
+        address && h('small', { class: 'below key' }, address),
     ];
 }
 

@@ -1,0 +1,133 @@
+// @ts-check
+// The overview's notices: the worst first, one line for each cause, with its details folded.
+
+import { h } from '../dom.js';
+import { fold, intentNotice, link, loading, notice, prose } from '../parts.js';
+import { PROBLEMS } from '../problems.js';
+import * as pulse from '../pulse.js';
+import { to } from '../visit.js';
+import { listed, plain, plural } from '../words.js';
+
+/**
+ * @typedef {{ kind: string, text: string, href?: string, details?: unknown[] }} Finding
+ * @typedef {Parameters<typeof intentNotice>[0] & { kind: string, node: number | null }} Intent
+ * @typedef {{ code: string, severity: string, message: string, remedy: string }} Problem
+ * @typedef {{ problems: Problem[], intents: Intent[], nodes_not_serving: number[] } & Record<string, number>} Health
+ * @typedef {{ cluster: string, health: Health }} Fleet
+ * @typedef {{ member: object, error?: string }} Member
+ */
+
+const KINDS = ['bad', 'warn', ''];
+/** Problems that have a line from another part of the report. */
+const COVERED = ['brokers_down', 'blocked', ...PROBLEMS.map(({ code }) => code)];
+const ABOUT_LOAD = ['overloaded', 'too_hot', 'load_unknown'];
+
+/**
+ * @param {{ kv: { over_quota: boolean } }} own
+ * @param {Member[]} members
+ * @param {{ fleets: Fleet[], error?: Error } | undefined} brokers
+ * @returns {HTMLElement}
+ */
+export function attention(own, members, brokers) {
+    const fleets = brokers?.fleets.filter(({ health }) => !health.error) ?? [];
+    const found = [
+        ...ofCenter(own.kv.over_quota, members),
+        ...fleets.flatMap(ofBrokers),
+        ...PROBLEMS.flatMap((problem) => fleets.flatMap((fleet) => ofShards(problem, fleet))),
+        ...fleets.flatMap(ofOthers),
+    ];
+    const error = brokers?.error ?? /** @type {Error | null} */ (pulse.trouble);
+    if (error) found.push({ kind: 'bad', text: `Health is unknown: ${error.message}` });
+    found.sort((one, other) => KINDS.indexOf(one.kind) - KINDS.indexOf(other.kind));
+    const lines = found.map(({ kind, text, href, details = [] }) =>
+        notice(kind, details.length > 0 ? fold(text, details) : text, href && link('View', href)),
+    );
+    const quiet = brokers && members.length > 0 ? notice('good', 'Nothing needs attention.') : loading();
+    return h('div', { class: 'attention', 'data-key': 'attention' }, lines.length > 0 ? lines : quiet);
+}
+
+/**
+ * @param {boolean} isOverQuota
+ * @param {Member[]} members
+ * @returns {Finding[]}
+ */
+function ofCenter(isOverQuota, members) {
+    const found = [];
+    if (members.length > 0 && pulse.leader() === null) {
+        const text = 'The center has no leader: writes fail until a majority of its members is running.';
+        found.push({ kind: 'bad', text });
+    }
+    if (isOverQuota) {
+        const text = 'The store is over its quota and refuses to grow: compact, delete, or raise the quota.';
+        found.push({ kind: 'bad', text });
+    }
+    const down = members.filter(({ error }) => error);
+    if (down.length > 0) {
+        const names = down.map(({ member }) => pulse.called(member));
+        const details = down.map(({ error }, at) => h('p', null, `${names[at]}: ${error}`));
+        const text = `${plural(down.length, 'member')} not responding: ${listed(names)}`;
+        found.push({ kind: 'warn', text, details });
+    }
+    return found;
+}
+
+/**
+ * @param {Fleet} fleet
+ * @returns {Finding[]}
+ */
+function ofBrokers({ cluster, health }) {
+    const down = health.nodes_not_serving;
+    if (down.length === 0) return [];
+    const text = `${cluster}: ${plural(down.length, 'broker')} not serving: ${listed(down)}`;
+    const repairs = health.intents.filter((intent) => followsFromOutage(intent, health));
+    return [{ kind: 'warn', text, href: to('brokers', { cluster }), details: repairs.map(intentNotice) }];
+}
+
+/**
+ * @param {Intent} intent
+ * @param {Health} health
+ * @returns {boolean}
+ */
+function followsFromOutage({ kind, node }, health) {
+    return kind === 'repair' && health.nodes_not_serving.some((down) => down === node);
+}
+
+/**
+ * @param {(typeof PROBLEMS)[number]} problem
+ * @param {Fleet} fleet
+ * @returns {Finding[]}
+ */
+function ofShards({ code, kind, text }, { cluster, health }) {
+    if (!health[code]) return [];
+    const reported = health.problems.filter((problem) => problem.code === code);
+    const details = reported.map(({ message, remedy }) => h('p', null, prose(`${message}: ${remedy}`)));
+    const href = to('shards', { cluster, only: code });
+    return [{ kind, text: `${cluster}: ${plural(health[code], 'shard')} ${text}`, href, details }];
+}
+
+/**
+ * The remaining problems, and work in progress by kind and state.
+ * @param {Fleet} fleet
+ * @returns {Finding[]}
+ */
+function ofOthers({ cluster, health }) {
+    const problems = health.problems.filter(({ code }) => !COVERED.includes(code));
+    const intents = health.intents.filter((intent) => !followsFromOutage(intent, health));
+    const similar = Map.groupBy(intents, ({ kind, state }) => `${kind} ${state}`);
+    return [
+        ...problems.map(({ code, severity, message, remedy }) => ({
+            kind: severity === 'critical' ? 'bad' : 'warn',
+            text: `${cluster}: ${message}`,
+            href: to(ABOUT_LOAD.includes(code) ? 'load' : 'brokers', { cluster }),
+            details: [h('p', null, prose(remedy))],
+        })),
+        ...[...similar.values()].map((all) => {
+            const [{ kind, state, title }] = all;
+            return {
+                kind: state === 'blocked' ? 'warn' : '',
+                text: `${cluster}: ${all.length > 1 ? plural(all.length, `${plain(kind)} task`) : title}: ${state}`,
+                details: all.map(intentNotice),
+            };
+        }),
+    ];
+}

@@ -1,0 +1,58 @@
+// @ts-check
+// Why a shard has a problem, and the safe remedy.
+
+import { h } from '../dom.js';
+import { notice } from '../parts.js';
+import { PROBLEMS, isDown } from '../problems.js';
+import { listed } from '../words.js';
+
+/**
+ * @typedef {{ node: number, role: string, status: string }} Replica
+ * @typedef {object} Shard
+ * @property {number | null} leader
+ * @property {number[]} isr
+ * @property {number[]} elr
+ * @property {boolean} recovering
+ * @property {string} [problem]
+ * @property {string} [state]
+ * @property {string} [detail]
+ */
+
+/**
+ * @param {Shard} shard
+ * @param {Replica[]} replicas
+ * @param {boolean} isAssigned Whether it belongs to an assignment group.
+ * @returns {HTMLElement | null}
+ */
+export function cause(shard, replicas, isAssigned) {
+    const problem = PROBLEMS.find(({ code }) => code === shard.problem);
+    if (!problem) return null;
+    const down = replicas.filter((replica) => replica.role !== 'learner' && isDown(replica));
+    const names = listed(down.map(({ node }) => node));
+    const causes = [
+        shard.leader === null ? `No ${isAssigned ? 'owner' : 'leader'}.` : `The shard is ${problem.name}.`,
+        down.length > 0 && (down.length > 1 ? `Brokers ${names} are down.` : `Broker ${names} is down.`),
+        shard.detail && `It is ${shard.state} on ${shard.detail}`,
+    ];
+    const headline = h('b', null, causes.filter(Boolean).join(' '));
+    return notice(problem.kind, h('div', null, h('p', null, headline), h('p', null, remedy(shard, down, isAssigned))));
+}
+
+/**
+ * @param {Shard} shard
+ * @param {Replica[]} down
+ * @param {boolean} isAssigned
+ * @returns {string}
+ */
+function remedy({ leader, isr, elr, recovering, detail }, down, isAssigned) {
+    const startable = down.filter(({ status }) => status !== 'removed').map(({ node }) => node);
+    const complete = startable.filter((node) => isr.includes(node) || elr.includes(node));
+    if (leader === null && isAssigned) return 'Start a broker that may own it. The reasons for each are below.';
+    if (leader === null && complete.length > 0) {
+        return `Start broker ${listed(complete, 'disjunction')}, which has every committed record.`;
+    }
+    if (detail) return 'That broker’s log has more.';
+    if (startable.length > 0) return `Start broker ${listed(startable)}.`;
+    if (leader === null) return 'No replica can lead now. The reasons for each are below.';
+    return recovering ? 'Wait for the leader to recover.' : 'Replicas are missing or behind. The reasons are below.';
+}
