@@ -367,5 +367,7 @@ fn lost_quorum_comes_first_and_refuses_a_backup() -> Result<()> {
     browser.sees(&["2 members not responding", "Health is unknown"])?;
     let first = browser.text(".attention > :first-child")?;
     ensure!(first.contains("The center has no leader"), "{first}");
+    let lag = browser.text("[data-key='Apply lag'] li:last-child b")?;
+    ensure!(lag == "–", "a dead member has a lag of {lag}");
     browser.screenshot("no-quorum")
 }

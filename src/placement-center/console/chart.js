@@ -11,14 +11,15 @@ const HEADROOM = 1.1;
  * A figure with a title, the newest values, and lines. Each line is `{ name, values }`, its values as many as those of
  * the others, null where nothing is known. `least` is the smallest top of the scale, so that noise looks small. `at` is the
  * value that somebody looks at, null for the newest; `look` is told of another.
+ * A line that `isStale` has no newest value.
  */
 export function chart({ title, hint, lines, format, least, span, times, at, look }) {
     const known = lines.flatMap((line) => line.values).filter((value) => value !== null);
     const top = Math.max(least, ...known) * HEADROOM;
     const xs = times.map((time) => ((time - times[0]) / (times.at(-1) - times[0] || 1)) * WIDTH);
-    const latest = lines.map(({ name, values }) => ({
+    const latest = lines.map(({ name, values, isStale }) => ({
         name,
-        value: at === null ? values.findLast((value) => value !== null) : values[at],
+        value: at === null && !isStale ? values.findLast((value) => value !== null) : values.at(at ?? -1),
     }));
     const point = ({ offsetX, currentTarget }) => {
         const distances = xs.map((x) => Math.abs(x - (offsetX / currentTarget.clientWidth) * WIDTH));

@@ -65,7 +65,7 @@ function lines(samples, read) {
             const now = status(sample);
             return now ? read(now, status(samples[index - 1]), sample) : null;
         };
-        return { name: pulse.called(member), values: samples.map(value) };
+        return { name: pulse.called(member), values: samples.map(value), isStale: !status(samples.at(-1)) };
     });
 }
 

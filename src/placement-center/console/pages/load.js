@@ -113,12 +113,12 @@ function peak(load, visit) {
     return chart({
         title: `Peak load of the last hour: ${percent(highest)}`,
         hint: 'The highest utilization of any resource on any broker',
-        lines: [{ name: 'busiest broker', values }],
+        lines: [{ name: 'busiest broker', values, isStale: values.at(-1) === null }],
         format: (/** @type {number | null} */ value) => (value === null ? '–' : percent(value)),
         least: 1000,
         span: `${span(performance.now() - times[kept.at ?? 0])} ago`,
         times,
-        at: kept.at ?? values.length - 1,
+        at: kept.at ?? null,
         look: (/** @type {number | null} */ index) => {
             kept.at = index;
             visit.draw();
