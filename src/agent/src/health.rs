@@ -1,4 +1,5 @@
-//! Health checks for load balancers and Kubernetes, and metrics. Anyone may ask, so they name no shard, address or error.
+//! Health checks for load balancers and Kubernetes, and metrics. Anyone may ask, so they name no shard, address or
+//! error.
 
 use crate::assignment::ShardName;
 use crate::endpoint::{Answer, Published};

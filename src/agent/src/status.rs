@@ -59,6 +59,7 @@ pub struct Sample {
 impl Status {
     /// No output means a healthy program with nothing to report.
     fn parse(output: &[u8]) -> Result<Status, Cause> {
+        let output = &input::encoding::normalized(output);
         let parsed = match output.trim_ascii_start().first() {
             None => return Ok(Status::default()),
             Some(b'{') => serde_json::from_slice(output).map_err(|error| error.to_string()),

@@ -121,6 +121,7 @@ fn every_key_can_be_given_by_every_layer() {
             "addr" => &["--insecure-listen"],
             "peer_addr" => &["--insecure-listen", "--advertise-peer=a:1", TOKEN],
             "nodes" | "join" => &[TOKEN],
+            "dns.port" => &["--dns-clusters=a:b"],
             "tls.cert" => &["--tls-key=k"],
             "tls.key" => &["--tls-cert=c"],
             "tls.client_ca" => &["--tls-key=k", "--tls-cert=c"],

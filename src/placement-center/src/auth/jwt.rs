@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 use state::auth::SKEW_SECONDS;
 use state::auth::{Author, Token};
 use std::fmt;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Maximum key file size (an 8192-bit RSA key is about 6 KiB). Bounds the read if the path is mistyped.
@@ -126,14 +124,7 @@ fn key_error(path: &Path, reason: impl ToString) -> KeyError {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, KeyError> {
-    let mut content = Vec::new();
-    let file = File::open(path).map_err(|error| key_error(path, error))?;
-    let taken = file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content);
-    taken.map_err(|error| key_error(path, error))?;
-    if content.len() as u64 > FILE_BYTES_MAX {
-        return Err(key_error(path, "file is too large for a key"));
-    }
-    Ok(content)
+    input::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| key_error(path, error))
 }
 
 /// Each key type maps to exactly one algorithm, so a forged token cannot choose it.

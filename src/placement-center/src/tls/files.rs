@@ -9,8 +9,6 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::SingleCertAndKey;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
@@ -40,22 +38,13 @@ impl Contents {
 }
 
 fn read(path: Option<&PathBuf>) -> Result<Vec<u8>, Error> {
-    let mut content = Vec::new();
     let Some(path) = path else {
-        return Ok(content);
+        return Ok(Vec::new());
     };
-    let failed = |source| Error::Read {
+    input::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|source| Error::Read {
         path: path.clone(),
         source,
-    };
-    let file = File::open(path).map_err(failed)?;
-    let taken = file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content);
-    taken.map_err(failed)?;
-    if content.len() as u64 > FILE_BYTES_MAX {
-        let reason = format!("it is longer than {FILE_BYTES_MAX} bytes");
-        return Err(Error::content(path, reason));
-    }
-    Ok(content)
+    })
 }
 
 /// The parsed files.

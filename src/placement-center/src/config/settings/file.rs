@@ -1,7 +1,5 @@
 //! Parses the TOML file into keys, raw values and line numbers. Values are validated elsewhere.
 
-use std::fs::File;
-use std::io::Read;
 use std::ops::Range;
 use std::path::Path;
 
@@ -38,25 +36,19 @@ pub fn parse(path: &Path, text: &str) -> Result<Vec<Entry>, Error> {
 }
 
 fn read_text(path: &Path) -> Result<String, Error> {
-    let unreadable = |source| Error::Unreadable {
-        path: path.to_owned(),
-        source,
-    };
-    let file = File::open(path).map_err(unreadable)?;
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(unreadable)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(Error::TooLarge {
-            path: path.to_owned(),
+    let (read, path) = (encoding::read_bytes(path, FILE_BYTES_MAX), path.to_owned());
+    match read.map(String::from_utf8) {
+        Ok(Ok(text)) => Ok(text),
+        Ok(Err(error)) => Err(Error::NotUtf8 {
+            path,
+            offset: error.utf8_error().valid_up_to(),
+        }),
+        Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Err(Error::TooLarge {
+            path,
             limit: FILE_BYTES_MAX,
-        });
+        }),
+        Err(source) => Err(Error::Unreadable { path, source }),
     }
-    encoding::decode(&bytes).map_err(|offset| Error::NotUtf8 {
-        path: path.to_owned(),
-        offset,
-    })
 }
 
 struct Reader<'a> {
