@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Starts, stops or shows the status of a local three-member cluster.
+# Runs `placement-ctl local` with the members of config/cluster.
 # Usage: bin/cluster.sh start|stop|status [N]    N: only the member of nodeN.toml (default: 1 to 3)
-# RUN_DIR (default: run) gets a directory per member, with its pid file and output. Data and logs go where the files
-# in config/cluster say, or into a directory per member under DATA_DIR and LOG_DIR. CONF_DIR overrides the location of
-# node1.toml to node3.toml; BIN and CTL override the binaries. TLS=1 encrypts every port, with certificates in
-# RUN_DIR/certs that are generated if missing.
+# RUN_DIR is its --folder. DATA_DIR and LOG_DIR get a directory per member in place of that folder. CONF_DIR has other
+# files node1.toml to node3.toml, whose paths then apply. BIN and CTL override the binaries. TLS=1 encrypts every port,
+# with certificates in RUN_DIR/certs that are generated if missing.
 set -euo pipefail
 caller=$PWD
 cd "$(dirname "$0")/.."
@@ -23,7 +22,9 @@ from_caller() {
 }
 conf_dir=config/cluster
 [[ -n ${CONF_DIR:-} ]] && conf_dir=$(from_caller "$CONF_DIR")
-run_dir=run
+run_dir=${XDG_STATE_HOME:-${HOME:-}/.local/state}/placement-ctl/cluster
+# Data at the path of config/cluster stays in use.
+[[ -d run/node1/data ]] && run_dir=run
 [[ -n ${RUN_DIR:-} ]] && run_dir=$(from_caller "$RUN_DIR")
 
 certs=$run_dir/certs
@@ -70,37 +71,24 @@ make_certificates() {
     done
 }
 
-start_node() {
-    local flags=(--conf "$conf_dir/node$1.toml")
-    if [[ -n ${TLS:-} ]]; then
-        flags+=(--tls-cert "$certs/node-$1.crt" --tls-key "$certs/node-$1.key")
-        flags+=(--tls-client-ca "$certs/client-ca.crt" --tls-client-crl "$certs/client-ca.crl")
-        flags+=(--tls-peer-cert "$certs/node-$1-peer.crt" --tls-peer-key "$certs/node-$1-peer.key")
-        flags+=(--tls-peer-ca "$certs/peer-ca.crt" --tls-peer-crl "$certs/peer-ca.crl")
-    fi
-    [[ -n ${DATA_DIR:-} ]] && flags+=(--data-path "$(from_caller "$DATA_DIR")/node$1")
-    [[ -n ${LOG_DIR:-} ]] && flags+=(--log-path "$(from_caller "$LOG_DIR")/node$1")
-    RUN_DIR=$run_dir/node$1 bin/start.sh "${flags[@]}"
-}
-
-# Start the members in parallel: none serves until a majority is running.
 start() {
-    local node jobs=() failed=0 shown=
+    local id='{member}' shown='' data=${DATA_DIR:-} logs=${LOG_DIR:-}
+    local flags=(--conf "$conf_dir/node$id.toml")
     if [[ -n ${TLS:-} ]]; then
         make_certificates "$@" >/dev/null
         shown=" --cacert=$PLACEMENT_CTL_CACERT --cert=$PLACEMENT_CTL_CERT --key=$PLACEMENT_CTL_KEY"
+        flags+=(--tls-cert "$certs/node-$id.crt" --tls-key "$certs/node-$id.key")
+        flags+=(--tls-client-ca "$certs/client-ca.crt" --tls-client-crl "$certs/client-ca.crl")
+        flags+=(--tls-peer-cert "$certs/node-$id-peer.crt" --tls-peer-key "$certs/node-$id-peer.key")
+        flags+=(--tls-peer-ca "$certs/peer-ca.crt" --tls-peer-crl "$certs/peer-ca.crl")
     fi
-    for node in "$@"; do
-        (start_node "$node" 2>&1 | sed "s/^/node $node: /") &
-        jobs+=("$!")
-    done
-    for job in "${jobs[@]}"; do
-        wait "$job" || failed=1
-    done
-    if [[ $failed -ne 0 ]]; then
-        echo "cluster.sh: not every node is serving; bin/cluster.sh stop stops the running ones" >&2
-        exit 1
+    [[ -z $data ]] || flags+=(--data-path "$(from_caller "$data")/node$id")
+    [[ -z $logs ]] || flags+=(--log-path "$(from_caller "$logs")/node$id")
+    if [[ -z ${CONF_DIR:-} && ! -d run/node1/data ]]; then
+        [[ -n $data ]] || flags+=(--data-path "$run_dir/node$id/data")
+        [[ -n $logs ]] || flags+=(--log-path "$run_dir/node$id/logs")
     fi
+    "$ctl" local start --folder "$run_dir" --program "$BIN" "${only[@]:---members=3}" -- "${flags[@]}" | sed '/^Running/d'
     [[ $# -eq ${#nodes[@]} ]] || return 0
     cat <<END
 The cluster serves. Clients: $(addresses grpc_port)
@@ -112,39 +100,21 @@ END
 }
 
 stop() {
-    local node jobs=() failed=0
-    for node in "$@"; do
-        (RUN_DIR=$run_dir/node$node bin/stop.sh 2>&1 | sed "s/^/node $node: /") &
-        jobs+=("$!")
-    done
-    for job in "${jobs[@]}"; do
-        wait "$job" || failed=1
-    done
-    return "$failed"
+    "$ctl" local stop --folder "$run_dir" "${only[@]}"
 }
 
-# Prints whether each member is running, then the cluster status.
 status() {
-    local node pid running=0
-    for node in "$@"; do
-        pid=$(cat "$run_dir/node$node/placement-center.pid" 2>/dev/null || true)
-        if [[ -n $pid && $(cat "/proc/$pid/comm" 2>/dev/null) == placement-cent* ]]; then
-            echo "node $node: runs, pid $pid"
-            running=1
-        else
-            echo "node $node: does not run"
-        fi
-    done
-    [[ $running -eq 1 ]] || return 1
+    "$ctl" local status --folder "$run_dir"
+    echo
     "$ctl" --endpoint "$(addresses grpc_port)" --http-endpoint "$(addresses http_port)" status --all
 }
 
 [[ $# -ge 1 && $# -le 2 ]] || usage
 if [[ $# -eq 2 ]]; then
     [[ $2 =~ ^[0-9]+$ && -f $conf_dir/node$2.toml ]] || usage
-    chosen=("$2")
+    chosen=("$2") only=("--member=$2")
 else
-    chosen=("${nodes[@]}")
+    chosen=("${nodes[@]}") only=()
 fi
 case $1 in
     start | stop | status) "$1" "${chosen[@]}" ;;

@@ -78,7 +78,7 @@ Three placement centers and ${#racks[@]} brokers are running. Write records, mos
 track acknowledgements until Ctrl-C:
   $broker load --group $group --rate 1000 --skew 1 --acknowledged $demo/acknowledged
 Meanwhile, in another terminal:
-  $ctl node list
+  $ctl broker list
   $ctl load show                # uneven at first, and even within a minute
   bin/demo.sh kill 3                       # its shards fail over after about 4 seconds
   $ctl shard explain $group/0
@@ -86,7 +86,7 @@ Meanwhile, in another terminal:
   bin/demo.sh broker 7 a; bin/demo.sh broker 8 b    # new brokers get shards within a minute
   $ctl plan list                # plan show N has the lower bound and the predicted load
   bin/demo.sh fill 1                       # its disk fills up, and replicas move away
-  $ctl node drain 2             # moves all its replicas away
+  $ctl broker drain 2             # moves all its replicas away
   $ctl leader transfer          # changes the center's leader, even during moves
 Was anything lost?
   $broker check --acknowledged $demo/acknowledged

@@ -107,10 +107,7 @@ fn cluster_script_starts_shows_and_stops_members() -> Result<()> {
         "{printed}"
     );
     for id in 1..=3 {
-        ensure!(
-            printed.contains(&format!("node {id}: placement-center ")),
-            "{printed}"
-        );
+        ensure!(printed.contains(&format!("run/node{id}  ")), "{printed}");
         for written in [
             format!("data/node{id}/identity"),
             format!("logs/node{id}/server.log"),
@@ -125,13 +122,13 @@ fn cluster_script_starts_shows_and_stops_members() -> Result<()> {
     let stopped = cluster_script(dir, &["stop", "2"])?;
     ensure!(stopped.status.success(), "{stopped:?}");
     let shown = String::from_utf8(cluster_script(dir, &["status"])?.stdout)?;
-    for expected in [
-        "node 1: runs, pid ",
-        "node 2: does not run\n",
-        "node 3: runs, pid ",
-    ] {
-        ensure!(shown.contains(expected), "{shown}");
-    }
+    let stopped: Vec<bool> = shown
+        .lines()
+        .skip(1)
+        .take(3)
+        .map(|it| it.ends_with('-'))
+        .collect();
+    ensure!(stopped == [false, true, false], "{shown}");
     ensure!(cluster_script(dir, &["start", "2"])?.status.success());
     let again = cluster_script(dir, &["start", "2"])?;
     ensure!(!again.status.success(), "it runs already");

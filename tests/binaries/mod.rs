@@ -9,3 +9,5 @@ mod leases;
 mod process;
 mod server;
 mod tools;
+mod tree;
+mod windows_files;

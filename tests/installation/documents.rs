@@ -1,5 +1,4 @@
-//! Runs the shell blocks of the introductory documents verbatim. A block preceded by `<!-- by hand: REASON -->` is left
-//! out.
+//! Runs the shell blocks of the manual verbatim. A block preceded by `<!-- by hand: REASON -->` is left out.
 
 use std::fs;
 use std::process::Stdio;
@@ -13,9 +12,8 @@ use super::{isolated_shell, printed};
 /// Marks a block that cannot be run automatically.
 const BY_HAND: &str = "<!-- by hand: ";
 
-/// Fails if a broker or a member is still running in the shell's PID namespace.
-const NOTHING_RUNS: &str =
-    "if grep -E '^[0-9]+ \\((broker|placement-cente)\\) [^Z]' /proc/[0-9]*/stat; then exit 1; fi\n";
+/// Fails if a broker, an agent or a member is still running in the shell's PID namespace.
+const NOTHING_RUNS: &str = "if grep -E '^[0-9]+ \\((broker|placement-.*|worker.sh)\\) [^Z]' /proc/[0-9]*/stat; then exit 1; fi\n";
 
 /// A block of commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,14 +29,13 @@ fn blocks(document: &str) -> Result<Vec<Block>> {
     let mut rest = text.as_str();
     while let Some((before, after)) = rest.split_once("```sh\n") {
         let (commands, after) = after.split_once("```").context("a block has no end")?;
-        let last = before.lines().last().unwrap_or_default();
+        let last = before.trim_end().lines().last().unwrap_or_default().trim();
         blocks.push(Block {
             commands: commands.to_owned(),
             by_hand: last.starts_with(BY_HAND),
         });
         rest = after;
     }
-    ensure!(!blocks.is_empty(), "{document} has no commands");
     Ok(blocks)
 }
 
@@ -72,44 +69,90 @@ fn run(blocks: &[Block]) -> Result<()> {
     Ok(())
 }
 
+fn step(commands: &str) -> Block {
+    Block {
+        commands: format!("{commands}\n"),
+        by_hand: false,
+    }
+}
+
+/// Every page after the quick start, in the order of the README's table.
+fn pages() -> Result<Vec<String>> {
+    let readme = fs::read_to_string(binary::workspace().join("README.md"))?;
+    let table = readme
+        .split_once("docs/quick-start.md")
+        .context("the table")?
+        .1;
+    let names = fs::read_dir(binary::workspace().join("docs"))?
+        .map(|it| Ok(format!("docs/{}", it?.file_name().display())));
+    let mut pages: Vec<String> = names.collect::<Result<_>>()?;
+    pages.retain(|it| it.ends_with(".md") && !it.contains("quick-start"));
+    pages.sort_by_key(|it| table.find(it).unwrap_or(usize::MAX));
+    Ok(pages)
+}
+
 #[test]
 #[ignore = "needs network namespaces: make test"]
-fn quick_start_works_as_written() -> Result<()> {
-    let mut all = blocks("docs/quick-start.md")?;
-    let last = all.pop().context("a last block")?;
-    ensure!(
-        last.commands.contains("cluster stop"),
-        "it stops everything at the end: {last:?}"
-    );
-    // These need the cluster with brokers that is running at this point.
-    all.extend(blocks("docs/troubleshooting.md")?);
-    all.extend(blocks("docs/placement-ctl.md")?);
-    all.push(last);
-    all.push(Block {
-        commands: NOTHING_RUNS.to_owned(),
-        by_hand: false,
-    });
+fn manual_works_as_written_in_one_home() -> Result<()> {
+    ["curl", "etcdctl", "jq"]
+        .into_iter()
+        .try_for_each(|it| binary::require(it).map(drop))?;
+    let quick_start = blocks("docs/quick-start.md")?;
+    // Stands in for `make run`, whose block is left out.
+    let mut all = vec![step("placement-ctl local start --members 1 --folder run")];
+    all.extend(blocks("README.md")?);
+    all.push(step("placement-ctl local stop --folder run"));
+    all.extend(quick_start.clone());
+    all.push(step(NOTHING_RUNS));
+
+    // The reference pages assume the center and the brokers of the quick start. A tutorial starts its own.
+    let lines = quick_start.iter().flat_map(|it| it.commands.lines());
+    let brokers = Vec::from_iter(lines.filter(|it| it.starts_with("broker serve"))).join("\n");
+    let ready = "timeout 90 sh -c 'until placement-ctl cluster health --check; do sleep 1; done'";
+    let start = step(&format!("placement-ctl local start\n{brokers}\n{ready}"));
+    let stop = step(&format!(
+        "kill $(jobs -rp)\nwait\nplacement-ctl local stop\n{NOTHING_RUNS}"
+    ));
+    all.push(start.clone());
+    for page in pages()? {
+        let page = blocks(&page)?;
+        let is_tutorial = page.iter().any(|it| it.commands.contains("local start"));
+        all.extend(is_tutorial.then(|| stop.clone()));
+        all.extend(page);
+        all.extend(
+            is_tutorial
+                .then(|| [step(NOTHING_RUNS), start.clone()])
+                .into_iter()
+                .flatten(),
+        );
+    }
+    all.push(stop);
     run(&all)
 }
 
 #[test]
 #[ignore = "needs network namespaces: make test"]
-fn readme_works_as_written() -> Result<()> {
-    binary::require("curl")?;
-    binary::require("etcdctl")?;
-    // Stands in for `make run`, whose block is left out.
-    let node = Block {
-        commands: "placement-ctl cluster start --members 1\n".to_owned(),
-        by_hand: false,
-    };
-    let blocks = [vec![node], blocks("README.md")?].concat();
-    run(&blocks)
-}
-
-#[test]
-#[ignore = "needs network namespaces: make test"]
-fn agent_manual_works_as_written() -> Result<()> {
-    run(&blocks("docs/agent.md")?)
+fn local_center_refuses_another_size_and_leaves_nothing_after_a_failure() -> Result<()> {
+    run(&[step(&format!(
+        r#"
+        fails() {{ if placement-ctl "${{@:2}}" 2>error; then exit 1; fi; grep -- "$1" error; }}
+        fails "member 3 did not start" local start -- --dns-ttl-seconds '{{member}}700'
+        {NOTHING_RUNS}
+        placement-ctl cluster start --members 2
+        placement-ctl local join 127.0.0.1:8872
+        placement-ctl local join 127.0.0.1:8872
+        timeout 60 sh -c 'until placement-ctl member remove 4; do sleep 1; done'
+        placement-ctl kv put color blue
+        placement-ctl local stop
+        fails "local reset" cluster start --members 1
+        placement-ctl local start
+        placement-ctl --endpoints 127.0.0.1:8891 kv get color
+        placement-ctl local reset
+        {NOTHING_RUNS}
+        placement-ctl local start --members 1
+        fails "does not exist" kv get color
+        "#
+    ))])
 }
 
 #[test]
@@ -120,7 +163,7 @@ fn translations_have_the_same_commands() -> Result<()> {
     ] {
         let (commands, translated) = (blocks(document)?, blocks(translation)?);
         ensure!(
-            commands == translated,
+            !commands.is_empty() && commands == translated,
             "{translation}: {translated:#?}\n{document}: {commands:#?}"
         );
     }

@@ -80,7 +80,16 @@ fn keeps_commands(release: Release) -> Result<()> {
         // Fails when the command does not exist.
         let found = declared(command.args(name.split(' ').skip(1)))?;
         let qualified = |argument: String| format!("{name} {argument}");
-        released.extend(names(arguments).into_iter().map(qualified));
+        for argument in names(&arguments.replace("NODE", "BROKER")) {
+            // A flag that was renamed is a hidden alias.
+            let is_alias = argument.starts_with("--")
+                && !found.contains(&argument)
+                && run(Command::new(binary::placement_ctl()?)
+                    .args(name.split(' ').skip(1))
+                    .args([&argument, "1", "--help"]))
+                .is_ok();
+            released.extend((!is_alias).then(|| qualified(argument)));
+        }
         // An optional argument can still be given where it was required.
         let optional = found.iter().filter(|it| it.starts_with('['));
         let as_required = optional.map(|it| it.replace('[', "<").replace(']', ">"));

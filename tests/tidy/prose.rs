@@ -19,8 +19,8 @@ pub fn lines(path: &str, text: &str) -> Vec<Finding> {
     if FOREIGN.contains(&path) {
         return findings;
     }
-    let tabs = path == "Makefile";
-    let wide = [".md", ".toml", ".txt"]
+    let tabs = path == "Makefile" || path.ends_with(".tsv");
+    let wide = [".md", ".toml", ".tsv", ".txt"]
         .iter()
         .any(|end| path.ends_with(end));
     for (index, line) in text.split('\n').enumerate() {

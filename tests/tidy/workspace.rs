@@ -36,7 +36,14 @@ const DIRECTION: [(&str, &[&str]); 15] = [
     ),
     (
         "ctl",
-        &["input", "network", "placement-center", "protocol", "state"],
+        &[
+            "input",
+            "network",
+            "placement-center",
+            "placement-client",
+            "protocol",
+            "state",
+        ],
     ),
     ("agent", &["input", "network", "placement-client"]),
     ("cmd", &["agent", "ctl", "placement-center"]),

@@ -5,7 +5,6 @@ use crate::login::{Login, Token};
 use crate::members::{MemberCursor, Members};
 use crate::retry::{self, RetryDecision, classify};
 use crate::{Error, Options};
-use protocol::etcdserverpb::AuthenticateRequest;
 use protocol::etcdserverpb::auth_client::AuthClient;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -340,10 +339,7 @@ impl Client {
         if login.token().number != spent {
             return Ok(());
         }
-        let message = AuthenticateRequest {
-            name: login.name.clone(),
-            password: login.password.clone(),
-        };
+        let message = login.request();
         let call =
             |channel, request| async move { AuthClient::new(channel).authenticate(request).await };
         let no_token = Token::default();
@@ -392,9 +388,7 @@ fn request<Q>(message: Q, options: CallOptions, token: &Token, time: Duration) -
     if options.min_revision > 0 {
         metadata.insert("min-revision", options.min_revision.into());
     }
-    if let Some(token) = &token.value {
-        metadata.insert("token", token.clone());
-    }
+    token.add_to(metadata);
     request
 }
 

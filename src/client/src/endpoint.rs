@@ -5,11 +5,11 @@ use tonic::transport::Uri;
 
 /// A validated member address: scheme, host and port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Address(String);
+pub struct Address(String);
 
 impl Address {
     /// `encrypted` selects the scheme if `text` has none.
-    pub(crate) fn parse(text: &str, encrypted: bool) -> Result<Address, Error> {
+    pub fn parse(text: &str, encrypted: bool) -> Result<Address, Error> {
         let invalid = |reason: &str| {
             Error::Invalid(format!(
                 "{text:?} is not a valid member address: {reason}; use host:port, or http(s)://host:port"
@@ -41,7 +41,7 @@ impl Address {
     }
 
     /// The address without its scheme.
-    pub(crate) fn host_and_port(&self) -> &str {
+    pub fn host_and_port(&self) -> &str {
         self.0.split_once("://").map_or(&self.0, |(_, rest)| rest)
     }
 

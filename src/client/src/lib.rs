@@ -35,6 +35,16 @@ pub use options::{Options, Tls};
 pub use tonic::Code;
 pub use watch::{Change, Watch, WatchEvent, Watcher};
 
+/// Parts of the client for `placement-ctl`, which chooses members in order and also talks HTTP and to etcd. Not public
+/// API.
+#[doc(hidden)]
+pub mod connection {
+    pub use crate::endpoint::Address;
+    pub use crate::login::Login;
+    pub use crate::options::{connector, tls_config};
+    pub use crate::retry::wants_login;
+}
+
 // The names of version 0.1.0.
 #[doc(hidden)]
 pub use {

@@ -1,14 +1,15 @@
 //! The client's credentials and auth token. The center drops idle tokens, and all tokens when it restarts, so the
 //! client logs in again whenever its token is rejected.
 
+use protocol::etcdserverpb::AuthenticateRequest;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 /// Credentials and the current token. `Debug` omits the secrets.
-pub(crate) struct Login {
-    pub(crate) name: String,
-    pub(crate) password: String,
+pub struct Login {
+    name: String,
+    password: String,
     token: Mutex<Token>,
     /// Held during a login, so concurrent requests share one.
     pub(crate) lock: tokio::sync::Mutex<()>,
@@ -21,14 +22,36 @@ pub(crate) struct Token {
     pub(crate) value: Option<MetadataValue<Ascii>>,
 }
 
+impl Token {
+    pub(crate) fn add_to(&self, metadata: &mut MetadataMap) {
+        if let Some(value) = &self.value {
+            metadata.insert("token", value.clone());
+        }
+    }
+}
+
 impl Login {
-    pub(crate) fn new(name: String, password: String) -> Login {
+    /// Credentials without a token yet.
+    pub fn new(name: String, password: String) -> Login {
         Login {
             name,
             password,
             token: Mutex::default(),
             lock: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// The request that logs in.
+    pub fn request(&self) -> AuthenticateRequest {
+        AuthenticateRequest {
+            name: self.name.clone(),
+            password: self.password.clone(),
+        }
+    }
+
+    /// Adds the newest token to a request's metadata.
+    pub fn authorize(&self, metadata: &mut MetadataMap) {
+        self.token().add_to(metadata);
     }
 
     /// The newest token. Its number is 0 before the first login.
@@ -38,7 +61,7 @@ impl Login {
     }
 
     /// Stores a login's token, or a placeholder if authentication is disabled and the center issued none.
-    pub(crate) fn renew(&self, value: Option<MetadataValue<Ascii>>) {
+    pub fn renew(&self, value: Option<MetadataValue<Ascii>>) {
         let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
         token.number += 1;
         token.value = value.or_else(|| self.placeholder());

@@ -84,12 +84,21 @@ impl Tls {
             ..self
         }
     }
+}
 
-    fn secure(&self, connector: Connector) -> io::Result<Connector> {
-        let identity = self.identity.as_ref();
-        let identity = identity.map(|(certificate, key)| (&certificate[..], &key[..]));
-        let config = network::tls::client_config(&self.authorities, identity)?;
-        connector.tls(config, self.server_name.as_deref())
+/// The TLS configuration of a connection.
+pub fn tls_config(tls: &Tls) -> io::Result<network::ClientConfig> {
+    let identity = tls.identity.as_ref();
+    let identity = identity.map(|(certificate, key)| (&certificate[..], &key[..]));
+    network::tls::client_config(&tls.authorities, identity)
+}
+
+/// Connects to `host:port` within `time`.
+pub fn connector(address: &str, tls: Option<&Tls>, time: Duration) -> io::Result<Connector> {
+    let connector = Connector::new(address, time);
+    match tls {
+        Some(tls) => connector.tls(tls_config(tls)?, tls.server_name.as_deref()),
+        None => Ok(connector),
     }
 }
 
@@ -160,10 +169,7 @@ impl Options {
 }
 
 pub(crate) fn member(address: &Address, tls: Option<&Tls>) -> io::Result<Member> {
-    let mut connector = Connector::new(address.host_and_port(), CONNECT_TIME_MAX);
-    if let Some(tls) = tls {
-        connector = tls.secure(connector)?;
-    }
+    let connector = connector(address.host_and_port(), tls, CONNECT_TIME_MAX)?;
     let endpoint = connector
         .endpoint()?
         .http2_keep_alive_interval(PING_INTERVAL)

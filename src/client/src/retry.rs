@@ -55,7 +55,7 @@ pub(crate) fn text(status: &Status) -> String {
 }
 
 /// Whether an error text only means that the token is missing or no longer valid.
-pub(crate) fn wants_login(text: &str) -> bool {
+pub fn wants_login(text: &str) -> bool {
     let reasons = [
         "user name is empty",
         "auth store is old",

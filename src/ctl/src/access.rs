@@ -22,10 +22,10 @@ pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<
     let set = |restricted| client.put(PATH, Some(&json!({ "restricted": restricted })));
     let access: Value = match command {
         AccessCommand::Show => client.get(PATH)?,
-        AccessCommand::Restrict { yes } => {
+        AccessCommand::Restrict => {
             if let Some(warning) = warning(client)? {
                 notify(&warning);
-                if !yes && !confirmed("Restrict access anyway?")? {
+                if !output.assumes_yes && !confirmed("Restrict access anyway?")? {
                     return Err(Error::Declined("access stays open"));
                 }
             }
@@ -51,7 +51,7 @@ fn warning(client: &Client) -> Result<Option<String>, Error> {
             "warning: these running brokers may be locked out, and then stop serving when their lease expires:\n{}\n\
              Give them a user with the role broker and restart them one at a time first; `placement-ctl access open` \
              undoes the restriction.",
-            table(&["CLUSTER", "NODE", "ALIAS", "REASON"], rows)
+            table(&["CLUSTER", "BROKER", "ALIAS", "REASON"], rows)
         )),
         Err(error) => Some(format!(
             "warning: cannot check whether brokers would be locked out: {}",

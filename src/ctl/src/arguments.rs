@@ -77,12 +77,26 @@ pub struct Arguments {
     /// Connection options
     #[command(flatten)]
     pub center: CenterArguments,
-    /// Output format; without it, `kv get` writes the raw value to a pipe
-    #[arg(short, long, value_enum, value_name = "FORMAT", global = true, help_heading = GLOBAL)]
-    pub output: Option<Format>,
+    /// Output options
+    #[command(flatten)]
+    pub output: OutputArguments,
     /// Command
     #[command(subcommand)]
     pub command: Command,
+}
+
+/// Global flags for what a command prints and asks.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct OutputArguments {
+    /// Output format; without it, `kv get` writes the raw value to a pipe
+    #[arg(short, long, value_enum, value_name = "FORMAT", global = true, help_heading = GLOBAL)]
+    pub output: Option<Format>,
+    /// Leave out the header row of tables
+    #[arg(long, global = true, help_heading = GLOBAL)]
+    pub no_headers: bool,
+    /// Do not ask on a terminal before destroying data
+    #[arg(short, long, global = true, help_heading = GLOBAL)]
+    pub yes: bool,
 }
 
 /// How results are printed.
@@ -100,6 +114,13 @@ pub enum Command {
     /// Show the status of the contacted member and list all members
     #[command(after_help = STATUS_EXAMPLES)]
     Status(Status),
+    /// Run a center on this machine, for testing
+    #[command(after_help = "Example:\n  placement-ctl local start")]
+    Local {
+        /// Subcommand
+        #[command(subcommand)]
+        command: crate::local::arguments::LocalCommand,
+    },
     /// List, add and remove members of the center
     #[command(after_help = MEMBER_EXAMPLES)]
     Member {
@@ -182,6 +203,32 @@ pub enum Command {
         #[command(subcommand)]
         command: LeaseCommand,
     },
+    /// Discard the old versions of keys
+    #[command(after_help = "Example:\n  placement-ctl compact 1200")]
+    Compact(crate::maintenance::Compact),
+    /// List and disarm alarms
+    #[command(after_help = "Example:\n  placement-ctl alarm list")]
+    Alarm {
+        /// Subcommand
+        #[command(subcommand)]
+        command: crate::maintenance::AlarmCommand,
+    },
+    /// Print what has recently happened to brokers and shards
+    #[command(after_help = "Example:\n  placement-ctl events --follow")]
+    Events(crate::events::Events),
+    /// Print the version of this program, and of each member
+    #[command(after_help = "Example:\n  placement-ctl version")]
+    Version,
+    /// List the connection profiles, or choose the default one
+    #[command(
+        after_help = "Example:\n  placement-ctl profile use prod",
+        alias = "profiles"
+    )]
+    Profile {
+        /// Subcommand
+        #[command(subcommand)]
+        command: crate::profile::command::ProfileCommand,
+    },
     /// Call any route of the HTTP API
     #[command(after_help = api::EXAMPLES)]
     Api(Api),
@@ -219,6 +266,12 @@ pub enum MemberCommand {
     /// List the members and their replication progress
     #[command(after_help = "Example:\n  placement-ctl member list")]
     List,
+    /// Show the details of a member
+    #[command(after_help = "Example:\n  placement-ctl member show 2")]
+    Show {
+        /// Id or alias
+        member: MemberRef,
+    },
     /// Add a member as a learner; it is promoted automatically once it has caught up
     #[command(after_help = "Example:\n  placement-ctl member add 4 10.0.0.4:8872 --alias node-4")]
     Add(AddMember),
@@ -306,7 +359,7 @@ pub struct RestoreSnapshot {
     /// The member's cluster_name
     #[arg(long, value_name = "NAME", default_value = "placement-center")]
     pub cluster_name: String,
-    /// Initial members as node id = peer address; every member must restore the same backup with the same list
+    /// Initial members as id = peer address; every member must restore the same backup with the same list
     /// [default: this member only]
     #[arg(long, value_name = "N=HOST:PORT,...", value_delimiter = ',', value_parser = parse_member)]
     pub nodes: Vec<(u64, String)>,
@@ -337,7 +390,7 @@ fn parse_member(text: &str) -> Result<(u64, String), String> {
         Some((id, spelling::host_port(address)))
     });
     parse_member
-        .ok_or_else(|| "expected a node id and its address, such as 1=10.0.0.1:8872".to_owned())
+        .ok_or_else(|| "expected a member id and its address, such as 1=10.0.0.1:8872".to_owned())
 }
 
 /// Subcommands of `import`.

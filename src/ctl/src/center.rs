@@ -7,17 +7,19 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use clap::Args;
+use placement_client::Tls;
+use placement_client::connection::Login;
 
 use super::Error;
 use super::endpoint::{self, Endpoints};
 use super::http::Client;
-use super::login::{Login, LoginArguments, User};
+use super::login::{LoginArguments, User};
 use super::profile::{Listed, Profile, Profiles};
 use super::session::Session;
-use super::trust::{Trust, TrustArguments};
+use super::trust::{self, TrustArguments};
 
 /// Environment variable that selects the profile.
-const VARIABLE: &str = "PLACEMENT_CTL_PROFILE";
+pub const VARIABLE: &str = "PLACEMENT_CTL_PROFILE";
 
 /// Default request timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +32,7 @@ const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
 pub struct CenterArguments {
     /// gRPC addresses of members, comma-separated; the first healthy one is used [default: $PLACEMENT_CTL_ENDPOINT,
     /// else 127.0.0.1:8871]
-    #[arg(long, value_name = "HOST:PORT", global = true, help_heading = GLOBAL)]
+    #[arg(long, visible_alias = "endpoints", value_name = "HOST:PORT", global = true, help_heading = GLOBAL)]
     pub endpoint: Option<Endpoints>,
     /// HTTP addresses of members, for administration [default: the port of --endpoint plus 100;
     /// $PLACEMENT_CTL_HTTP_ENDPOINT if neither --endpoint nor a profile gives an endpoint]
@@ -145,8 +147,8 @@ impl CenterArguments {
         Ok(Target {
             http: http.unwrap_or_else(|| endpoints.http()),
             endpoints,
-            trust: Trust::read(&trust)?,
-            login: Login::of(&login)?,
+            trust: trust::read(&trust)?,
+            login: login.resolve()?,
             time,
         })
     }
@@ -174,7 +176,7 @@ fn resolve_endpoints(
 struct Target {
     endpoints: Endpoints,
     http: Endpoints,
-    trust: Option<Trust>,
+    trust: Option<Tls>,
     login: Option<Login>,
     time: Duration,
 }

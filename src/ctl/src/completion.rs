@@ -1,10 +1,9 @@
 //! `placement-ctl completion`: generates shell completion scripts.
 
-use clap::{Args, CommandFactory, ValueEnum};
+use clap::{Args, ValueEnum};
 use clap_complete::{generate, shells};
 
 use super::Error;
-use super::arguments::Arguments;
 use super::output::Output;
 
 pub const EXAMPLES: &str = "\
@@ -34,7 +33,7 @@ pub enum Shell {
 
 /// Prints the script.
 pub fn run(output: &Output, completion: &Completion) -> Result<(), Error> {
-    let mut command = Arguments::command();
+    let mut command = crate::tree::command();
     let (name, mut script) = (command.get_name().to_owned(), Vec::new());
     match completion.shell {
         Shell::Bash => generate(shells::Bash, &mut command, name, &mut script),

@@ -29,9 +29,6 @@ pub enum DataFormatCommand {
         /// The new format
         #[arg(value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(1..))]
         number: u8,
-        /// Do not ask for confirmation on a terminal
-        #[arg(long, short)]
-        yes: bool,
     },
 }
 
@@ -89,11 +86,11 @@ pub fn run(client: &Client, output: &Output, command: &DataFormatCommand) -> Res
                 table(&["ID", "VERSION", "FORMAT", "ERROR"], rows)
             })?)
         }
-        DataFormatCommand::Raise { number, yes } => {
+        DataFormatCommand::Raise { number } => {
             let question = format!(
                 "No member can go back to a version that does not read format {number}. Raise the format?"
             );
-            if !yes && !confirmed(&question)? {
+            if !output.assumes_yes && !confirmed(&question)? {
                 return Err(Error::Declined("the data format is unchanged"));
             }
             let body = json!({ "format": number });

@@ -4,7 +4,8 @@ use std::env;
 use std::fmt;
 use std::str::FromStr;
 
-use super::trust::Trust;
+use placement_client::Tls;
+use placement_client::connection::Address;
 
 /// Environment variable for the gRPC endpoints, used if no flag or profile gives them.
 pub const VARIABLE: &str = "PLACEMENT_CTL_ENDPOINT";
@@ -97,7 +98,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// The scheme is `https` and no CA is configured.
-    pub fn uri(&self, trust: Option<&Trust>) -> Result<String, String> {
+    pub fn uri(&self, trust: Option<&Tls>) -> Result<String, String> {
         match (trust, self.encrypted) {
             (Some(_), _) => Ok(format!("https://{}", self.address)),
             (None, false) => Ok(format!("http://{}", self.address)),
@@ -118,24 +119,16 @@ impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Endpoint, String> {
-        let secure = text.strip_prefix("https://");
-        let plain = text.strip_prefix("http://").unwrap_or(text);
-        let (address, encrypted) = (secure.unwrap_or(plain), secure.is_some());
-        let address = address.strip_suffix('/').unwrap_or(address);
-        let wrong = || format!("expected HOST:PORT such as {DEFAULT} or [::1]:8871");
-        let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-        let port_valid = port.parse::<u16>().is_ok_and(|port| port > 0);
-        let bracketed = host.starts_with('[') && host.ends_with(']');
-        let host_valid = !host.is_empty()
-            && (bracketed || !host.contains([':', '[', ']']))
-            && !host.contains(|c: char| c.is_whitespace() || c.is_control() || "/?#@".contains(c));
-        if port_valid && host_valid {
-            Ok(Endpoint {
-                address: address.to_owned(),
-                encrypted,
-            })
-        } else {
-            Err(wrong())
-        }
+        let encrypted = text.starts_with("https://");
+        // The client would ignore credentials in a URL.
+        let parsed = Address::parse(text, encrypted)
+            .ok()
+            .filter(|_| !text.contains('@'));
+        let parsed =
+            parsed.ok_or_else(|| format!("expected HOST:PORT such as {DEFAULT} or [::1]:8871"))?;
+        Ok(Endpoint {
+            address: parsed.host_and_port().to_owned(),
+            encrypted,
+        })
     }
 }

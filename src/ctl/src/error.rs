@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 pub const USAGE: u8 = 2;
 const FAILED: u8 = 1;
 const NOT_FOUND: u8 = 3;
+const INTERRUPTED: u8 = 130;
 
 /// Error metadata that says whether a failed write may have been applied.
 const OUTCOME_METADATA: &str = "placement-outcome";
@@ -124,6 +125,9 @@ pub enum Error {
         "history before revision {0} is compacted: read the keys, then watch from that read's revision"
     )]
     Compacted(i64),
+    /// A profile, label or setting does not exist.
+    #[error("{0}")]
+    Missing(String),
     /// No broker has this alias.
     #[error("there is no broker {0}{1}")]
     NoBroker(String, String),
@@ -321,12 +325,22 @@ impl Error {
     /// The exit code of the process.
     pub fn exit_code(&self) -> u8 {
         match self {
-            Error::NotFound(_) | Error::NoCluster | Error::NoBroker(..) => NOT_FOUND,
+            Error::NotFound(_)
+            | Error::NoCluster
+            | Error::NoBroker(..)
+            | Error::Missing(_)
+            | Error::Refused {
+                code: Code::NotFound,
+                ..
+            } => NOT_FOUND,
             // Includes requests for help and the version.
             Error::Usage(error) => error.exit_code().try_into().unwrap_or(USAGE),
-            Error::Http { code, .. } if code == "member_not_found" || code == "not_found" => {
+            Error::Http { code, .. }
+                if code.ends_with("not_found") && code != "route_not_found" =>
+            {
                 NOT_FOUND
             }
+            Error::Local(LocalError::Interrupted) => INTERRUPTED,
             Error::InputTooLarge(_)
             | Error::Trust(_)
             | Error::NoPassword
@@ -352,6 +366,10 @@ impl Error {
     /// The message, safe for a terminal. Only excerpts of local files and usage texts may span lines.
     pub fn printable(&self) -> String {
         match self {
+            Error::Refused {
+                endpoint, message, ..
+            } if message.contains("user name is empty") => needs_login(endpoint),
+            Error::Http { endpoint, code, .. } if code == "user_missing" => needs_login(endpoint),
             Error::Center(_) | Error::Local(_) | Error::Usage(_) => {
                 printable_lines(&self.to_string())
             }
@@ -407,4 +425,10 @@ fn unknown(unknown: bool) -> &'static str {
     } else {
         ""
     }
+}
+
+fn needs_login(endpoint: &str) -> String {
+    format!(
+        "{endpoint} requires a login: pass --user NAME and type the password, or add --password-file FILE; a profile can hold both"
+    )
 }

@@ -8,6 +8,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use placement_client::Tls;
+use placement_client::connection::{Login, tls_config};
 use rustls::ClientConfig;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -19,9 +21,8 @@ use ureq::{Agent, Body};
 
 use super::Error;
 use super::endpoint::{Endpoint, Endpoints};
-use super::login::Login;
+use super::login;
 use super::session::connect_time;
-use super::trust::Trust;
 use failover::Failure;
 
 /// Header that says whether a failed request may have taken effect.
@@ -59,11 +60,15 @@ impl Client {
     /// Creates a client that uses the first healthy endpoint, with `time` as the request timeout.
     pub fn new(
         endpoints: Endpoints,
-        trust: Option<&Trust>,
+        trust: Option<&Tls>,
         time: Duration,
         login: Option<Login>,
     ) -> Result<Client, Error> {
-        let tls = trust.map(Trust::config).transpose()?.map(Arc::new);
+        let tls = trust
+            .map(tls_config)
+            .transpose()
+            .map_err(|error| Error::Trust(error.to_string()))?
+            .map(Arc::new);
         let bases = endpoints.iter().map(|endpoint| endpoint.uri(trust));
         let bases = bases.collect::<Result<_, _>>().map_err(Error::Trust)?;
         Ok(Client {
@@ -185,7 +190,7 @@ impl Client {
             .method(method)
             .uri(format!("{base}{path}"));
         if let Some(login) = &self.login {
-            request = request.header("authorization", login.header());
+            request = request.header("authorization", login::header(login));
         }
         let response = match body {
             Some(body) => request

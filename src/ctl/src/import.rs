@@ -20,10 +20,10 @@ use tonic::Code;
 
 use super::Error;
 use super::arguments::bytes;
-use super::login::{Login, LoginArguments};
+use super::login::LoginArguments;
 use super::output::{Output, table};
 use super::session::{Effect, Session};
-use super::trust::Trust;
+use super::trust;
 use arguments::ImportEtcd;
 use batch::Writer;
 use checkpoint::Checkpoint;
@@ -101,12 +101,12 @@ enum StageResult {
 
 /// Imports until stopped or, with `--once`, until caught up.
 pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Result<(), Error> {
-    let trust = Trust::of(
+    let trust = trust::read_files(
         arguments.etcd_cacert.clone(),
         arguments.etcd_cert.clone(),
         arguments.etcd_key.clone(),
     )?;
-    let login = Login::of(&LoginArguments {
+    let login = LoginArguments::resolve(&LoginArguments {
         login: arguments.etcd_user.clone(),
         password_file: arguments.etcd_password_file.clone(),
     });

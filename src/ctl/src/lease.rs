@@ -18,10 +18,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 pub enum LeaseCommand {
     /// Create a lease; attach keys to it with `kv put --lease`
-    #[command(
-        after_help = "Example:\n  placement-ctl lease grant 5m",
-        visible_alias = "create"
-    )]
+    #[command(after_help = "Example:\n  placement-ctl lease grant 5m")]
     Grant {
         /// Time to live: seconds, or a duration such as 90s or 5m
         #[arg(value_parser = ttl)]
@@ -35,10 +32,7 @@ pub enum LeaseCommand {
         id: i64,
     },
     /// List leases and their key counts
-    #[command(
-        after_help = "Example:\n  placement-ctl lease list --limit 10",
-        visible_alias = "ls"
-    )]
+    #[command(after_help = "Example:\n  placement-ctl lease list --limit 10")]
     List {
         /// Maximum number of leases
         #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -52,7 +46,10 @@ pub enum LeaseCommand {
         id: i64,
     },
     /// Revoke a lease and delete its keys
-    #[command(after_help = "Example:\n  placement-ctl lease revoke 37adc1257c12754d", visible_aliases = ["delete", "rm"], alias = "del")]
+    #[command(
+        after_help = "Example:\n  placement-ctl lease revoke 37adc1257c12754d",
+        alias = "del"
+    )]
     Revoke {
         /// Lease id in hexadecimal
         #[arg(value_parser = id)]

@@ -9,10 +9,12 @@ mod bench;
 mod center;
 mod cert;
 mod completion;
+mod confirm;
 mod data_format;
 mod doctor;
 mod endpoint;
 mod error;
+mod events;
 mod http;
 mod import;
 mod kv;
@@ -20,6 +22,7 @@ mod leader;
 mod lease;
 mod local;
 mod login;
+mod maintenance;
 mod member;
 mod output;
 mod placement;
@@ -31,14 +34,16 @@ mod shell;
 mod snapshot;
 mod status;
 mod suggest;
+mod tree;
 mod trust;
 mod user;
+mod version;
 mod watch;
 
 use std::ffi::OsString;
 use std::io;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches};
+use clap::{ArgMatches, FromArgMatches};
 use tokio::runtime::{Builder, Runtime};
 
 use arguments::{Arguments, Command, ImportCommand, SnapshotCommand};
@@ -83,7 +88,7 @@ fn runtime(command: &Command) -> io::Result<Runtime> {
 
 /// Parses the arguments after the binary name. Also returns the name of the innermost subcommand.
 fn parse(words: &[OsString]) -> Result<(Arguments, String), Error> {
-    let mut root = Arguments::command();
+    let mut root = tree::command();
     let name = OsString::from(root.get_name());
     let matches = root.try_get_matches_from_mut([&name].into_iter().chain(words));
     let parsed = matches.and_then(|matches| {
@@ -102,7 +107,7 @@ fn parse(words: &[OsString]) -> Result<(Arguments, String), Error> {
 fn escaped_usage_error(words: &[OsString]) -> Option<clap::Error> {
     let escape = |word: &OsString| OsString::from(output::printable(&word.to_string_lossy()));
     let escaped: Vec<OsString> = words.iter().map(escape).collect();
-    let command = (escaped != words).then(Arguments::command)?;
+    let command = (escaped != words).then(tree::command)?;
     let name = OsString::from(command.get_name());
     command
         .try_get_matches_from([name].into_iter().chain(escaped))
@@ -119,7 +124,19 @@ fn leaf_command_name(matches: &ArgMatches) -> String {
 
 /// Runs one command.
 async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result<(), Error> {
+    output.select_headers();
+    confirm::destruction(center, output, command).await?;
     match command {
+        Command::Local { command } => local::run(center, output, command).await,
+        Command::Compact(compact) => {
+            maintenance::compact(center.session().await?, output, compact).await
+        }
+        Command::Alarm { command } => {
+            maintenance::alarms(center.session().await?, output, command).await
+        }
+        Command::Events(events) => events::run(&center.client()?, output, events).await,
+        Command::Version => version::run(center, output),
+        Command::Profile { command } => profile::command::run(center, output, command),
         Command::Kv { command } => dispatch_kv(center.session().await?, output, command).await,
         Command::Status(all) if all.all => status::all::run(&center.client()?, output, all).await,
         Command::Status(_) => status::run(center.session().await?, output).await,
@@ -136,7 +153,7 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
         Command::User { command } => user::users(&center.client()?, output, command),
         Command::Role { command } => user::roles(&center.client()?, output, command),
         Command::Access { command } => access::run(&center.client()?, output, command),
-        Command::Placement(command) => placement::run(&center.client()?, output, command).await,
+        Command::Placement(command) => placement::run(center, output, command).await,
         Command::Lease { command } => lease::run(&center.client()?, output, command),
         Command::Api(api) => api::run(&center.client()?, output, api),
         Command::Cert { command } => cert::run(output, command),
@@ -151,6 +168,7 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
 async fn dispatch_kv(session: Session, output: &Output, command: &KvCommand) -> Result<(), Error> {
     match command {
         KvCommand::Put(put) => kv::put::run(session, output, put).await,
+        KvCommand::Create(new) => kv::put::create(session, output, new).await,
         KvCommand::Get(get) => kv::get::run(session, output, get).await,
         KvCommand::Del(del) => kv::del::run(session, output, del).await,
         KvCommand::List(list) => kv::list::run(session, output, list).await,

@@ -1,29 +1,40 @@
-//! `placement-ctl cluster start|join|members|stop`: runs members in the background on this machine, for testing. In
-//! production, a supervisor runs each member on its own machine.
+//! `placement-ctl local`: runs members in the background on this machine, for testing. In production, a supervisor runs
+//! each member on its own machine.
 
+pub mod arguments;
 mod member;
 
 use std::env;
-use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Child;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
 use placement_center::members::MembersView;
-use serde::Serialize;
+use serde_json::Value;
 use thiserror::Error as ThisError;
+use tokio::time::{Instant, sleep};
 
 use super::Error;
 use super::arguments::MemberCommand;
-use super::http::Client;
-use super::output::{Output, table};
-use member::{Member, Ports};
+use super::center::Center;
+use super::confirm::counted;
+use super::output::{Output, notify};
+use super::placement::listed;
+use arguments::{LaunchOptions, LocalCommand, ProcessCommand, Start, Stop};
+use member::{Member, POLL_INTERVAL, Ports};
 
 /// Timeout for a member to start serving or to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
+const MEMBERS_DEFAULT: u64 = 3;
 
-/// Maximum value of `--members`. The members' ports are ten apart.
-const MEMBERS_MAX: u64 = 9;
+const COLUMNS: [(&str, &str); 6] = [
+    ("MEMBER", "/member"),
+    ("CLIENTS", "/clients"),
+    ("HTTP", "/http"),
+    ("PEERS", "/peers"),
+    ("FOLDER", "/folder"),
+    ("PID", "/pid"),
+];
 
 /// Why a local member could not be started or stopped.
 #[derive(Debug, ThisError)]
@@ -32,88 +43,25 @@ pub enum LocalError {
     #[error("member id {0} is too high to derive local ports from")]
     NoPorts(u64),
     /// The member is already running.
-    #[error("member {0} is already running; stop it with `placement-ctl cluster stop`")]
+    #[error("member {0} is already running; stop it with `placement-ctl local stop`")]
     AlreadyRuns(u64),
     /// The process exited during startup.
     #[error("member {0} did not start; its output: {1}")]
     DidNotStart(u64, String),
-    /// The process runs but did not start serving in time.
-    #[error("member {} is running but not serving yet: see {}", _0, _1.display())]
-    DoesNotServe(u64, PathBuf),
+    /// The process did not start serving in time.
+    #[error("member {0} did not serve within a minute, and was stopped; its output: {1}")]
+    DoesNotServe(u64, String),
+    /// Ctrl-C was pressed during a start.
+    #[error("interrupted; the members that were starting are stopped")]
+    Interrupted,
     /// The process did not exit in time.
     #[error(
-        "member {0} is still running; repeat `placement-ctl cluster stop` to stop it immediately"
+        "member {0} is still running; repeat `placement-ctl local stop` to stop it immediately"
     )]
     StillRuns(u64),
     /// There is nothing to stop.
     #[error("no running member found in {}", _0.display())]
     NoneRuns(PathBuf),
-}
-
-/// Subcommands for local members.
-#[derive(Debug, Subcommand)]
-pub enum LocalCommand {
-    /// Start a placement center on this machine, for testing
-    #[command(
-        after_help = "Examples:\n  placement-ctl cluster start\n  placement-ctl cluster start --members 1"
-    )]
-    Start(Start),
-    /// Start another local member and join it to a placement center
-    #[command(after_help = "Example:\n  placement-ctl cluster join 127.0.0.1:8872")]
-    Join(Join),
-    /// List the members of the placement center; same as `member list`
-    #[command(after_help = "Example:\n  placement-ctl cluster members")]
-    Members,
-    /// Stop the local members, keeping their data
-    #[command(
-        after_help = "Examples:\n  placement-ctl cluster stop\n  placement-ctl cluster stop --member 2"
-    )]
-    Stop(Stop),
-}
-
-/// `cluster start`
-#[derive(Debug, Args)]
-pub struct Start {
-    /// Number of members; must match earlier starts in the same --folder
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=MEMBERS_MAX))]
-    members: u64,
-    #[command(flatten)]
-    launch: LaunchOptions,
-}
-
-/// `cluster join`
-#[derive(Debug, Args)]
-pub struct Join {
-    /// Peer address of any member
-    #[arg(value_name = "HOST:PORT")]
-    peer: String,
-    /// Id of the new member; must never have been used [default: the highest id plus 1]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
-    member: Option<u64>,
-    #[command(flatten)]
-    launch: LaunchOptions,
-}
-
-/// `cluster stop`
-#[derive(Debug, Args)]
-pub struct Stop {
-    /// Stop only this member
-    #[arg(long, value_name = "N")]
-    member: Option<u64>,
-    /// Directory that the members were started in
-    #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_dir())]
-    folder: PathBuf,
-}
-
-/// Options for starting members.
-#[derive(Debug, Args)]
-pub struct LaunchOptions {
-    /// Directory for data and logs, with a subdirectory per member
-    #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_dir())]
-    folder: PathBuf,
-    /// Extra flags for placement-center, after --
-    #[arg(last = true, value_name = "FLAG")]
-    flags: Vec<OsString>,
 }
 
 /// The XDG state directory of `placement-ctl`; `None` without a home directory.
@@ -124,53 +72,94 @@ pub fn state_dir() -> Option<PathBuf> {
     Some(state?.join("placement-ctl"))
 }
 
-fn default_dir() -> PathBuf {
-    state_dir().unwrap_or_default().join("cluster")
-}
-
-/// A member that was started or stopped.
-#[derive(Debug, Serialize)]
-struct Row {
-    member: u64,
-    clients: String,
-    http: String,
-    peers: String,
-    folder: String,
-}
-
-/// Runs a local `cluster` subcommand.
-pub async fn run(client: &Client, output: &Output, command: &LocalCommand) -> Result<(), Error> {
+/// Runs a `local` subcommand.
+pub async fn run(center: &Center, output: &Output, command: &LocalCommand) -> Result<(), Error> {
     match command {
-        LocalCommand::Start(start) => {
-            let ids: Vec<u64> = (1..=start.members).collect();
+        LocalCommand::Process(command) => control(center, output, command).await,
+        LocalCommand::Status(place) => {
+            let members = member::found(&place.folder)?;
+            output.print(&rows(&members), |rows| listed(rows, &COLUMNS))?;
+            let running = members.iter().find_map(Member::pid).map(drop);
+            Ok(running.ok_or_else(|| LocalError::NoneRuns(place.folder.clone()))?)
+        }
+        LocalCommand::Reset(place) => {
+            let members = member::found(&place.folder)?;
+            stop_all(&members).await?;
+            members.iter().try_for_each(Member::delete)?;
+            Ok(output.message(
+                &rows(&members),
+                &format!("deleted: {}", counted(members.len(), "member")),
+            )?)
+        }
+    }
+}
+
+/// What to ask before `local reset`.
+pub fn reset_question(folder: &Path) -> Result<Option<String>, Error> {
+    let count = member::found(folder)?.len();
+    Ok((count > 0).then(|| {
+        format!(
+            "Delete all data of {} in {}?",
+            counted(count, "member"),
+            folder.display()
+        )
+    }))
+}
+
+/// Starts or stops members.
+pub async fn control(
+    center: &Center,
+    output: &Output,
+    command: &ProcessCommand,
+) -> Result<(), Error> {
+    match command {
+        ProcessCommand::Start(start) => {
+            let ids = initial_ids(start)?;
             let nodes = ids
                 .iter()
                 .map(|id| Ok(format!("{id}={}", Ports::of(*id)?.peer())));
-            let nodes: Result<Vec<String>, Error> = nodes.collect();
-            let flags = [OsString::from("--nodes"), nodes?.join(",").into()];
-            let members = ids.iter().map(|id| Member::new(*id, &start.launch.folder));
-            let members = members.collect::<Result<Vec<_>, _>>()?;
-            start_members(output, members, &flags, &start.launch.flags).await
+            let nodes = nodes.collect::<Result<Vec<_>, Error>>()?.join(",");
+            let ids = start.member.map_or(ids, |id| vec![id]);
+            start_members(output, &ids, ("--nodes", &nodes), &start.launch).await
         }
-        LocalCommand::Join(join) => {
-            let id = match join.member {
-                Some(id) => id,
-                None => next_id(client, &join.launch.folder)?,
-            };
-            let flags = [OsString::from("--join"), OsString::from(&join.peer)];
-            let member = Member::new(id, &join.launch.folder)?;
-            start_members(output, vec![member], &flags, &join.launch.flags).await
+        ProcessCommand::Join(join) => {
+            let id = join
+                .member
+                .map_or_else(|| next_id(center, &join.launch.place.folder), Ok)?;
+            start_members(output, &[id], ("--join", &join.peer), &join.launch).await
         }
-        LocalCommand::Members => super::member::run(client, output, &MemberCommand::List),
-        LocalCommand::Stop(stop) => stop_members(output, stop).await,
+        ProcessCommand::Members => {
+            super::member::run(&center.client()?, output, &MemberCommand::List)
+        }
+        ProcessCommand::Stop(stop) => stop_members(output, stop).await,
+    }
+}
+
+/// The members of the local center. Those that have run before cannot become a center of another size.
+fn initial_ids(start: &Start) -> Result<Vec<u64>, Error> {
+    let folder = &start.launch.place.folder;
+    let known: Vec<u64> = member::found(folder)?.iter().map(Member::id).collect();
+    match (start.members, known.len() as u64) {
+        (wanted, 0) => Ok((1..=wanted.unwrap_or(MEMBERS_DEFAULT)).collect()),
+        (None, _) => Ok(known),
+        (Some(wanted), count) if (count / 2 + 1..=count).contains(&wanted) => {
+            Ok((1..=wanted).collect())
+        }
+        (Some(_), count) => Err(Error::Center(format!(
+            "{} has the data of {}: leave out --members to start that center, or delete it with `placement-ctl local reset`",
+            folder.display(),
+            counted(count, "member"),
+        ))),
     }
 }
 
 /// The highest id known to the center or used locally, plus 1.
-fn next_id(client: &Client, directory: &std::path::Path) -> Result<u64, Error> {
-    let view: MembersView = client.get("/v1/members")?;
-    let members = view.members.iter().map(|member| member.id);
-    let here = member::found(directory)?;
+fn next_id(center: &Center, directory: &Path) -> Result<u64, Error> {
+    let view: MembersView = center.client()?.get("/v1/members")?;
+    let (members, here) = (
+        view.members.iter().map(|member| member.id),
+        member::found(directory)?,
+    );
     Ok(members
         .chain(here.iter().map(Member::id))
         .max()
@@ -178,71 +167,116 @@ fn next_id(client: &Client, directory: &std::path::Path) -> Result<u64, Error> {
         + 1)
 }
 
-/// Starts all members that are not running before waiting for any, because none serves without a quorum.
+/// Starts the members that are not running. If one fails, none of them keeps running.
 async fn start_members(
     output: &Output,
-    members: Vec<Member>,
-    flags: &[OsString],
-    others: &[OsString],
+    ids: &[u64],
+    membership: (&str, &str),
+    launch: &LaunchOptions,
 ) -> Result<(), Error> {
-    let (running, members): (Vec<Member>, Vec<Member>) = members
-        .into_iter()
-        .partition(|member| member.pid().is_some());
-    if let (Some(member), []) = (running.first(), &members[..]) {
-        return Err(LocalError::AlreadyRuns(member.id()).into());
+    let folder = &launch.place.folder;
+    let mut members = ids
+        .iter()
+        .map(|id| Member::new(*id, folder))
+        .collect::<Result<Vec<_>, _>>()?;
+    members.retain(|member| member.pid().is_none());
+    if members.is_empty() {
+        return Err(LocalError::AlreadyRuns(ids[0]).into());
     }
-    let flags = [flags, others].concat();
+    let is_new_center = membership.0 == "--nodes" && member::found(folder)?.is_empty();
+    let new: Vec<&Member> = members.iter().filter(|it| !it.has_directory()).collect();
     let mut children = Vec::new();
-    for member in &members {
-        children.push(member.spawn(&flags)?);
+    let starting = async {
+        // None serves without a quorum, so all start before the wait.
+        for member in &members {
+            children.push((member, member.spawn(membership, launch)?));
+        }
+        until_serving(&mut children).await
+    };
+    let started = tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => Err(LocalError::Interrupted.into()),
+        started = starting => started,
+    };
+    if started.is_err() {
+        for (member, child) in &mut children {
+            let _ = child.kill().and_then(|()| child.wait());
+            member.forget_pid();
+        }
+        // Otherwise the next start would take them for members of the center.
+        for member in new.into_iter().filter(|it| is_new_center || !it.has_data()) {
+            let _ = member.delete();
+        }
+        return started;
     }
-    for (member, child) in members.iter().zip(&mut children) {
-        member.until_serving(child, TIMEOUT).await?;
-    }
-    let rows: Vec<Row> = members.iter().map(Member::row).collect();
-    output.print(&rows, |rows| {
+    Ok(output.print(&rows(&members), |rows| {
         format!(
-            "{}\n\nRunning in the background; stop with `placement-ctl cluster stop`.",
-            rows_table(rows)
+            "{}\n\nRunning in the background; stop with `placement-ctl local stop`.",
+            listed(rows, &COLUMNS)
         )
-    })?;
-    Ok(())
+    })?)
+}
+
+/// Waits until all print that they are serving, apart from members that the center has removed.
+async fn until_serving(children: &mut Vec<(&Member, Child)>) -> Result<(), Error> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        if let Some(at) = children
+            .iter_mut()
+            .position(|(_, child)| !matches!(child.try_wait(), Ok(None)))
+        {
+            let (id, printed) = (children[at].0.id(), children[at].0.printed());
+            if children.len() == 1 || !printed.contains("was removed from the cluster") {
+                return Err(LocalError::DidNotStart(id, printed).into());
+            }
+            notify(&format!(
+                "member {id} was removed from the center, and stays stopped"
+            ));
+            children.remove(at).0.forget_pid();
+        }
+        match children
+            .iter()
+            .find(|(member, _)| !member.printed().contains(" serving: "))
+        {
+            None => return Ok(()),
+            Some((member, _)) if Instant::now() > deadline => {
+                return Err(LocalError::DoesNotServe(member.id(), member.printed()).into());
+            }
+            Some(_) => sleep(POLL_INTERVAL).await,
+        }
+    }
 }
 
 async fn stop_members(output: &Output, stop: &Stop) -> Result<(), Error> {
-    let mut members = member::found(&stop.folder)?;
-    members.retain(|member| member.pid().is_some());
+    let folder = &stop.place.folder;
+    let mut members = member::found(folder)?;
     members.retain(|member| stop.member.is_none_or(|id| id == member.id()));
+    members
+        .extract_if(.., |member| member.pid().is_none())
+        .for_each(|it| it.forget_pid());
     if members.is_empty() {
-        return Err(LocalError::NoneRuns(stop.folder.clone()).into());
+        return Err(LocalError::NoneRuns(folder.clone()).into());
     }
-    for member in &members {
-        member.terminate()?;
-    }
-    for member in &members {
-        member.until_stopped(TIMEOUT).await?;
-    }
-    let rows: Vec<Row> = members.iter().map(Member::row).collect();
-    output.print(&rows, |rows| {
-        let ids: Vec<String> = rows.iter().map(|row| row.member.to_string()).collect();
-        format!(
+    stop_all(&members).await?;
+    let ids: Vec<String> = members.iter().map(|it| it.id().to_string()).collect();
+    Ok(output.message(
+        &rows(&members),
+        &format!(
             "stopped: member {}; data stays in {}",
             ids.join(", "),
-            stop.folder.display()
-        )
-    })?;
+            folder.display()
+        ),
+    )?)
+}
+
+async fn stop_all(members: &[Member]) -> Result<(), Error> {
+    members.iter().try_for_each(Member::terminate)?;
+    for member in members {
+        member.until_stopped(TIMEOUT).await?;
+    }
     Ok(())
 }
 
-fn rows_table(rows: &[Row]) -> String {
-    let rows = rows.iter().map(|row| {
-        vec![
-            row.member.to_string(),
-            row.clients.clone(),
-            row.http.clone(),
-            row.peers.clone(),
-            row.folder.clone(),
-        ]
-    });
-    table(&["MEMBER", "CLIENTS", "HTTP", "PEERS", "FOLDER"], rows)
+fn rows(members: &[Member]) -> Value {
+    members.iter().map(Member::row).collect()
 }

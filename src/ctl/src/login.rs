@@ -2,14 +2,15 @@
 //! machine can see a command line.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use input::encoding;
+use placement_client::connection::Login;
 
 use super::Error;
 use super::center::GLOBAL;
@@ -77,55 +78,37 @@ impl FromStr for User {
     }
 }
 
-/// Resolved credentials. `Debug` omits the password.
-#[derive(Clone)]
-pub struct Login {
-    /// The user's name.
-    pub name: String,
-    /// Its password.
-    pub password: String,
-}
-
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Login({:?})", self.name)
-    }
-}
-
-impl Login {
+impl LoginArguments {
     /// Resolves the credentials, reading the password from a file or a prompt if needed.
-    pub fn of(arguments: &LoginArguments) -> Result<Option<Login>, Error> {
-        let file = arguments.password_file.as_deref();
-        let user = arguments.login.as_ref();
-        user.map(|user| Login::complete(user, file)).transpose()
-    }
-
-    fn complete(user: &User, file: Option<&Path>) -> Result<Login, Error> {
-        let password = match (&user.password, file) {
+    pub fn resolve(&self) -> Result<Option<Login>, Error> {
+        let Some(user) = &self.login else {
+            return Ok(None);
+        };
+        let password = match (&user.password, self.password_file.as_deref()) {
             (Some(password), None) => password.clone(),
             (_, file) => password(file, &format!("Password of {}: ", user.name))?,
         };
-        Ok(Login {
-            name: user.name.clone(),
-            password,
-        })
+        Ok(Some(Login::new(user.name.clone(), password)))
     }
+}
 
-    /// The value of the HTTP `Authorization` header.
-    pub fn header(&self) -> String {
-        let pair = format!("{}:{}", self.name, self.password);
-        format!("Basic {}", STANDARD.encode(pair))
-    }
+/// The value of the HTTP `Authorization` header.
+pub fn header(login: &Login) -> String {
+    let credentials = login.request();
+    format!(
+        "Basic {}",
+        STANDARD.encode(format!("{}:{}", credentials.name, credentials.password))
+    )
 }
 
 /// Reads a password from the first line of a file (`-` is standard input), or prompts for it.
 pub fn password(file: Option<&Path>, prompt: &str) -> Result<String, Error> {
     let failed = |source| Error::Password(source_name(file), source);
     match file {
-        Some(path) if path == Path::new("-") => first_line(io::stdin().lock()).map_err(failed),
-        Some(path) => File::open(path)
-            .and_then(|file| first_line(BufReader::new(file)))
+        Some(path) if path == Path::new("-") => encoding::input_line(PASSWORD_BYTES_MAX)
+            .map(Option::unwrap_or_default)
             .map_err(failed),
+        Some(path) => encoding::first_line(path, PASSWORD_BYTES_MAX).map_err(failed),
         None if io::stdin().is_terminal() => rpassword::prompt_password(prompt).map_err(failed),
         None => Err(Error::NoPassword),
     }
@@ -134,12 +117,6 @@ pub fn password(file: Option<&Path>, prompt: &str) -> Result<String, Error> {
 fn source_name(file: Option<&Path>) -> PathBuf {
     file.unwrap_or_else(|| Path::new("the terminal"))
         .to_path_buf()
-}
-
-fn first_line(input: impl BufRead) -> io::Result<String> {
-    let mut line = String::new();
-    input.take(PASSWORD_BYTES_MAX).read_line(&mut line)?;
-    Ok(line.trim_end_matches(['\n', '\r']).to_owned())
 }
 
 #[cfg(test)]
@@ -155,13 +132,24 @@ mod tests {
         assert_eq!(user("ann:"), Ok(("ann".to_owned(), some(""))));
         assert!(user("").is_err() && user(":x").is_err());
         let mutant: User = "ann:planted".parse().expect("a user");
-        let login = Login::complete(&mutant, None).expect("complete");
+        let login = LoginArguments {
+            login: Some(mutant.clone()),
+            password_file: None,
+        }
+        .resolve()
+        .unwrap()
+        .expect("a user");
         assert!(!format!("{mutant:?} {login:?}").contains("planted"));
-        assert_eq!(login.header(), "Basic YW5uOnBsYW50ZWQ=");
+        assert_eq!(header(&login), "Basic YW5uOnBsYW50ZWQ=");
     }
 
     #[test]
     fn password_is_the_first_line() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let first_line = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).expect("a file");
+            password(Some(file.path()), "")
+        };
         for (text, expected) in [("a b\nc", "a b"), ("a\r\n", "a"), ("a", "a"), ("", "")] {
             assert_eq!(first_line(text.as_bytes()).expect("text"), expected);
         }

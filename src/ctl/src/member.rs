@@ -15,6 +15,9 @@ use super::output::{Output, printable, table};
 pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<(), Error> {
     match command {
         MemberCommand::List => list(client, output),
+        MemberCommand::Show { member } => {
+            Ok(output.print(&client.get(&path(member, ""))?, crate::placement::facts)?)
+        }
         MemberCommand::Add(member) => add(client, output, member),
         MemberCommand::Remove { member } => {
             let removed: Value = client.delete(&path(member, ""))?;
@@ -81,7 +84,8 @@ fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Err
 }
 
 /// The API path of a member, with the alias percent-encoded.
-fn path(member: &MemberRef, rest: &str) -> String {
+/// The API path of a member.
+pub fn path(member: &MemberRef, rest: &str) -> String {
     let name = member.to_string();
     let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
     format!("/v1/members/{name}{rest}")

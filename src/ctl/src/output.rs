@@ -3,6 +3,7 @@
 //! Everything except [`Output::bytes`] escapes terminal control characters.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +13,7 @@ use protocol::placement::v1::Item;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
-use super::arguments::Format;
+use super::arguments::{Format, OutputArguments};
 
 /// Maximum characters of a value in a listing. `kv get` and JSON show all of it.
 const VALUE_CHARACTERS_MAX: usize = 64;
@@ -23,29 +24,39 @@ const GAP: u16 = 2;
 /// Moves the cursor home and clears the screen.
 const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[2J";
 
+/// Commands run one at a time, and build their tables in functions that have only the data.
+static NO_HEADERS: AtomicBool = AtomicBool::new(false);
+
 /// Where and how a command prints.
 #[derive(Clone, Debug)]
 pub struct Output {
     format: Option<Format>,
     terminal: bool,
+    no_headers: bool,
+    /// `--yes`.
+    pub assumes_yes: bool,
     /// Set by `watch`: each result replaces the previous one, under this title.
     title: Option<String>,
 }
 
 impl Output {
     /// Standard output in the given format, or the default one.
-    pub fn new(format: Option<Format>) -> Output {
+    pub fn new(flags: OutputArguments) -> Output {
         Output {
-            format,
+            format: flags.output,
+            no_headers: flags.no_headers,
+            assumes_yes: flags.yes,
             terminal: io::stdout().is_terminal(),
             title: None,
         }
     }
 
-    /// A copy with the format overridden, if one is given.
-    pub fn with_format(&self, format: Option<Format>) -> Output {
+    /// A copy with the flags of one command added.
+    pub fn with_flags(&self, flags: OutputArguments) -> Output {
         Output {
-            format: format.or(self.format),
+            format: flags.output.or(self.format),
+            no_headers: flags.no_headers || self.no_headers,
+            assumes_yes: flags.yes || self.assumes_yes,
             ..self.clone()
         }
     }
@@ -56,6 +67,11 @@ impl Output {
             title: Some(printable(&title)),
             ..self
         }
+    }
+
+    /// Makes [`table`] follow `--no-headers`, until the next command.
+    pub fn select_headers(&self) {
+        NO_HEADERS.store(self.no_headers, Ordering::Relaxed);
     }
 
     /// The explicitly requested format.
@@ -110,6 +126,7 @@ impl Output {
             }
             // In a pipe, results are separated by an empty line.
             Some(_) => self.bytes(format!("{text}\n\n").as_bytes()),
+            None if text.is_empty() && self.no_headers => Ok(()),
             None => self.bytes(format!("{text}\n").as_bytes()),
         }
     }
@@ -162,7 +179,9 @@ fn fitted(
 ) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    table.set_header(header.iter().map(|title| printable(title)));
+    if !NO_HEADERS.load(Ordering::Relaxed) {
+        table.set_header(header.iter().map(|title| printable(title)));
+    }
     for row in rows {
         table.add_row(row.iter().map(|cell| printable(cell)));
     }

@@ -1,17 +1,18 @@
 //! Connection profiles: the format and location of the profile file. Values are validated like the flags of the same
 //! name.
 
+pub mod command;
+
 use std::collections::BTreeMap;
 use std::env;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Deserializer, de};
 
 use super::Error;
 use super::suggest;
-use input::spelling;
+use input::{encoding, spelling};
 
 /// Environment variable for the path of the profile file.
 const VARIABLE: &str = "PLACEMENT_CTL_CONFIG";
@@ -94,7 +95,7 @@ impl Profiles {
             Some(path) => path,
             None => return Ok((Profiles::default(), PathBuf::new())),
         };
-        match read_text(&path) {
+        match encoding::read(&path, FILE_BYTES_MAX) {
             Ok(text) => Ok((Profiles::parse(&text, &path)?, path)),
             Err(error) if named.is_none() && error.kind() == io::ErrorKind::NotFound => {
                 Ok((Profiles::default(), path))
@@ -106,7 +107,12 @@ impl Profiles {
     fn parse(text: &str, path: &Path) -> Result<Profiles, Error> {
         let mut profiles: Profiles = toml::from_str(text).map_err(|error| {
             let reason = error.to_string();
-            Error::Center(format!("{}: {}", path.display(), reason.trim_end()))
+            Error::Center(format!(
+                "{}: {}{}",
+                path.display(),
+                reason.trim_end(),
+                encoding::lookalike_hint(text)
+            ))
         })?;
         // Relative paths are relative to the file, not to the working directory.
         let directory = path.parent().unwrap_or(Path::new(""));
@@ -145,17 +151,6 @@ fn default_path() -> Option<PathBuf> {
     let configuration =
         configuration.or_else(|| variable("HOME").map(|home| PathBuf::from(home).join(".config")));
     Some(configuration?.join("placement-ctl/config.toml"))
-}
-
-fn read_text(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    let file = File::open(path)?;
-    file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > FILE_BYTES_MAX {
-        let reason = format!("larger than {FILE_BYTES_MAX} bytes");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-    }
-    Ok(text)
 }
 
 #[cfg(test)]

@@ -7,9 +7,14 @@ use super::Error;
 /// Longest reply that is read from the terminal.
 const REPLY_BYTES_MAX: u64 = 1024;
 
+/// Whether there is someone to ask.
+pub fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Whether the operator answers yes. A script, which has no terminal, is not asked.
 pub fn confirmed(question: &str) -> Result<bool, Error> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !is_interactive() {
         return Ok(true);
     }
     write!(io::stderr(), "{question} [y/N] ")?;

@@ -2,13 +2,13 @@
 
 mod failover;
 
-use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use network::Connector;
-use protocol::etcdserverpb::AuthenticateRequest;
+use placement_client::Tls;
+use placement_client::connection::{self, Login, wants_login};
 use protocol::etcdserverpb::auth_client::AuthClient;
 use protocol::etcdserverpb::cluster_client::ClusterClient;
 use protocol::etcdserverpb::kv_client::KvClient;
@@ -17,15 +17,13 @@ use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::watch_client::WatchClient;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use tokio::time::{Instant, timeout};
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::Error;
 use super::endpoint::{Endpoint, Endpoints};
 use super::error::innermost;
-use super::login::Login;
-use super::trust::Trust;
 use failover::Health;
 
 /// Maximum response size: a full page of the largest values.
@@ -46,18 +44,10 @@ pub fn connect_time(endpoints: &Endpoints, time: Duration) -> Duration {
     }
 }
 
-fn connector(
-    endpoint: &Endpoint,
-    trust: Option<&Trust>,
-    time: Duration,
-) -> Result<Connector, Error> {
+fn connector(endpoint: &Endpoint, trust: Option<&Tls>, time: Duration) -> Result<Connector, Error> {
     // Fails for an https endpoint without a CA.
     endpoint.uri(trust).map_err(Error::Trust)?;
-    let connector = Connector::new(endpoint.address(), time);
-    let Some(trust) = trust else {
-        return Ok(connector);
-    };
-    let connector = connector.tls(trust.config()?, None);
+    let connector = connection::connector(endpoint.address(), trust, time);
     connector.map_err(|error| Error::Trust(error.to_string()))
 }
 
@@ -85,7 +75,7 @@ pub struct Session {
     members: Arc<[(Endpoint, Connector)]>,
     current: Arc<Mutex<Current>>,
     time: Duration,
-    login: Option<Login>,
+    login: Option<Arc<Login>>,
 }
 
 #[derive(Clone, Debug)]
@@ -93,29 +83,19 @@ struct Current {
     /// The position in `members`.
     member: usize,
     channel: Channel,
-    token: Option<Token>,
     /// When the recent failovers happened.
     failovers: Vec<Instant>,
-}
-
-/// An authentication token. `Debug` hides it.
-#[derive(Clone)]
-struct Token(MetadataValue<Ascii>);
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Token(hidden)")
-    }
 }
 
 impl Session {
     /// Connects and logs in: to the first endpoint that has a leader, or else to the first that is reachable.
     pub async fn open(
         endpoints: &Endpoints,
-        trust: Option<&Trust>,
+        trust: Option<&Tls>,
         time: Duration,
         login: Option<Login>,
     ) -> Result<Session, Error> {
+        let login = login.map(Arc::new);
         let member = |endpoint: &Endpoint| {
             let connector = connector(endpoint, trust, connect_time(endpoints, time))?;
             Ok((endpoint.clone(), connector))
@@ -147,12 +127,11 @@ impl Session {
         members: &Arc<[(Endpoint, Connector)]>,
         member: usize,
         time: Duration,
-        login: Option<&Login>,
+        login: Option<&Arc<Login>>,
     ) -> Result<Session, String> {
         let current = Current {
             member,
             channel: connect(&members[member].1).await?,
-            token: None,
             failovers: Vec::new(),
         };
         Ok(Session {
@@ -166,7 +145,7 @@ impl Session {
     /// Authenticates all further requests. Succeeds without a token if authentication is disabled.
     async fn logged_in(self) -> Result<Session, Error> {
         if let Some(login) = &self.login {
-            self.retrying(async || self.authenticate(login.clone()).await)
+            self.retrying(async || self.authenticate(login).await)
                 .await?;
         }
         Ok(self)
@@ -184,14 +163,10 @@ impl Session {
         &self.members[self.current().member]
     }
 
-    async fn authenticate(&self, login: Login) -> Result<(), Error> {
-        let request = AuthenticateRequest {
-            name: login.name,
-            password: login.password,
-        };
+    async fn authenticate(&self, login: &Login) -> Result<(), Error> {
         let mut client = AuthClient::new(self.channel());
         // Without the old token: etcd rejects a login that carries an expired one.
-        let mut request = Request::new(request);
+        let mut request = Request::new(login.request());
         request.set_timeout(self.time);
         let logging_in = client.authenticate(request);
         let token = match self.wait(Effect::Read, logging_in).await {
@@ -206,7 +181,7 @@ impl Session {
             endpoint: self.endpoint().to_string(),
             reason: "the token is not valid metadata".to_owned(),
         })?;
-        self.current().token = Some(Token(token));
+        login.renew(Some(token));
         Ok(())
     }
 
@@ -265,8 +240,8 @@ impl Session {
     /// Builds a request with the token and no deadline, for streams.
     pub fn streaming_request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(Token(token)) = &self.current().token {
-            request.metadata_mut().insert("token", token.clone());
+        if let Some(login) = &self.login {
+            login.authorize(request.metadata_mut());
         }
         request
     }
@@ -298,11 +273,9 @@ impl Session {
     ) -> Result<T, Error> {
         match (self.wait(effect, send()).await, &self.login) {
             (Err(Error::Refused { code, message, .. }), Some(login))
-                if code == Code::Unauthenticated
-                    || message.contains("revision of auth store is old")
-                    || message.contains("user name is empty") =>
+                if code == Code::Unauthenticated || wants_login(&message) =>
             {
-                self.authenticate(login.clone()).await?;
+                self.authenticate(login).await?;
                 self.wait(effect, send()).await
             }
             (result, _) => result,

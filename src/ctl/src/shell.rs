@@ -19,9 +19,9 @@ Examples:
   placement-ctl --profile prod shell
 
 In the shell:
-  cluster start                  three members on this machine
-  cluster join 127.0.0.1:8872    add one, through any member's peer address
-  cluster members
+  local start                    three members on this machine
+  local join 127.0.0.1:8872      add one, through any member's peer address
+  member list
   member check node-2            members and brokers by alias or id; Tab completes them
   use 10.0.0.4:8871              switch to another address or profile
   exit";
@@ -57,7 +57,8 @@ pub async fn run(center: &Center, output: &Output) -> Result<(), Error> {
 
 impl Shell<'_> {
     async fn read(&mut self) -> Result<(), Error> {
-        while let Some(line) = self.prompt.read().map_err(Error::Terminal)? {
+        let unreadable = |error| Error::Center(format!("cannot read the next command: {error}"));
+        while let Some(line) = self.prompt.read().map_err(unreadable)? {
             match self.execute(&line).await {
                 Ok(Next::Read) => {}
                 Ok(Next::End) => return Ok(()),
@@ -90,8 +91,10 @@ impl Shell<'_> {
         }
         let own = self.center.with_overrides(parsed.center);
         let center = own.as_ref().unwrap_or(&self.center);
-        let output = self.output.with_format(parsed.output);
+        let output = self.output.with_flags(parsed.output);
         tokio::select! {
+            // A command that cleans up after Ctrl-C sees it first.
+            biased;
             done = Box::pin(dispatch(center, &output, &parsed.command)) => done.map(|()| Next::Read),
             // Cancels the command, not the shell.
             _ = tokio::signal::ctrl_c() => Ok(Next::Read),

@@ -87,7 +87,7 @@ pub fn walk(
 ) {
     for below in command
         .get_subcommands()
-        .filter(|below| below.get_name() != "help")
+        .filter(|below| below.get_name() != "help" && !below.is_hide_set())
     {
         path.push(below.get_name().to_owned());
         visit(path, below);
@@ -113,18 +113,18 @@ mod tests {
         for (line, expected) in [
             ("placement-ctl put color blue", "'placement-ctl kv put'"),
             ("placement-ctl kv set color blue", "'placement-ctl kv put'"),
-            ("placement-ctl user rm ann", "'placement-ctl user delete'"),
+            ("placement-ctl user del ann", "'placement-ctl user delete'"),
             (
                 "placement-ctl lease keep-alive 1f",
                 "'placement-ctl lease renew'",
             ),
             (
-                "placement-ctl --timeout 3 member ls",
-                "'placement-ctl member list'",
+                "placement-ctl --timeout 3 member info",
+                "'placement-ctl member show'",
             ),
             ("placement-ctl statsu", "'status'"),
             ("placement-ctl status --al", "'--all'"),
-            ("placement-ctl --endpoints a:1 status", "'--endpoint'"),
+            ("placement-ctl --endpont a:1 status", "'--endpoint"),
         ] {
             let error_for = error_for(line);
             assert!(error_for.contains(expected), "{line}: {error_for}");

@@ -3,10 +3,8 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::CommandFactory;
 use tonic::{Code, Status};
 
-use super::arguments::Arguments;
 use super::endpoint::{Endpoint, Endpoints};
 use super::error::Error;
 use super::kv::put::read_value;
@@ -105,7 +103,7 @@ fn examples(line: &str) -> impl Iterator<Item = Vec<OsString>> {
 
 #[test]
 fn every_command_has_help_and_valid_examples() {
-    let mut root = Arguments::command();
+    let mut root = crate::tree::command();
     root.build();
     let mut wrong = Vec::new();
     suggest::walk(&root, &mut Vec::new(), &mut |path, command| {

@@ -1,14 +1,17 @@
 //! TLS options: trusted CAs and the client certificate.
 
 use std::env;
-use std::fs;
 use std::path::PathBuf;
 
 use clap::Args;
-use rustls::ClientConfig;
+use input::encoding;
+use placement_client::Tls;
 
 use super::Error;
 use super::center::GLOBAL;
+
+/// Bounds the read of a PEM file.
+pub const PEM_BYTES_MAX: u64 = 16 << 20;
 
 /// TLS flags.
 #[derive(Clone, Debug, Default, Args)]
@@ -40,64 +43,37 @@ impl TrustArguments {
     }
 }
 
-/// The contents of the TLS files.
-#[derive(Debug)]
-pub struct Trust {
-    authorities: Vec<u8>,
-    /// A certificate and its key.
-    identity: Option<(Vec<u8>, Vec<u8>)>,
+/// Reads the files given by flags or the environment; `None` without a CA, which means plaintext.
+pub fn read(arguments: &TrustArguments) -> Result<Option<Tls>, Error> {
+    let file = |flag: &Option<PathBuf>, variable: &str| {
+        let variable = || env::var_os(variable).filter(|path| !path.is_empty());
+        flag.clone().or_else(|| variable().map(PathBuf::from))
+    };
+    read_files(
+        file(&arguments.cacert, "PLACEMENT_CTL_CACERT"),
+        file(&arguments.cert, "PLACEMENT_CTL_CERT"),
+        file(&arguments.key, "PLACEMENT_CTL_KEY"),
+    )
 }
 
-impl Trust {
-    /// Reads the files given by flags or the environment; `None` without a CA, which means plaintext.
-    pub fn read(arguments: &TrustArguments) -> Result<Option<Trust>, Error> {
-        let file = |flag: &Option<PathBuf>, variable: &str| {
-            let variable = || env::var_os(variable).filter(|path| !path.is_empty());
-            flag.clone().or_else(|| variable().map(PathBuf::from))
-        };
-        Trust::of(
-            file(&arguments.cacert, "PLACEMENT_CTL_CACERT"),
-            file(&arguments.cert, "PLACEMENT_CTL_CERT"),
-            file(&arguments.key, "PLACEMENT_CTL_KEY"),
-        )
-    }
-
-    /// Reads a CA file, a client certificate and its key.
-    pub fn of(
-        cacert: Option<PathBuf>,
-        cert: Option<PathBuf>,
-        key: Option<PathBuf>,
-    ) -> Result<Option<Trust>, Error> {
-        let read = |path: PathBuf| {
-            fs::read(&path).map_err(|error| Error::Trust(format!("{}: {error}", path.display())))
-        };
-        let identity = match (cert, key) {
-            (Some(cert), Some(key)) => Some((read(cert)?, read(key)?)),
-            (None, None) => None,
-            _ => {
-                return Err(Error::Trust(
-                    "a certificate and its key must be given together".to_owned(),
-                ));
-            }
-        };
-        match cacert {
-            Some(cacert) => Ok(Some(Trust {
-                authorities: read(cacert)?,
-                identity,
-            })),
-            None if identity.is_some() => {
-                let reason = "a client certificate requires the server's CA certificate";
-                Err(Error::Trust(reason.to_owned()))
-            }
-            None => Ok(None),
+/// Reads a CA file, a client certificate and its key.
+pub fn read_files(
+    cacert: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
+) -> Result<Option<Tls>, Error> {
+    let read = |path: PathBuf| {
+        encoding::read_bytes(&path, PEM_BYTES_MAX)
+            .map_err(|error| Error::Trust(format!("{}: {error}", path.display())))
+    };
+    let reason = match (cacert, cert, key) {
+        (None, None, None) => return Ok(None),
+        (Some(ca), None, None) => return Ok(Some(Tls::new(read(ca)?))),
+        (Some(ca), Some(cert), Some(key)) => {
+            return Ok(Some(Tls::new(read(ca)?).identity(read(cert)?, read(key)?)));
         }
-    }
-
-    /// The TLS configuration, for gRPC and HTTP.
-    pub fn config(&self) -> Result<ClientConfig, Error> {
-        let identity = self.identity.as_ref();
-        let identity = identity.map(|(cert, key)| (&cert[..], &key[..]));
-        network::tls::client_config(&self.authorities, identity)
-            .map_err(|error| Error::Trust(error.to_string()))
-    }
+        (None, Some(_), Some(_)) => "a client certificate requires the server's CA certificate",
+        _ => "a certificate and its key must be given together",
+    };
+    Err(Error::Trust(reason.to_owned()))
 }

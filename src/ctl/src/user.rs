@@ -12,6 +12,8 @@ use super::login::password;
 use super::output::{Output, table};
 use arguments::{Keys, NewPassword, RoleCommand, UserCommand};
 
+const ROLE_COLUMNS: [&str; 4] = ["ROLE", "ACCESS", "KEY", "RANGE END"];
+
 /// Runs a `user` subcommand.
 pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<(), Error> {
     match command {
@@ -33,6 +35,10 @@ pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<
             })?;
             Ok(())
         }
+        UserCommand::Show { user } => Ok(output.print(
+            &client.get(&format!("/v1/users/{}", segment(user)))?,
+            crate::placement::facts,
+        )?),
         UserCommand::Add { user, new_password } => {
             let password = read_new_password(user, new_password)?;
             let body = json!({ "name": user, "password": password });
@@ -67,9 +73,13 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
             let roles: Value = client.get("/v1/roles")?;
             output.print(&roles, |roles| {
                 let rows = list(&roles["roles"]).iter().flat_map(permissions);
-                table(&["ROLE", "ACCESS", "KEY", "RANGE END"], rows)
+                table(&ROLE_COLUMNS, rows)
             })?;
             Ok(())
+        }
+        RoleCommand::Show { role } => {
+            let role = client.get(&format!("/v1/roles/{}", segment(role)))?;
+            Ok(output.print(&role, |role| table(&ROLE_COLUMNS, permissions(role)))?)
         }
         RoleCommand::Add { role } => {
             let added = client.post("/v1/roles", Some(&json!({ "name": role })))?;

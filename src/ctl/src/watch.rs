@@ -13,7 +13,7 @@ use super::{Error, dispatch, parse};
 pub const EXAMPLES: &str = "\
 Examples:
   placement-ctl watch status --all
-  placement-ctl watch --interval 1 node list
+  placement-ctl watch --interval 1 broker list
   placement-ctl watch operator list --running";
 
 /// Final words of the read-only commands. Others are rejected: `watch member remove` is surely a mistake.
@@ -55,7 +55,7 @@ pub async fn run(center: &Center, output: &Output, watch: &Watch) -> Result<(), 
         words.join(" "),
         watch.interval
     );
-    let frame = output.with_format(inner.output).framed(title);
+    let frame = output.with_flags(inner.output).framed(title);
     let mut is_first = true;
     loop {
         match Box::pin(dispatch(center, &frame, &inner.command)).await {

@@ -11,3 +11,4 @@ pub use accept::serve;
 pub use channel::Connector;
 pub use dial::{connect, lookup};
 pub use host::cannot_be_rebound;
+pub use rustls::ClientConfig;

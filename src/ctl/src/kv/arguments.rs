@@ -40,14 +40,17 @@ pub enum KvCommand {
     /// Write a key
     #[command(after_help = PUT_EXAMPLES)]
     Put(Put),
+    /// Write a key, unless it exists
+    #[command(after_help = "Example:\n  placement-ctl kv create color blue")]
+    Create(NewKey),
     /// Print the value of a key; exit code 3 if it does not exist
     #[command(after_help = GET_EXAMPLES)]
     Get(Get),
     /// Delete a key (exit code 3 if it does not exist) or all keys with a prefix
-    #[command(after_help = DEL_EXAMPLES, visible_aliases = ["delete", "rm"], alias = "remove")]
+    #[command(after_help = DEL_EXAMPLES)]
     Del(Del),
     /// List keys in sorted order
-    #[command(after_help = LIST_EXAMPLES, visible_alias = "ls")]
+    #[command(after_help = LIST_EXAMPLES)]
     List(List),
     /// Print changes to keys until interrupted
     #[command(after_help = WATCH_EXAMPLES)]
@@ -69,6 +72,17 @@ pub struct Put {
     /// Attach the key to this lease, as printed by `lease grant`
     #[arg(long, value_name = "ID", value_parser = lease::id)]
     pub lease: Option<i64>,
+}
+
+/// `kv create`
+#[derive(Debug, Args)]
+pub struct NewKey {
+    /// Key; any non-empty bytes
+    #[arg(value_parser = key())]
+    pub key: OsString,
+    /// Value; - reads it from standard input
+    #[arg(allow_negative_numbers = true)]
+    pub value: OsString,
 }
 
 /// `kv get`

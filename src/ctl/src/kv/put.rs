@@ -7,7 +7,7 @@ use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use protocol::placement::v1::SetRequest;
 use serde::Serialize;
 
-use super::arguments::Put;
+use super::arguments::{NewKey, Put};
 use crate::Error;
 use crate::arguments::bytes;
 use crate::output::{Output, table};
@@ -23,13 +23,41 @@ struct Written {
     lease: Option<String>,
 }
 
+fn value_of(argument: &std::ffi::OsString) -> Result<Bytes, Error> {
+    match argument == "-" {
+        true => read_value(std::io::stdin().lock()),
+        false => Ok(bytes(argument)),
+    }
+}
+
+/// Writes one key that does not exist yet.
+pub async fn create(session: Session, output: &Output, new: &NewKey) -> Result<(), Error> {
+    let request = SetRequest {
+        key: bytes(&new.key),
+        value: value_of(&new.value)?,
+        expected_mod_revision: Some(0),
+    };
+    let response = session
+        .wait(Effect::Write, session.kv().set(session.request(request)))
+        .await?;
+    if !response.written {
+        return Err(Error::Unfinished(format!(
+            "key {} exists; `kv put` overwrites it",
+            new.key.display()
+        )));
+    }
+    let written = Written {
+        revision: response.revision,
+        lease: None,
+    };
+    Ok(output.print(&written, |it| {
+        table(&["REVISION"], [vec![it.revision.to_string()]])
+    })?)
+}
+
 /// Writes one key.
 pub async fn run(session: Session, output: &Output, put: &Put) -> Result<(), Error> {
-    let value = if put.value == "-" {
-        read_value(std::io::stdin().lock())?
-    } else {
-        bytes(&put.value)
-    };
+    let value = value_of(&put.value)?;
     let lease = match put.ttl {
         Some(ttl) => Some(grant(&session, ttl).await?),
         None => put.lease,

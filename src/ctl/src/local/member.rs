@@ -10,16 +10,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{LocalError, Row};
+use super::{LaunchOptions, LocalError};
 use crate::Error;
 
 /// The server binary, looked up next to this one and then in `PATH`.
 const BINARY: &str = "placement-center";
-
-/// Its process name, which the kernel truncates to 15 bytes.
-const PROCESS: &str = "placement-cente";
 
 /// Ports of member 1, as in config/cluster. Each further member's are ten higher.
 const GRPC_PORT: u16 = 8871;
@@ -28,7 +26,7 @@ const HTTP_PORT: u16 = 8971;
 const PORTS_APART: u64 = 10;
 
 /// Interval for polling a process.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Where a member listens.
 pub struct Ports {
@@ -62,7 +60,7 @@ pub struct Member {
     directory: PathBuf,
 }
 
-/// All members that have a subdirectory in `directory`.
+/// All members that were started in `directory`. Other subdirectories with such a name are left alone.
 pub fn found(directory: &Path) -> Result<Vec<Member>, Error> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
@@ -75,6 +73,7 @@ pub fn found(directory: &Path) -> Result<Vec<Member>, Error> {
     ids.sort_unstable();
     ids.into_iter()
         .map(|id| Member::new(id, directory))
+        .filter(|it| it.as_ref().is_ok_and(|it| it.output_file().exists()))
         .collect()
 }
 
@@ -93,49 +92,121 @@ impl Member {
         self.id
     }
 
-    /// The member's row in the output.
-    pub fn row(&self) -> Row {
-        Row {
-            member: self.id,
-            clients: format!("127.0.0.1:{}", self.ports.grpc),
-            http: format!("http://127.0.0.1:{}", self.ports.http),
-            peers: self.ports.peer(),
-            folder: self.directory.display().to_string(),
-        }
+    /// The member's row in the output, with the addresses that it has announced.
+    pub fn row(&self) -> Value {
+        let printed = self.printed();
+        let announced = |label: &str| {
+            printed
+                .split_once(" serving: ")?
+                .1
+                .split_once(label)?
+                .1
+                .split(',')
+                .next()
+        };
+        let (grpc, http) = (
+            format!("127.0.0.1:{}", self.ports.grpc),
+            format!("http://127.0.0.1:{}", self.ports.http),
+        );
+        let clients = announced("gRPC ")
+            .unwrap_or(&grpc)
+            .trim_start_matches("http://");
+        json!({
+            "member": self.id,
+            "clients": clients,
+            "http": announced("HTTP ").unwrap_or(&http),
+            // Not announced, so known only with the usual addresses.
+            "peers": clients.ends_with(&grpc).then(|| self.ports.peer()),
+            "folder": self.directory.display().to_string(),
+            "pid": self.pid().map(|it| it.as_raw_nonzero().get()),
+        })
     }
 
-    /// The pid, if the member is running. Checks the process name, because the pid may have been reused.
+    pub fn has_directory(&self) -> bool {
+        self.directory.exists()
+    }
+
+    pub fn has_data(&self) -> bool {
+        self.directory.join("data/identity").exists()
+    }
+
+    /// Deletes its directory.
+    pub fn delete(&self) -> Result<(), Error> {
+        fs::remove_dir_all(&self.directory)
+            .map_err(|source| file_error("delete", &self.directory, source))
+    }
+
+    /// The output of its last run.
+    pub fn printed(&self) -> String {
+        fs::read_to_string(self.output_file())
+            .unwrap_or_default()
+            .trim_end()
+            .to_owned()
+    }
+
+    /// Call it once the process has ended, because another server may get its pid.
+    pub fn forget_pid(&self) {
+        let _ = fs::remove_file(self.pid_file());
+    }
+
+    /// The given flags, after those of its own that they do not replace.
+    fn flags(&self, membership: (&str, &str), given: &[OsString]) -> Vec<OsString> {
+        let id = self.id.to_string();
+        let is_given = |flag: &str| {
+            given
+                .iter()
+                .any(|it| it.to_string_lossy().split('=').next() == Some(flag))
+        };
+        let own: [(&str, OsString); _] = [
+            ("--node-id", id.clone().into()),
+            ("--grpc-port", self.ports.grpc.to_string().into()),
+            ("--http-port", self.ports.http.to_string().into()),
+            ("--peer-port", self.ports.peer.to_string().into()),
+            ("--data-path", self.directory.join("data").into()),
+            ("--log-path", self.directory.join("logs").into()),
+            (membership.0, membership.1.into()),
+        ];
+        // A file for each member says all of that itself.
+        let has_own_file = given
+            .windows(2)
+            .any(|it| it[0] == "--conf" && it[1].to_string_lossy().contains("{member}"));
+        let own = own
+            .into_iter()
+            .filter(|(flag, _)| !has_own_file && !is_given(flag));
+        let given = given.iter().map(|it| {
+            it.to_str()
+                .map_or_else(|| it.clone(), |text| text.replace("{member}", &id).into())
+        });
+        own.flat_map(|(flag, value)| [flag.into(), value])
+            .chain(given)
+            .collect()
+    }
+
+    /// The pid, if the member is running. Checks where its output goes, because the pid may have been reused.
     pub fn pid(&self) -> Option<Pid> {
         let number: i32 = fs::read_to_string(self.pid_file())
             .ok()?
             .trim()
             .parse()
             .ok()?;
-        let name = fs::read_to_string(format!("/proc/{number}/comm")).ok()?;
-        // A zombie still has its name.
-        let status = fs::read_to_string(format!("/proc/{number}/stat")).ok()?;
-        let is_over = status.rsplit(')').next()?.trim_start().starts_with('Z');
-        Pid::from_raw(number).filter(|_| name.trim() == PROCESS && !is_over)
+        let output = fs::read_link(format!("/proc/{number}/fd/1")).ok()?;
+        Pid::from_raw(number).filter(|_| {
+            self.output_file()
+                .canonicalize()
+                .is_ok_and(|it| it == output)
+        })
     }
 
     /// Starts the member in its own process group, so that Ctrl-C does not reach it.
-    pub fn spawn(&self, flags: &[OsString]) -> Result<Child, Error> {
+    pub fn spawn(&self, membership: (&str, &str), launch: &LaunchOptions) -> Result<Child, Error> {
         fs::create_dir_all(&self.directory)
             .map_err(|source| file_error("create", &self.directory, source))?;
         let output = File::create(self.output_file())
             .and_then(|file| Ok((file.try_clone()?, file)))
             .map_err(|source| file_error("create", &self.output_file(), source))?;
-        let program = program();
+        let program = launch.program.clone().unwrap_or_else(program);
         let child = Command::new(&program)
-            .args(["--node-id", &self.id.to_string()])
-            .args(["--grpc-port", &self.ports.grpc.to_string()])
-            .args(["--http-port", &self.ports.http.to_string()])
-            .args(["--peer-port", &self.ports.peer.to_string()])
-            .arg("--data-path")
-            .arg(self.directory.join("data"))
-            .arg("--log-path")
-            .arg(self.directory.join("logs"))
-            .args(flags)
+            .args(self.flags(membership, &launch.flags))
             .stdin(Stdio::null())
             .stdout(output.0)
             .stderr(output.1)
@@ -145,25 +216,6 @@ impl Member {
         fs::write(self.pid_file(), format!("{}\n", child.id()))
             .map_err(|source| file_error("write", &self.pid_file(), source))?;
         Ok(child)
-    }
-
-    /// Waits until the member prints that it is serving.
-    pub async fn until_serving(&self, child: &mut Child, timeout: Duration) -> Result<(), Error> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            let ended = child.try_wait().map_err(Error::Runtime)?;
-            let printed = fs::read_to_string(self.output_file()).unwrap_or_default();
-            if ended.is_some() {
-                return Err(LocalError::DidNotStart(self.id, printed.trim_end().to_owned()).into());
-            }
-            if printed.contains(" serving: ") {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                return Err(LocalError::DoesNotServe(self.id, self.output_file()).into());
-            }
-            sleep(POLL_INTERVAL).await;
-        }
     }
 
     /// Sends SIGTERM.
@@ -185,6 +237,7 @@ impl Member {
             }
             sleep(POLL_INTERVAL).await;
         }
+        self.forget_pid();
         Ok(())
     }
 
@@ -232,6 +285,8 @@ mod tests {
         fs::create_dir_all(&member.directory).expect("a directory");
         fs::write(member.pid_file(), std::process::id().to_string()).expect("a file");
         assert!(member.pid().is_none(), "that is this test");
+        assert!(found(directory.path()).expect("it can be read").is_empty());
+        fs::write(member.output_file(), "").expect("a file");
         assert_eq!(found(directory.path()).expect("it can be read").len(), 1);
     }
 }

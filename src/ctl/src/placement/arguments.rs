@@ -1,7 +1,9 @@
 //! Arguments of the placement commands: clusters, brokers, groups, shards, operators and plans.
 
+mod brokers;
 mod policy;
 
+pub use brokers::{Maintenance, Node, NodeCommand};
 pub use policy::{Mode, Policy, Rules, Spread};
 
 use clap::{Args, Subcommand, ValueEnum};
@@ -10,27 +12,29 @@ use super::coordination::arguments::CoordinationCommand;
 use super::intents::Wait;
 use super::load::Load;
 use super::locate::Locate;
-use super::names::{NewCluster, NodeName, ShardName};
-use super::owner;
+use super::names::{NewCluster, ShardName};
 use super::plans::Rebalance;
 use super::recover::Recover;
+use super::settings;
 use super::simulate::Simulate;
-use crate::local::LocalCommand;
+use crate::local::arguments::ProcessCommand;
 
 /// Top-level placement commands.
 #[derive(Debug, Subcommand)]
 pub enum PlacementCommand {
-    /// Manage broker clusters, or run a local center for testing
-    #[command(
-        after_help = "Examples:\n  placement-ctl cluster start\n  placement-ctl cluster list"
-    )]
+    /// Manage clusters of brokers
+    #[command(after_help = "Example:\n  placement-ctl cluster list")]
     Cluster {
         /// Subcommand
         #[command(subcommand)]
         command: ClusterCommand,
     },
     /// Inspect and manage the brokers of a cluster
-    #[command(after_help = "Example:\n  placement-ctl node list")]
+    #[command(
+        name = "broker",
+        alias = "node",
+        after_help = "Example:\n  placement-ctl broker list"
+    )]
     Node(Node),
     /// List, create, update and delete shard groups
     #[command(after_help = "Example:\n  placement-ctl group create orders --shards 12")]
@@ -54,7 +58,7 @@ pub enum PlacementCommand {
     Rebalance(Rebalance),
     /// Preview the effect of losing or adding brokers, without changing anything
     #[command(
-        after_help = "Examples:\n  placement-ctl simulate --fail rack=b\n  placement-ctl simulate --fail node=3 --add rack=a --add rack=c"
+        after_help = "Examples:\n  placement-ctl simulate --fail rack=b\n  placement-ctl simulate --fail broker=3 --add rack=a --add rack=c"
     )]
     Simulate(Simulate),
     /// Show the measured load, and change how it is balanced
@@ -70,10 +74,21 @@ pub enum PlacementCommand {
 pub enum ClusterCommand {
     /// Local members of the center itself
     #[command(flatten)]
-    Local(LocalCommand),
+    Local(ProcessCommand),
     /// List the clusters
     #[command(after_help = "Example:\n  placement-ctl cluster list --output json")]
     List,
+    /// Show the details of a cluster
+    #[command(after_help = "Example:\n  placement-ctl cluster show mqtt:main")]
+    Show {
+        /// Cluster; optional if there is only one
+        name: Option<String>,
+    },
+    /// Show or change the limits on moves
+    #[command(
+        after_help = "Example:\n  placement-ctl cluster limits --broker-in 8 --replace-after 5m"
+    )]
+    Limits(settings::Limits),
     /// Create a cluster; the first broker to register also creates it
     #[command(after_help = "Example:\n  placement-ctl cluster create mqtt:main")]
     Create {
@@ -122,101 +137,6 @@ pub enum Balance {
     Manual,
 }
 
-/// `node`
-#[derive(Debug, Args)]
-pub struct Node {
-    /// Subcommand
-    #[command(subcommand)]
-    pub command: NodeCommand,
-}
-
-/// Subcommands of `node`.
-#[derive(Debug, Subcommand)]
-pub enum NodeCommand {
-    /// List the brokers and their load
-    #[command(after_help = "Example:\n  placement-ctl node list --cluster mqtt:main")]
-    List,
-    /// Show the details of a broker
-    #[command(after_help = "Example:\n  placement-ctl node show 3")]
-    Show {
-        /// Broker id or alias
-        node: NodeName,
-    },
-    /// Show which brokers own an unsharded key
-    #[command(after_help = "Example:\n  placement-ctl node owner billing --count 2")]
-    Owner(owner::OwnerQuery),
-    /// Stop placing new replicas on a broker
-    #[command(after_help = "Example:\n  placement-ctl node cordon 3")]
-    Cordon {
-        /// Broker id or alias
-        node: NodeName,
-    },
-    /// Allow new replicas on a broker again
-    #[command(after_help = "Example:\n  placement-ctl node uncordon 3")]
-    Uncordon {
-        /// Broker id or alias
-        node: NodeName,
-    },
-    /// Move all replicas off a broker
-    #[command(after_help = "Example:\n  placement-ctl node drain 3 --wait")]
-    Drain {
-        /// Broker id or alias
-        node: NodeName,
-        #[command(flatten)]
-        wait: Wait,
-    },
-    /// Stop draining a broker
-    #[command(after_help = "Example:\n  placement-ctl node undrain 3")]
-    Undrain {
-        /// Broker id or alias
-        node: NodeName,
-    },
-    /// Move leadership off a broker temporarily, keeping its replicas; one broker at a time
-    #[command(
-        after_help = "Examples:\n  placement-ctl node maintenance 3 --minutes 30\n  placement-ctl node maintenance 3 --end"
-    )]
-    Maintenance(Maintenance),
-    /// Set a broker's relative share of the load; the default weight is 100
-    #[command(after_help = "Example:\n  placement-ctl node weight 3 200")]
-    Weight {
-        /// Broker id or alias
-        node: NodeName,
-        /// Weight relative to the other brokers
-        #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-        weight: u32,
-    },
-    /// Remove a broker permanently
-    #[command(after_help = "Example:\n  placement-ctl node drain 3; placement-ctl node remove 3")]
-    Remove {
-        /// Broker id or alias
-        node: NodeName,
-        /// Remove it even if it has replicas, which are then lost
-        #[arg(long)]
-        force: bool,
-    },
-}
-
-/// `node maintenance`
-#[derive(Debug, Args)]
-pub struct Maintenance {
-    /// Broker id or alias
-    pub node: NodeName,
-    /// End the maintenance automatically after this many minutes
-    #[arg(
-        long,
-        value_name = "N",
-        required_unless_present = "end",
-        conflicts_with = "end"
-    )]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=44_640))]
-    pub minutes: Option<u32>,
-    /// End the maintenance now
-    #[arg(long)]
-    pub end: bool,
-    #[command(flatten)]
-    pub wait: Wait,
-}
-
 /// `group`
 #[derive(Debug, Args)]
 pub struct Group {
@@ -231,6 +151,12 @@ pub enum GroupCommand {
     /// List the groups
     #[command(after_help = "Example:\n  placement-ctl group list")]
     List,
+    /// Show the details of a group
+    #[command(after_help = "Example:\n  placement-ctl group show orders")]
+    Show {
+        /// Group name
+        name: String,
+    },
     /// Create a group and place its shards
     #[command(
         after_help = "Example:\n  placement-ctl group create orders --shards 12 --replicas 3 --spread rack"
@@ -331,7 +257,7 @@ pub enum ShardCommand {
         #[arg(value_name = "GROUP/N")]
         shard: ShardName,
         /// Id of the new leader [default: the preferred leader]
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "BROKER")]
         to: Option<u32>,
     },
     /// Move a replica to another broker; the old one is removed once the new one has caught up
@@ -341,10 +267,10 @@ pub enum ShardCommand {
         #[arg(value_name = "GROUP/N")]
         shard: ShardName,
         /// Id of the source broker
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "BROKER")]
         from: u32,
         /// Id of the target broker
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "BROKER")]
         to: u32,
         #[command(flatten)]
         wait: Wait,
@@ -363,7 +289,7 @@ pub struct ShardList {
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
     /// Only shards with a replica on this broker
-    #[arg(long, value_name = "NODE")]
+    #[arg(long = "broker", alias = "node", value_name = "BROKER")]
     pub node: Option<u32>,
     /// Only shards with this problem
     #[arg(long, value_enum, value_name = "WHAT")]
@@ -409,6 +335,12 @@ pub enum OperatorCommand {
         /// Only running operators
         #[arg(long)]
         running: bool,
+    },
+    /// Show the details of an operator
+    #[command(after_help = "Example:\n  placement-ctl operator show 42")]
+    Show {
+        /// Id
+        operator: u64,
     },
     /// Cancel an operator and remove the replica that it was creating
     #[command(after_help = "Example:\n  placement-ctl operator cancel 42 --reason 'disk is slow'")]

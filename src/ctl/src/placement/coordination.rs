@@ -74,6 +74,9 @@ fn services(client: &Client, output: &Output, Service { command }: &Service) -> 
             let print = |all: &Value| listed(&all["services"], &columns);
             Ok(output.print(&cluster_api.pages("/services", "services", 0)?, print)?)
         }
+        ServiceCommand::Show { service } => {
+            cluster_api.show(&format!("/services/{}", segment(service)))
+        }
         ServiceCommand::Instances { service, usable } => {
             let path = format!("/services/{}/instances?usable={usable}", segment(service));
             let columns = [
@@ -140,6 +143,9 @@ fn broadcasts(
             let print = |all: &Value| listed(&all["broadcasts"], &columns);
             Ok(output.print(&cluster_api.pages("/broadcasts", "broadcasts", 0)?, print)?)
         }
+        BroadcastCommand::Show { broadcast } => {
+            cluster_api.show(&format!("/broadcasts/{broadcast}"))
+        }
         BroadcastCommand::Send {
             subject,
             payload,
@@ -165,7 +171,7 @@ async fn restarts(
             let columns = [
                 ("ID", "/id"),
                 ("STATE", "/state"),
-                ("NODE", "/node"),
+                ("BROKER", "/node"),
                 ("DONE", "/done"),
                 ("WAITING", "/waiting"),
                 ("REASON", "/reason"),
@@ -173,6 +179,7 @@ async fn restarts(
             let print = |all: &Value| listed(&all["restarts"], &columns);
             Ok(output.print(&cluster_api.pages("/restarts", "restarts", 0)?, print)?)
         }
+        RestartCommand::Show { restart } => cluster_api.show(&format!("/restarts/{restart}")),
         RestartCommand::Start { nodes, wait } => {
             let body = json!({ "nodes": nodes });
             let restart_started: Value =

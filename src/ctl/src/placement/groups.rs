@@ -32,6 +32,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             })?;
             Ok(())
         }
+        GroupCommand::Show { name } => cluster_api.show(&format!("/groups/{}", segment(name))),
         GroupCommand::Create {
             name,
             shards,

@@ -1,9 +1,10 @@
 //! `placement-ctl cluster health`
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::super::Error;
-use super::super::output::table;
+use super::super::http::Client;
+use super::super::output::{Output, table};
 use super::{ClusterApi, cell, entries, intents};
 
 /// Table rows; those that the member does not report are skipped.
@@ -35,6 +36,26 @@ pub fn run(cluster_api: &ClusterApi<'_>, check: bool) -> Result<(), Error> {
     }
 }
 
+/// Prints the health of a center that has no brokers. It has a quorum, or their list could not have been read.
+pub fn of_center(client: &Client, output: &Output, check: bool) -> Result<(), Error> {
+    let status: Value = client.get("/v1/status?all=true")?;
+    let silent = entries(&status["members"])
+        .iter()
+        .filter(|it| it["status"].is_null());
+    let mut problems: Vec<String> = silent
+        .map(|it| format!("member {}: {}", it["member"]["id"], cell(&it["error"])))
+        .collect();
+    if client.text("/health").is_err() {
+        problems.push("the center fails its health check: see `placement-ctl doctor`".to_owned());
+    }
+    let health = json!({ "healthy": problems.is_empty(), "members": entries(&status["members"]).len(), "brokers": 0, "problems": problems });
+    output.print(&health, super::facts)?;
+    match check && !problems.is_empty() {
+        true => Err(Error::Unfinished("the center is unhealthy".to_owned())),
+        false => Ok(()),
+    }
+}
+
 fn text(health: &Value) -> String {
     let rows = FIELDS.into_iter().filter_map(|name| {
         let ids = health.get(name)?;
@@ -44,7 +65,7 @@ fn text(health: &Value) -> String {
             Some(1) => format!("1 (id {})", cell(ids)),
             Some(count) => format!("{count} (ids {})", cell(ids)),
         };
-        Some(vec![name.replace('_', " "), value])
+        Some(vec![super::title(name), value])
     });
     let mut text = table(&["WHAT", "VALUE"], rows);
     // Blocked work is listed below, with its count.
@@ -64,7 +85,7 @@ fn text(health: &Value) -> String {
     if let next @ Value::Object(_) = &health["one_more_lost"] {
         let percent = next["permille_of_fair"].as_u64().unwrap_or_default() / 10;
         text += &format!(
-            "\nif one more node were lost, another would lead at most {} shards, {percent} % of a fair share; {} shards \
+            "\nif one more broker were lost, another would lead at most {} shards, {percent} % of a fair share; {} shards \
              would be without a leader",
             cell(&next["most_leaders"]),
             cell(&next["leaderless"]),
@@ -76,14 +97,13 @@ fn text(health: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn health_shows_effect_of_one_more_loss() {
         let next =
             json!({ "node": 3, "most_leaders": 5, "permille_of_fair": 1250, "leaderless": 0 });
         let message = text(&json!({ "crowded": 0, "one_more_lost": next }));
-        let expected = "if one more node were lost, another would lead at most 5 shards, 125 % of a fair share; 0 \
+        let expected = "if one more broker were lost, another would lead at most 5 shards, 125 % of a fair share; 0 \
                         shards would be without a leader";
         assert_eq!(message, format!("WHAT     VALUE\ncrowded  0\n{expected}"));
         assert_eq!(text(&json!({ "crowded": 0 })), "WHAT     VALUE\ncrowded  0");
@@ -93,7 +113,7 @@ mod tests {
     fn broker_id_is_not_shown_as_a_count() {
         let printed = text(&json!({ "nodes_not_serving": [3] }));
         assert!(
-            printed.ends_with("nodes not serving  1 (id 3)"),
+            printed.ends_with("brokers not serving  1 (id 3)"),
             "{printed}"
         );
     }

@@ -118,7 +118,7 @@ fn summary(load: &Value) -> String {
     });
     let titles = RESOURCES.map(|(_, title)| title);
     if !entries(&load["nodes"]).is_empty() {
-        let header = [&["NODE", "RACK"][..], &titles, &["WATERMARK", "REPORTS"]].concat();
+        let header = [&["BROKER", "RACK"][..], &titles, &["WATERMARK", "REPORTS"]].concat();
         parts.push(table(&header, nodes));
     }
     if !entries(&load["hottest"]).is_empty() {
@@ -169,7 +169,7 @@ pub(super) fn effect(outcome: &Value) -> Vec<String> {
         });
         [&[cell(&node["node"])][..], &changes].concat()
     });
-    let header = [&["NODE"][..], &RESOURCES.map(|(_, title)| title)].concat();
+    let header = [&["BROKER"][..], &RESOURCES.map(|(_, title)| title)].concat();
     let mut lines = vec![
         format!(
             "highest utilization {} -> {} (lower bound: {}); {} are copied",
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(
             text.split_whitespace().collect::<Vec<_>>().join(" "),
             "highest utilization 90.0% -> 50.5% (lower bound: 50.0%); 2.00 KiB are copied \
-             NODE DISK IN OUT REQUESTS 1 40% - - 90% -> 50% too hot for any broker: orders/7"
+             BROKER DISK IN OUT REQUESTS 1 40% - - 90% -> 50% too hot for any broker: orders/7"
         );
         assert!(effect(&json!({ "load": null })).is_empty());
     }

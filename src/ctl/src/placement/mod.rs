@@ -1,7 +1,8 @@
-//! The placement commands: `cluster`, `node`, `group`, `shard`, `operator`, `plan`, `simulate` and `load`. They print
+//! The placement commands: `cluster`, `broker`, `group`, `shard`, `operator`, `plan`, `simulate` and `load`. They print
 //! the HTTP API's response in full as JSON, or summarized as a table.
 
 pub mod arguments;
+pub mod confirm;
 mod coordination;
 mod groups;
 mod health;
@@ -14,6 +15,7 @@ mod owner;
 mod plans;
 mod recover;
 mod recover_many;
+mod settings;
 mod shards;
 mod simulate;
 
@@ -21,6 +23,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::Error;
+use super::center::Center;
 use super::http::Client;
 use super::local;
 use super::output::{Output, escaped, table};
@@ -29,12 +32,13 @@ use names::NewCluster;
 
 /// Runs a placement command.
 pub async fn run(
-    client: &Client,
+    center: &Center,
     output: &Output,
     command: &PlacementCommand,
 ) -> Result<(), Error> {
+    let client = &center.client()?;
     match command {
-        PlacementCommand::Cluster { command } => clusters(client, output, command).await,
+        PlacementCommand::Cluster { command } => clusters(center, output, command).await,
         PlacementCommand::Node(node) => nodes::run(client, output, node).await,
         PlacementCommand::Group(group) => groups::run(client, output, group).await,
         PlacementCommand::Shard(shard) => shards::run(client, output, shard).await,
@@ -131,14 +135,15 @@ fn only_cluster(response: &Value) -> Result<String, Error> {
     }
 }
 
-async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) -> Result<(), Error> {
+async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) -> Result<(), Error> {
+    let client = &center.client()?;
     match command {
         ClusterCommand::List => {
             let clusters: Value = client.get("/v1/clusters")?;
             output.print(&clusters, |clusters| {
                 let columns = [
                     ("CLUSTER", "/cluster"),
-                    ("NODES", "/nodes"),
+                    ("BROKERS", "/nodes"),
                     ("GROUPS", "/groups"),
                     ("SHARDS", "/shards"),
                     ("BALANCE", "/balance"),
@@ -147,7 +152,11 @@ async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) ->
                 listed(&clusters["clusters"], &columns)
             })?;
         }
-        ClusterCommand::Local(command) => local::run(client, output, command).await?,
+        ClusterCommand::Local(command) => local::control(center, output, command).await?,
+        ClusterCommand::Show { name } => {
+            ClusterApi::find(client, output, name.as_deref())?.show("")?
+        }
+        ClusterCommand::Limits(limits) => limits.run(&ClusterApi::find(client, output, None)?)?,
         ClusterCommand::Create { name } => {
             let NewCluster { kind, name } = name;
             let body = json!({ "kind": kind, "name": name });
@@ -171,7 +180,10 @@ async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) ->
             output.message(&deleted, &format!("cluster {name} deleted"))?;
         }
         ClusterCommand::Health { name, check } => {
-            health::run(&ClusterApi::find(client, output, name.as_deref())?, *check)?;
+            match ClusterApi::find(client, output, name.as_deref()) {
+                Err(Error::NoCluster) => health::of_center(client, output, *check)?,
+                found => health::run(&found?, *check)?,
+            }
         }
     }
     Ok(())
@@ -206,8 +218,13 @@ fn listed_with(items: &Value, columns: &[(&str, &str)], optional: &[(&str, &str)
 /// Formats a JSON object as a table of its fields.
 pub fn facts(item: &Value) -> String {
     let fields = item.as_object().into_iter().flatten();
-    let rows = fields.map(|(name, value)| vec![name.replace('_', " "), cell(value)]);
+    let rows = fields.map(|(name, value)| vec![title(name), cell(value)]);
     table(&["WHAT", "VALUE"], rows)
+}
+
+/// A JSON field as a table names it.
+fn title(field: &str) -> String {
+    field.replace('_', " ").replace("node", "broker")
 }
 
 /// A value on one line.
@@ -241,7 +258,7 @@ pub fn entries(list: &Value) -> &[Value] {
 }
 
 /// Percent-encodes a name as one path segment.
-fn segment(name: &str) -> String {
+pub fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
 

@@ -1,4 +1,4 @@
-//! `placement-ctl node`
+//! `placement-ctl broker`
 
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use super::intents::Wait;
 use super::names::NodeName;
 use super::{ClusterApi, cell, entries, facts, intents, owner};
 
-/// Runs a `node` subcommand.
+/// Runs a `broker` subcommand.
 pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> Result<(), Error> {
     let cluster_api = ClusterApi::find(client, output, None)?;
     let path = |node: &NodeName, rest: &str| -> Result<String, Error> {
@@ -23,11 +23,11 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
     };
     let mark = |node: &NodeName, mark: &str, message: &str| {
         let response = client.post(&path(node, mark)?, None)?;
-        cluster_api.done(&response, &format!("node {node} {message}"))
+        cluster_api.done(&response, &format!("broker {node} {message}"))
     };
     let started = async |response, node: &NodeName, accepted: &str, kind, wait| {
         let (accepted, id) = (
-            format!("node {node} {accepted}"),
+            format!("broker {node} {accepted}"),
             resolve_id(&cluster_api, node)?.into(),
         );
         cluster_api
@@ -38,6 +38,9 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
         NodeCommand::List => Ok(output.print(&cluster_api.get("/nodes")?, nodes_table)?),
         NodeCommand::Show { node } => Ok(output.print(&client.get(&path(node, "")?)?, details)?),
         NodeCommand::Owner(options) => owner::run(&cluster_api, options),
+        NodeCommand::Labels(it) => it.run(&cluster_api, &path(&it.node, "")?),
+        NodeCommand::Caps(it) => it.run(&cluster_api, &path(&it.node, "")?),
+        NodeCommand::Config(it) => it.run(&cluster_api),
         NodeCommand::Cordon { node } => mark(node, "/cordon", "gets no new replicas"),
         NodeCommand::Uncordon { node } => mark(node, "/uncordon", "may get new replicas"),
         NodeCommand::Drain { node, wait } => {
@@ -60,17 +63,17 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
                 }
                 None => {
                     let response = client.delete(&path)?;
-                    cluster_api.done(&response, &format!("maintenance of node {node} ended"))
+                    cluster_api.done(&response, &format!("maintenance of broker {node} ended"))
                 }
             }
         }
         NodeCommand::Weight { node, weight } => {
             let response = client.patch(&path(node, "")?, &json!({ "weight": weight }))?;
-            cluster_api.done(&response, &format!("node {node} has weight {weight}"))
+            cluster_api.done(&response, &format!("broker {node} has weight {weight}"))
         }
         NodeCommand::Remove { node, force: false } => cluster_api.done(
             &client.delete(&path(node, "")?)?,
-            &format!("node {node} removed"),
+            &format!("broker {node} removed"),
         ),
         NodeCommand::Remove { node, force: true } => {
             // The alias may be gone afterwards.
@@ -83,7 +86,7 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
 }
 
 /// Resolves a broker id or alias to an id.
-fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u64, Error> {
+pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u64, Error> {
     let alias = match node {
         NodeName::Id(id) => return Ok(u64::from(*id)),
         NodeName::Alias(alias) => alias,

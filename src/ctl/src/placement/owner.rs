@@ -1,4 +1,4 @@
-//! `placement-ctl node owner`: finds the owners of an unsharded key.
+//! `placement-ctl broker owner`: finds the owners of an unsharded key.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::super::Error;
 use super::{ClusterApi, entries, listed};
 
-/// `node owner`
+/// `broker owner`
 #[derive(Debug, Args)]
 pub struct OwnerQuery {
     /// Key to look up, such as the name of a consumer group
@@ -43,7 +43,7 @@ fn owners_table(found: &Value) -> String {
         return "no broker is serving".to_owned();
     }
     let columns = [
-        ("NODE", "/node"),
+        ("BROKER", "/node"),
         ("ALIAS", "/alias"),
         ("ADDRESSES", "/addresses"),
     ];

@@ -36,6 +36,7 @@ pub fn operators(
             })?;
             Ok(())
         }
+        OperatorCommand::Show { operator } => cluster_api.show(&format!("/operators/{operator}")),
         OperatorCommand::Cancel { operator, reason } => {
             let path = format!("{}/operators/{operator}/cancel", cluster_api.path);
             let response = client.post(&path, Some(&json!({ "reason": reason })))?;

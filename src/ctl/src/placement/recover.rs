@@ -34,7 +34,7 @@ pub struct Recover {
     pub dry_run: bool,
     /// Broker whose replica becomes leader. Among several (or all, if omitted), the log with the latest epoch wins,
     /// then the longest
-    #[arg(long = "copy", value_name = "NODE[:EPOCH:END]", conflicts_with_all = ["group", "all", "dry_run"])]
+    #[arg(long = "copy", value_name = "BROKER[:EPOCH:END]", conflicts_with_all = ["group", "all", "dry_run"])]
     pub copies: Vec<Candidate>,
     /// Accept the permanent loss of records, including acknowledged ones, without a prompt
     #[arg(long)]
@@ -62,7 +62,7 @@ impl FromStr for Candidate {
             }),
             _ => None,
         };
-        candidate.ok_or("expected a broker id such as 3, or NODE:EPOCH:END such as 3:7:1200")
+        candidate.ok_or("expected a broker id such as 3, or BROKER:EPOCH:END such as 3:7:1200")
     }
 }
 
@@ -126,7 +126,7 @@ fn warning(name: &str, explained: &Value, brokers: &Value) -> String {
             "{lost}\nAll brokers that were in sync last are running, so waiting gains nothing."
         );
     }
-    let columns = [("NODE", "/node"), ("NOW", "/reason")];
+    let columns = [("BROKER", "/node"), ("NOW", "/reason")];
     let table = listed(&complete.into(), &columns);
     format!(
         "{lost}\nThese replicas were last in sync; start one of them if at all possible:\n{table}"
@@ -141,7 +141,7 @@ fn logs(explained: &Value) -> Option<String> {
         .cloned()
         .collect();
     let columns = [
-        ("NODE", "/node"),
+        ("BROKER", "/node"),
         ("LAST EPOCH", "/log/last_epoch"),
         ("RECORDS", "/log/end"),
     ];

@@ -100,7 +100,7 @@ fn text(preview: &Value) -> String {
         "SHARD",
         "CHOSEN",
         "ALL AGREE",
-        "LOGS (NODE:EPOCH:END)",
+        "LOGS (BROKER:EPOCH:END)",
         "NOTE",
     ];
     let agreeing = shards

@@ -27,8 +27,8 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
             let path = format!("{}{}", cluster_api.path, path(shard, "/leader"));
             let response = client.post(&path, Some(&json!({ "to": to })))?;
             let leader = to.map_or_else(
-                || "its preferred node".to_owned(),
-                |to| format!("node {to}"),
+                || "its preferred broker".to_owned(),
+                |to| format!("broker {to}"),
             );
             let ShardName { group, number } = shard;
             cluster_api.done(
@@ -47,7 +47,7 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
             let ShardName { group, number } = shard;
             let operator = cell(&response["operator"]);
             let message = format!(
-                "operator {operator} moves shard {group}/{number} from node {from} to node {to}"
+                "operator {operator} moves shard {group}/{number} from broker {from} to broker {to}"
             );
             let id = response["operator"].clone();
             cluster_api
@@ -104,7 +104,7 @@ fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> 
 
 fn explanation(explained: &Value) -> String {
     let columns = [
-        ("NODE", "/node"),
+        ("BROKER", "/node"),
         ("ROLE", "/role"),
         ("IN SYNC", "/sync"),
         ("REPLICAS", "/replicas"),

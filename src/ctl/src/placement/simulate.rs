@@ -17,7 +17,7 @@ use super::{ClusterApi, cell, listed, load};
 #[derive(Debug, Args)]
 pub struct Simulate {
     /// Lose a broker, or a whole rack, zone or host, permanently
-    #[arg(long = "fail", value_name = "node=N|rack=NAME|zone=NAME|host=NAME")]
+    #[arg(long = "fail", value_name = "broker=N|rack=NAME|zone=NAME|host=NAME")]
     pub fail: Vec<Selector>,
     /// Add a broker in this failure domain; an empty name gives it a domain of its own
     #[arg(long = "add", value_name = "rack=NAME|zone=NAME|host=NAME", value_parser = added)]
@@ -37,10 +37,10 @@ impl FromStr for Selector {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Selector, &'static str> {
-        let options = "expected node=N, rack=NAME, zone=NAME or host=NAME, such as rack=b";
+        let options = "expected broker=N, rack=NAME, zone=NAME or host=NAME, such as rack=b";
         let (what, name) = text.split_once('=').ok_or(options)?;
         let spread = match what {
-            "node" => return name.parse().map(Selector::Node).map_err(|_| options),
+            "broker" | "node" => return name.parse().map(Selector::Node).map_err(|_| options),
             "rack" => Spread::Rack,
             "zone" => Spread::Zone,
             "host" => Spread::Host,
@@ -95,7 +95,7 @@ fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<Value, Error> {
 
 fn summary(outcome: &Value) -> String {
     let columns = [
-        ("NODE", "/node"),
+        ("BROKER", "/node"),
         ("REPLICAS", "/replicas"),
         ("LEADERS", "/leaders"),
     ];
@@ -109,7 +109,7 @@ fn summary(outcome: &Value) -> String {
         ),
         listed(&outcome["nodes"], &columns),
         format!(
-            "after one more loss, a node would lead at most {} shards",
+            "after one more loss, a broker would lead at most {} shards",
             cell(&next["most_leaders"])
         ),
     ];

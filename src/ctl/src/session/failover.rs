@@ -59,7 +59,7 @@ impl Session {
         };
         let probe = async {
             if let Some(login) = &self.login {
-                hurried.authenticate(login.clone()).await?;
+                hurried.authenticate(login).await?;
             }
             let read = self.request_with_leader(RangeRequest {
                 key: "health".into(),

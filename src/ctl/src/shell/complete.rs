@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use clap::{Command, CommandFactory};
+use clap::Command;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
@@ -12,7 +12,6 @@ use rustyline::{Context, Helper};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::arguments::Arguments;
 use crate::center::{Center, CenterArguments};
 use crate::output::needs_escape;
 use crate::{Error, placement};
@@ -66,7 +65,7 @@ pub struct Completions {
 impl Completions {
     /// Completes with names from this center.
     pub fn new(center: CenterArguments) -> Completions {
-        let mut root = Arguments::command();
+        let mut root = crate::tree::command();
         root.build();
         Completions {
             root,
@@ -106,6 +105,7 @@ impl Completions {
             words.extend(
                 command
                     .get_subcommands()
+                    .filter(|it| !it.is_hide_set())
                     .map(|subcommand| subcommand.get_name().to_owned()),
             );
             if before.is_empty() {

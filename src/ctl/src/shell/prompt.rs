@@ -1,7 +1,7 @@
 //! Input of the shell: a `rustyline` editor with history on a terminal, plain lines otherwise.
 
 use std::fs;
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use rustyline::error::ReadlineError;
@@ -11,6 +11,9 @@ use rustyline::{CompletionType, Config, Editor};
 use super::complete::Completions;
 
 const PROMPT: &str = "placement> ";
+
+/// Enough for the largest value, in UTF-16.
+const LINE_BYTES_MAX: u64 = 32 << 20;
 
 const HISTORY_LINES_MAX: usize = 1000;
 
@@ -56,9 +59,7 @@ impl Prompt {
     /// Reads the next line; `None` at EOF or Ctrl-D. Ctrl-C discards the line being typed.
     pub fn read(&mut self) -> io::Result<Option<String>> {
         let Some(editor) = &mut self.editor else {
-            let mut line = String::new();
-            let read = io::stdin().lock().read_line(&mut line)?;
-            return Ok((read > 0).then_some(line));
+            return input::encoding::input_line(LINE_BYTES_MAX);
         };
         loop {
             match editor.readline(PROMPT) {

@@ -58,7 +58,7 @@ pub fn run(output: &Output, arguments: &RestoreSnapshot) -> Result<(), Error> {
         table(
             &[
                 "DATA PATH",
-                "NODE",
+                "MEMBER",
                 "CLUSTER",
                 "REVISION",
                 "KEYS",

@@ -23,6 +23,12 @@ pub enum UserCommand {
     /// List the users and their roles
     #[command(after_help = "Example:\n  placement-ctl user list")]
     List,
+    /// Show a user
+    #[command(after_help = "Example:\n  placement-ctl user show ann")]
+    Show {
+        /// Name
+        user: String,
+    },
     /// Add a user; prompts for the password
     #[command(
         after_help = "Examples:\n  placement-ctl user add ann\n  placement-ctl user add app --new-password-file app.txt"
@@ -85,6 +91,12 @@ pub enum RoleCommand {
     /// List the roles and their permissions
     #[command(after_help = "Example:\n  placement-ctl role list")]
     List,
+    /// Show a role
+    #[command(after_help = "Example:\n  placement-ctl role show app")]
+    Show {
+        /// Name
+        role: String,
+    },
     /// Add a role without permissions
     #[command(after_help = "Example:\n  placement-ctl role add app")]
     Add {
@@ -167,11 +179,7 @@ pub enum AccessCommand {
     ///
     /// Warns about running brokers that would be locked out, and then asks for confirmation if on a terminal.
     #[command(after_help = "Example:\n  placement-ctl access restrict")]
-    Restrict {
-        /// Do not ask for confirmation
-        #[arg(short, long)]
-        yes: bool,
-    },
+    Restrict,
     /// Disable authentication, allowing every request
     #[command(after_help = "Example:\n  placement-ctl --user root access open")]
     Open,

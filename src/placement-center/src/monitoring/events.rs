@@ -42,10 +42,18 @@ const AFTER: Parameter = Parameter::new(
     "The id of the last event received; 0 for all retained events. Without it, the stream starts now.",
 );
 
+const SINCE: Parameter = Parameter::new(
+    "since",
+    Values::Number(0, u64::MAX),
+    "Send the retained events after this id, or all for 0, and end the stream.",
+);
+
 /// The route.
 pub(crate) fn routes() -> Api<Shared> {
     let text = "Streams cluster events as server-sent events. The stream stays open.";
-    let about = about("follow_events", text).headers(&[AFTER]);
+    let about = about("follow_events", text)
+        .query(&[SINCE])
+        .headers(&[AFTER]);
     let about = about.returns_any(200, "text/event-stream");
     Api::section("clusters").get("/v1/events", events, about)
 }
@@ -55,22 +63,21 @@ async fn events(
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
-    Query::parse(&uri, &[])?;
+    let since = Query::parse(&uri, &[SINCE])?.number(SINCE)?;
     let raft = &shared.raft;
     let newest = raft.published.placement.revision();
     let after = match headers.get(LAST) {
-        None => newest,
+        None => since.unwrap_or(newest),
         Some(last) => {
             let number: Option<u64> = last.to_str().ok().and_then(|last| last.parse().ok());
             let wrong = || ApiError::bad_request(format!("{LAST} is {last:?}"), HINT);
-            let after = number.ok_or_else(wrong)?;
-            if after > newest {
-                // The id came from a member that is ahead of this one. Without a leader, use the local state.
-                let _ = raft.read_barrier(shared.deadline()).await;
-            }
-            after
+            number.ok_or_else(wrong)?
         }
     };
+    if after > newest {
+        // The id came from a member that is ahead of this one. Without a leader, use the local state.
+        let _ = raft.read_barrier(shared.deadline()).await;
+    }
     let slot = Arc::clone(&shared.service.readers).try_acquire_owned();
     let slot = slot.map_err(|_| {
         let message = format!("{READERS_MAX} readers follow the events already");
@@ -86,6 +93,7 @@ async fn events(
         center: None,
         ready: VecDeque::new(),
         is_over: false,
+        follows: since.is_none(),
         _slot: slot,
     };
     Ok(event_stream(reader.follow()))
@@ -148,6 +156,8 @@ struct Reader {
     ready: VecDeque<Event>,
     /// The stream ends once `ready` is empty.
     is_over: bool,
+    /// Whether it waits for further events.
+    follows: bool,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -218,6 +228,9 @@ impl Reader {
             self.gather();
             if !self.ready.is_empty() {
                 continue;
+            }
+            if !self.follows {
+                return None;
             }
             let draining = &self.shared.raft.draining;
             tokio::select! {

@@ -2,7 +2,6 @@
 //! and kept in memory. The console's charts start from it.
 
 use super::Shared;
-use crate::members::service::MembersService;
 use crate::members::{MemberStats, NodeStatus};
 use crate::placement::service::Placement;
 use crate::placement::service::names::{ClusterName, full_name};
@@ -21,7 +20,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
@@ -109,18 +107,11 @@ async fn history(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusHi
 }
 
 /// Takes samples until `stop`.
-pub(crate) async fn record(shared: Shared, stop: CancellationToken) -> Result<(), Infallible> {
-    let placement = Placement {
-        raft: Arc::clone(&shared.raft),
-        members: Arc::new(MembersService {
-            raft: Arc::clone(&shared.raft),
-            admin: Arc::clone(&shared.service.admin),
-        }),
-        controller: Arc::clone(&shared.service.brokers),
-        config: shared.service.config.placement.clone(),
-        // Sampling never plans.
-        planning: Arc::new(Semaphore::new(0)),
-    };
+pub(crate) async fn record(
+    shared: Shared,
+    placement: Arc<Placement>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
     let recording = async {
         loop {
             let peak_permille = peak_loads(&placement).await;

@@ -219,7 +219,11 @@ fn listen(
     probes::serve(sockets.metrics, &shared, tasks, stop);
     let recording = monitoring::events::record_leader_changes(shared.clone(), stop.clone());
     tasks.spawn("leader changes", recording);
-    let sampling = monitoring::history::record(shared.clone(), stop.clone());
+    let sampling = monitoring::history::record(
+        shared.clone(),
+        Arc::clone(&services.placement),
+        stop.clone(),
+    );
     tasks.spawn("status history", sampling);
     let api = monitoring::routes().with_state(shared);
     let api = api.merge(services.http(&limits));

@@ -4,7 +4,7 @@ use super::WatchService;
 use crate::error::{Outcome, ServiceError};
 use crate::kv::http::PREFIX;
 use crate::kv::http::json::KeyValue;
-use crate::kv::native::{item, prefix_range};
+use crate::kv::native::prefix_range;
 use crate::memory::{Account, Charge};
 use crate::raft::Caller;
 use crate::server::http::Http;
@@ -198,7 +198,7 @@ fn events(batch: &Batch) -> Vec<Event> {
 
 fn data(change: &kv::Event) -> Value {
     let (kind, mut data) = match change.to_message(false).kv {
-        Some(kv) if !change.is_delete() => ("put", json!(KeyValue::of(&item(kv), false))),
+        Some(kv) if !change.is_delete() => ("put", json!(KeyValue::with_lease(kv, false))),
         _ => ("delete", json!(Key::of(change.key()))),
     };
     data["event"] = kind.into();

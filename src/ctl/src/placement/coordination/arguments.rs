@@ -81,6 +81,12 @@ pub enum ServiceCommand {
     /// List the services and their healthy instance counts
     #[command(after_help = "Example:\n  placement-ctl service list")]
     List,
+    /// Show the details of a service
+    #[command(after_help = "Example:\n  placement-ctl service show web")]
+    Show {
+        /// Service name
+        service: String,
+    },
     /// List the instances of a service
     #[command(after_help = "Example:\n  placement-ctl service instances web --usable")]
     Instances {
@@ -144,6 +150,12 @@ pub enum BroadcastCommand {
     /// List recent broadcasts and their results
     #[command(after_help = "Example:\n  placement-ctl broadcast list")]
     List,
+    /// Show the details of a broadcast
+    #[command(after_help = "Example:\n  placement-ctl broadcast show 7")]
+    Show {
+        /// Id
+        broadcast: u64,
+    },
     /// Send a message to all brokers
     #[command(after_help = "Example:\n  placement-ctl broadcast send reload certificates")]
     Send {
@@ -172,12 +184,19 @@ pub enum RestartCommand {
     /// List recent rolling restarts
     #[command(after_help = "Example:\n  placement-ctl restart list")]
     List,
+    /// Show the details of a restart
+    #[command(after_help = "Example:\n  placement-ctl restart show 7")]
+    Show {
+        /// Id
+        restart: u64,
+    },
     /// Restart brokers one at a time; stops automatically if another broker fails
     #[command(
         after_help = "Examples:\n  placement-ctl restart start\n  placement-ctl restart start 3 1"
     )]
     Start {
         /// Broker ids in restart order [default: all serving brokers]
+        #[arg(value_name = "BROKERS")]
         nodes: Vec<u32>,
         #[command(flatten)]
         wait: Wait,

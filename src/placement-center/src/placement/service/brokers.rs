@@ -151,7 +151,7 @@ impl Brokers<'_> {
                 })
             });
             match (views.collect::<Vec<_>>(), only) {
-                (views, Some(id)) if views.is_empty() => Err(missing(format_args!("node {id}"))),
+                (views, Some(id)) if views.is_empty() => Err(missing(format_args!("broker {id}"))),
                 (views, _) => Ok((views, state.revision())),
             }
         })

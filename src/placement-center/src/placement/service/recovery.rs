@@ -56,7 +56,7 @@ impl Election {
             reports.push(LogReport {
                 node,
                 node_epoch: (candidate.epoch.or(current))
-                    .ok_or_else(|| missing(format_args!("node {node}")))?,
+                    .ok_or_else(|| missing(format_args!("broker {node}")))?,
                 last_epoch: candidate.last_epoch,
                 end: candidate.end,
             });

@@ -1,0 +1,124 @@
+//! Asks on a terminal before a command destroys data, and says how much.
+
+use protocol::etcdserverpb::RangeRequest;
+use serde_json::Value;
+
+use crate::api::Verb;
+use crate::arguments::{Command, MemberCommand, bytes};
+use crate::center::Center;
+use crate::kv::arguments::{Del, KvCommand};
+use crate::kv::watch::prefix_range;
+use crate::lease::LeaseCommand;
+use crate::local::arguments::LocalCommand;
+use crate::output::{Output, escaped, printable};
+use crate::placement::{entries, segment};
+use crate::session::Effect;
+use crate::user::arguments::{RoleCommand, UserCommand};
+use crate::{Error, local, maintenance, member, placement, prompt};
+
+/// Returns an error if the command would destroy something and the operator declines.
+pub async fn destruction(center: &Center, output: &Output, command: &Command) -> Result<(), Error> {
+    if output.assumes_yes || !prompt::is_interactive() {
+        return Ok(());
+    }
+    let question = match question(center, output, command).await {
+        Ok(None) => return Ok(()),
+        Ok(Some(question)) => question,
+        // A user may be allowed to delete what it cannot read.
+        Err(error) if error.to_string().contains("permission denied") => {
+            format!("Cannot tell how much this destroys: {error}. Go on?")
+        }
+        Err(error) => return Err(error),
+    };
+    prompt::confirmed(&printable(&question))?
+        .then_some(())
+        .ok_or(Error::Declined("nothing was changed"))
+}
+
+/// A count with its noun, such as "1 key" or "2 keys".
+pub fn counted(count: impl ToString, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+async fn question(
+    center: &Center,
+    output: &Output,
+    command: &Command,
+) -> Result<Option<String>, Error> {
+    let get = |path: String| center.client()?.get::<Value>(&path);
+    let amount = |path, noun: &str| {
+        get(path).map(|it| counted(entries(&it[format!("{noun}s")]).len(), noun))
+    };
+    Ok(Some(match command {
+        Command::Kv {
+            command: KvCommand::Del(del),
+        } => return of_keys(center, del).await,
+        Command::Placement(command) => {
+            return placement::confirm::question(center, output, command);
+        }
+        Command::Local {
+            command: LocalCommand::Reset(folder),
+        } => return local::reset_question(&folder.folder),
+        Command::Compact(compact) => {
+            maintenance::compact_question(&center.session().await?, compact).await?
+        }
+        Command::Lease {
+            command: LeaseCommand::Revoke { id },
+        } => format!(
+            "Revoke lease {id:x} and delete {}?",
+            amount(format!("/v1/leases/{id:x}?keys"), "key")?
+        ),
+        Command::User {
+            command: UserCommand::Delete { user },
+        } => format!(
+            "Delete user {user}, who has {}?",
+            amount(format!("/v1/users/{}", segment(user)), "role")?
+        ),
+        Command::Role {
+            command: RoleCommand::Delete { role },
+        } => format!(
+            "Delete role {role} with {}?",
+            amount(format!("/v1/roles/{}", segment(role)), "permission")?
+        ),
+        Command::Member {
+            command: MemberCommand::Remove { member },
+        } => {
+            get(member::path(member, ""))?;
+            format!(
+                "Remove member {member}, one of {}? Its id and its data cannot be used again.",
+                amount("/v1/members".to_owned(), "member")?
+            )
+        }
+        Command::Api(api) if api.method == Verb::Delete => format!("Delete {}?", api.path),
+        _ => return Ok(None),
+    }))
+}
+
+async fn of_keys(center: &Center, del: &Del) -> Result<Option<String>, Error> {
+    let key = del.key.as_ref().map(bytes).unwrap_or_default();
+    let (which, (key, range_end)) = match (del.all, del.prefix) {
+        (true, _) => (", all that there are".to_owned(), prefix_range(key)),
+        (_, true) => (
+            format!(" with the prefix {}", escaped(&key)),
+            prefix_range(key),
+        ),
+        _ => (format!(", {}", escaped(&key)), (key, Default::default())),
+    };
+    let (session, request) = (
+        center.session().await?,
+        RangeRequest {
+            key,
+            range_end,
+            count_only: true,
+            ..RangeRequest::default()
+        },
+    );
+    let count = session
+        .call(Effect::Read, async || {
+            session.etcd().range(session.request(request.clone())).await
+        })
+        .await?
+        .count;
+    Ok((count > 0).then(|| format!("Delete {}{which}?", counted(count, "key"))))
+}

@@ -1,0 +1,240 @@
+//! Walks the command tree of `placement-ctl` against a real member: verbs, exit codes and questions.
+
+use std::process::{Command, Output};
+
+use anyhow::Result;
+use harness::fleet::Fleet;
+use harness::{Server, binary};
+use serde_json::{Value, json};
+
+use super::process::{run, run_with_input, text};
+
+struct Ctl(Server);
+
+impl Ctl {
+    fn line(&self, words: &str) -> String {
+        let (program, home) = (binary::placement_ctl().unwrap(), self.0.dir());
+        let (grpc, http) = (self.0.endpoint(), self.0.http_endpoint());
+        format!(
+            "env -i HOME={home:?} {program:?} --endpoints {grpc} --http-endpoint {http} {words}"
+        )
+    }
+
+    fn run(&self, words: &str) -> Output {
+        run(Command::new("sh").args(["-c", &self.line(words)]))
+    }
+
+    #[track_caller]
+    fn ok(&self, words: &str) -> String {
+        let output = self.run(words);
+        assert!(output.status.success(), "{words}: {output:?}");
+        text(&output.stdout).to_owned()
+    }
+
+    fn json(&self, words: &str) -> Value {
+        serde_json::from_str(&self.ok(&format!("-o json {words}"))).unwrap()
+    }
+
+    fn on_terminal(&self, words: &str, reply: &str) -> Output {
+        run_with_input(
+            Command::new("script").args(["-qec", &self.line(words), "/dev/null"]),
+            reply.as_bytes(),
+        )
+    }
+
+    fn has(&self, words: &str) -> bool {
+        self.run(&format!("{words} --help")).status.success()
+    }
+
+    /// The commands that the help lists and that have this verb.
+    fn nouns_with(&self, verb: &str) -> Vec<String> {
+        let help = self.ok("--help");
+        let lines = help
+            .lines()
+            .skip_while(|it| *it != "Commands:")
+            .skip(1)
+            .take_while(|it| !it.is_empty());
+        let nouns = lines.filter_map(|it| it.split_whitespace().next());
+        let has_verb = |noun: &&str| {
+            self.run(&format!("help {noun} {verb}")).status.success()
+                && self.has(&format!("{noun} {verb}"))
+        };
+        nouns.filter(has_verb).map(str::to_owned).collect()
+    }
+
+    async fn with_brokers() -> Result<(Ctl, Fleet)> {
+        let options = harness::Options {
+            config: "[placement]\nlease_ms = 60000\n".to_owned(),
+            ..Default::default()
+        };
+        let ctl = Ctl(Server::start(harness::Kind::Center, options)?);
+        assert_eq!(ctl.json("cluster health --check")["members"], 1);
+        let mut fleet = Fleet::new(vec![ctl.0.url()]);
+        for node in 1..=3 {
+            fleet.start(node, 1).await?;
+        }
+        ctl.ok("group add orders --shards 7");
+        Ok((ctl, fleet))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verbs_are_the_same_under_every_noun_and_a_missing_object_exits_with_3() -> Result<()> {
+    let (ctl, _fleet) = Ctl::with_brokers().await?;
+    let [lists, creates, deletes] = ["list", "create", "delete"].map(|verb| ctl.nouns_with(verb));
+    for (nouns, synonym) in [
+        (&lists, "ls"),
+        (&creates, "add"),
+        (&deletes, "remove"),
+        (&deletes, "rm"),
+    ] {
+        assert!(nouns.len() > 8, "{nouns:?}");
+        assert_eq!(*nouns, ctl.nouns_with(synonym), "{synonym}");
+    }
+    // Alarms have no names.
+    for noun in lists.iter().filter(|it| *it != "alarm") {
+        ctl.ok(&format!("{noun} ls"));
+        let missing = if noun == "shard" { "orders/99" } else { "99" };
+        for verb in ["show"]
+            .into_iter()
+            .chain(deletes.contains(noun).then_some("rm"))
+        {
+            let output = ctl.run(&format!("{noun} {verb} {missing}"));
+            assert_eq!(output.status.code(), Some(3), "{noun} {verb}: {output:?}");
+        }
+    }
+    for line in [
+        "lease renew 99",
+        "kv put a b --lease 99",
+        "locate none key",
+        "broker config --broker 99",
+    ] {
+        assert_eq!(ctl.run(line).status.code(), Some(3), "{line}");
+    }
+    assert_eq!(ctl.ok("node list --no-headers").lines().count(), 3);
+    assert_eq!(ctl.ok("alarm list --no-headers"), "");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
+    let (ctl, _fleet) = Ctl::with_brokers().await?;
+    let [lease, cluster] = [
+        &ctl.json("kv put a 1 --ttl 1h")["lease"],
+        &ctl.json("cluster show")["cluster"],
+    ]
+    .map(|it| it.as_str().unwrap().to_owned());
+    for line in [
+        "kv add b 2",
+        "user create ann --no-password",
+        "role create app",
+    ] {
+        ctl.ok(line);
+    }
+    for list in ["names", "locks", "elections"] {
+        ctl.ok(&format!(
+            "api put /v1/clusters/{cluster}/{list}/x --data '{}'",
+            json!({"owner": {"lease": lease}})
+        ));
+    }
+    let cases = [
+        ("kv rm a", "1 key"),
+        ("kv rm --all", "2 keys"),
+        ("group rm orders", "7 shards"),
+        ("group update orders --replicas 2", "1 replica of each of 7"),
+        ("broker rm 1 --force", "7 replicas"),
+        (&format!("cluster rm {cluster} --force"), "3 brokers"),
+        (&format!("lease rm {lease}"), "1 key"),
+        ("member rm 1", "1 member"),
+        ("user rm ann", "0 roles"),
+        ("role rm app", "0 permissions"),
+        ("name rm x", &lease),
+        ("lock rm x", &lease),
+        ("election rm x", &lease),
+        ("compact 2", "revision 2 of 3"),
+        ("api delete /v1/kv/a", "/v1/kv/a"),
+    ];
+    for noun in ctl.nouns_with("rm").iter().filter(|it| *it != "alarm") {
+        assert!(
+            cases
+                .iter()
+                .any(|it| it.0.starts_with(&format!("{noun} rm"))),
+            "no case for {noun}"
+        );
+    }
+    // Twice, which shows that nothing was destroyed.
+    for (line, amount) in cases.repeat(2) {
+        let output = ctl.on_terminal(line, "\n");
+        let asked = text(&output.stdout);
+        assert!(
+            output.status.code() == Some(2) && asked.contains("[y/N]") && asked.contains(amount),
+            "{line}: {output:?}"
+        );
+    }
+    assert!(ctl.on_terminal("kv rm a", "y\n").status.success());
+    assert!(ctl.on_terminal("kv rm b --yes", "n\n").status.success());
+    assert_eq!(ctl.ok("kv ls --no-headers"), "");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_change_only_what_is_given() -> Result<()> {
+    let (ctl, _fleet) = Ctl::with_brokers().await?;
+    for line in [
+        "broker labels 1 rack=r tier=ssd old=x",
+        "broker labels 1 zone=z --remove old",
+        "broker caps 1 --replicas 50 --leaders 9",
+        "broker caps 1 --leaders none",
+        "broker config a=1 b=2",
+        "broker config c=x=y --remove a",
+        "kv create k 1",
+        "kv put k 2",
+        "compact 3",
+    ] {
+        ctl.ok(line);
+    }
+    let broker = ctl.json("broker show 1");
+    assert_eq!(
+        broker["labels"],
+        json!({"rack": "r", "zone": "z", "host": "", "others": {"tier": "ssd"}})
+    );
+    assert_eq!(broker["caps"], json!({"replicas": 50, "leaders": null}));
+    assert_eq!(
+        ctl.json("broker config")["values"],
+        json!({"b": "2", "c": "x=y"})
+    );
+    let mut limits = ctl.json("cluster limits");
+    ctl.ok("cluster limits --replace-after 90s --total 5");
+    (limits["replace_after_ms"], limits["cluster"]) = (json!(90_000), json!(5));
+    assert_eq!(ctl.json("cluster limits"), limits);
+    assert_eq!(ctl.run("kv create k 3").status.code(), Some(1));
+    assert!(text(&ctl.run("kv get k --revision 2").stderr).contains("compacted"));
+    assert!(ctl.ok("events").contains("orders"));
+    assert_eq!(ctl.json("version")["members"][0]["id"], 1);
+
+    let (file, before) = (
+        ctl.0.dir().join("profiles.toml"),
+        "default = \"a\" # mine\r\n[profiles.a]\r\n[profiles.b]\r\n",
+    );
+    std::fs::write(&file, before)?;
+    ctl.ok(&format!("--config {file:?} profile use b"));
+    assert_eq!(
+        std::fs::read_to_string(file)?,
+        before.replace("\"a\"", "\"b\"")
+    );
+
+    for line in [
+        "user add root --no-password",
+        "user grant root root",
+        "access restrict",
+    ] {
+        ctl.ok(line);
+    }
+    for line in ["kv get k", "group list"] {
+        assert!(
+            text(&ctl.run(line).stderr).contains("pass --user NAME"),
+            "{line}"
+        );
+    }
+    Ok(())
+}
