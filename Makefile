@@ -36,14 +36,14 @@ NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAG
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
 SCRIPTS += $(wildcard example/*/*.sh tests/agent/*.sh tests/release/*.sh)
-PYTHON := $(wildcard example/*/*.py tests/*/*.py)
+PYTHON := $(wildcard example/*/*.py tests/*/*.py src/python/*.py src/python/*/*.py)
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
-	advisories clean agent-test postgres-test
+	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -58,8 +58,10 @@ build: setup ## build the binaries into target/release
 examples: setup ## build the example programs into target/release/examples
 	@$(CARGO) build $(FLAGS) --examples
 
-dist: build ## build a tar.gz and a Debian package into target/dist
+dist: build ## build a tar.gz, a Debian package and the Python wheel into target/dist
 	@bin/dist.sh
+	@bin/setup.sh python
+	@bin/dist.sh wheel
 
 server: setup
 	@$(CARGO) build $(FLAGS) --no-default-features --bin placement-center
@@ -87,6 +89,13 @@ demo-redis: build ## start three members and three Redis servers under placement
 demo-redis-stop: ## stop the Redis demo
 	@example/redis/demo.sh stop
 
+demo-mqtt: build ## start three members and three agents with one Mosquitto per shard; installs Mosquitto
+	@bin/setup.sh mqtt
+	@example/mqtt/demo.sh start
+
+demo-mqtt-stop: ## stop the MQTT demo
+	@example/mqtt/demo.sh stop
+
 # The programs that the system tests start. With the test binaries, so that both have the same features.
 test-programs: setup
 	@bin/setup.sh test
@@ -101,6 +110,8 @@ test: test-programs $(if $(ARGS),,server) ## run the unit and system tests; ARGS
 	$(CARGO_TEST) --doc --quiet $(ARGS) || status=$$?; \
 	$(if $(ARGS),,PLACEMENT_SERVER_BIN="$(SERVER)") \
 	$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips || status=$$?; \
+	$(if $(ARGS),,PLACEMENT_SERVER_BIN="$(SERVER)" PLACEMENT_BINARIES="$(TEST_BINARIES)" \
+	    bin/python.sh python -m unittest discover -s tests/python || status=$$?;) \
 	exit $$status
 
 test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some
@@ -120,6 +131,7 @@ console-test: test-programs ## test the console in a headless browser; screensho
 installation-test: test-programs ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
 	@bin/setup.sh installation
 	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
+	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/installation.py)
 
 # Only the first release lacks the flag, and has features to wait for.
 upgrade-test: test-programs ## upgrade from each release under load, and roll back; OLD="path ..." names its binaries
@@ -159,6 +171,10 @@ redis-test: test-programs ## test failover, drain and replacement of Redis under
 postgres-test: test-programs ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
 	@bin/setup.sh postgres
 	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
+
+lookup-test: test-programs ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
+	@for group in redis postgres mqtt lookup; do bin/setup.sh $$group; done
+	@$(EXAMPLE_TESTS) tests/lookup/clients.py $(ARGS)
 
 agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas and on a busy machine
 	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ARGS),agent::long::)

@@ -44,6 +44,6 @@ mkdir -p "$(dirname "$directory")"
 ) 9>"$directory.lock" >&2
 
 export PATH=$directory/bin:$PATH PYTHONDONTWRITEBYTECODE=1
-export PYTHONPATH=$root/src/python:$root/example/redis:$root/tests/redis
+export PYTHONPATH=$root/src/python:$root/example/redis:$root/tests/redis:$root/tests/postgres
 export RUFF_CACHE_DIR=$directory/cache/ruff MYPY_CACHE_DIR=$directory/cache/mypy
 exec "$@"

@@ -40,7 +40,7 @@ missing_packages() {
   if [ -n "$wanted" ]; then
     python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv
   fi
-  # `redis` and `postgres` add the dependencies of these examples and their tests, and `lint` those of `make check`.
+  # These add only what one example or make target needs.
   if [ "$wanted" = redis ]; then
     command -v redis-server >/dev/null || echo redis-server
     command -v redis-sentinel >/dev/null || echo redis-sentinel
@@ -49,6 +49,13 @@ missing_packages() {
   elif [ "$wanted" = postgres ]; then
     compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || echo postgresql
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+  elif [ "$wanted" = mqtt ]; then
+    command -v mosquitto >/dev/null || [ -x /usr/sbin/mosquitto ] || echo mosquitto
+    command -v mosquitto_pub >/dev/null || echo mosquitto-clients
+  elif [ "$wanted" = lookup ]; then
+    command -v haproxy >/dev/null || [ -x /usr/sbin/haproxy ] || echo haproxy
+    command -v dig >/dev/null || echo bind9-dnsutils
+    command -v protoc-gen-go >/dev/null || echo protoc-gen-go
   elif [ "$wanted" = lint ]; then
     command -v shellcheck >/dev/null || echo shellcheck
     command -v npm >/dev/null || echo npm
@@ -57,6 +64,7 @@ missing_packages() {
       [ -d /usr/local/lib/faketime ] || echo libfaketime
     command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
     command -v openssl >/dev/null || echo openssl
+    command -v jq >/dev/null || echo jq
     command -v zstd >/dev/null || echo zstd
     command -v etcdctl >/dev/null || echo etcd-client
     command -v etcd >/dev/null || echo etcd-server
@@ -76,7 +84,6 @@ missing_packages() {
   # `chart` adds the dependencies of `make chart-test`.
   if [ "$wanted" = chart ]; then
     command -v bwrap >/dev/null || echo bubblewrap
-    command -v jq >/dev/null || echo jq
     command -v socat >/dev/null || echo socat
   fi
   # `installation` adds the dependencies of `make installation-test`.
@@ -123,7 +130,7 @@ say "installing ${packages[*]}"
   apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
 
 # These packages start a server. The tests need only the binaries.
-for service in nginx etcd postgresql prometheus redis-server redis-sentinel; do
+for service in nginx etcd haproxy mosquitto postgresql prometheus redis-server redis-sentinel; do
   if [[ " ${packages[*]} " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
     "${as_root[@]}" systemctl disable --now "$service"
   fi

@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 suites=(check test test-long corruption-test upgrade-test semver-test console-test installation-test api-test
-  compat-test chart-test agent-test redis-test postgres-test workflow-test deny advisories fuzz)
+  compat-test chart-test agent-test redis-test postgres-test lookup-test workflow-test deny advisories fuzz)
 logs=${1:?usage: tests/all.sh LOG_DIRECTORY [SUITE...]}
 for suite in "${@:2}"; do
   if [[ " ${suites[*]} " != *" $suite "* ]]; then
@@ -37,7 +37,7 @@ obstacle() {
       fi
       ;;
     redis-test) unshare --map-root-user --net --pid --fork true 2>/dev/null || echo "needs namespaces" ;;
-    postgres-test) unshare --net --pid --fork true 2>/dev/null || echo "needs root and namespaces" ;;
+    postgres-test | lookup-test) unshare --net --pid --fork true 2>/dev/null || echo "needs root and namespaces" ;;
     advisories)
       GIT_TERMINAL_PROMPT=0 timeout 60 git ls-remote https://github.com/rustsec/advisory-db HEAD >/dev/null 2>&1 ||
         echo "the RustSec database cannot be reached"

@@ -127,7 +127,8 @@ class Hosts:
 class Agents(Hosts):
     """The files of an example, and a center of one member with its default timeouts."""
 
-    EXAMPLE, GROUP, PORT = "redis", "cache", PORT
+    EXAMPLE, GROUP = "redis", "cache"
+    PORT: int | str = PORT
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -137,6 +138,7 @@ class Agents(Hosts):
 
     def start_center(self) -> None:
         center = [str(BINARIES / "placement-center"), "--addr", BRIDGE, "--data-path", "center", "--log-path", "logs"]
+        center += ["--dns-port=53", f"--dns-clusters={self.EXAMPLE}:demo"]
         # Only this rig's hosts reach the bridge, and they fail faster than the fence rate limit expects.
         self.center = self.spawn("center", [*center, "--insecure-listen", "--placement-fence-percent=100"])
 
@@ -146,7 +148,7 @@ class Agents(Hosts):
 
     def start(self, node: int, rack: str) -> None:
         flags = {"conf": "example/agent.toml", "center": f"{BRIDGE}:8871", "node": node, "rack": rack}
-        flags |= {"address": f"10.77.0.{node}:{self.PORT}", "data": f"host{node}"}
+        flags |= {"address": f"10.77.0.{node}:{self.PORT}", "data": f"host{node}", "health-listen": "0.0.0.0:9401"}
         self.spawn_on(node, [str(BINARIES / "placement-agent"), *(f"--{key}={it}" for key, it in flags.items())])
 
     def ctl(self, *arguments: str) -> str:

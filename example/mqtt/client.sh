@@ -1,0 +1,31 @@
+#!/usr/bin/env bash
+# Runs mosquitto_pub or mosquitto_sub at the broker that has a topic. CTL overrides placement-ctl.
+# Usage: example/mqtt/client.sh pub|sub TOPIC [FLAG...]
+set -euo pipefail
+
+if [[ $# -lt 2 || ! $1 =~ ^(pub|sub)$ || $2 == *[#+]* ]]; then
+    echo "usage: $0 pub|sub TOPIC [FLAG...]; the topic has no wildcard, which would span shards" >&2
+    exit 2
+fi
+ctl=${CTL:-${CARGO_TARGET_DIR:-$(dirname "$0")/../../target}/release/placement-ctl}
+[[ -x $ctl ]] || ctl=placement-ctl
+topic=$2
+
+locate() {
+    "$ctl" locate topics -- "$topic"
+}
+
+address=$(locate)
+[[ $1 == sub ]] || exec mosquitto_pub -h "${address%:*}" -p "${address##*:}" -t "$topic" "${@:3}"
+
+# mosquitto_sub would reconnect to the old address for ever, so it is restarted when the topic moves.
+trap 'kill "$subscriber" 2>/dev/null || true' EXIT
+while :; do
+    mosquitto_sub -h "${address%:*}" -p "${address##*:}" -t "$topic" "${@:3}" &
+    subscriber=$!
+    while sleep 0.5 && now=$(locate 2>/dev/null || echo "$address") && [[ $now == "$address" ]]; do
+        kill -0 "$subscriber" 2>/dev/null || break
+    done
+    kill "$subscriber" 2>/dev/null || { wait "$subscriber" && exit; } || true
+    address=$now
+done
