@@ -332,7 +332,7 @@ impl IntentContext<'_> {
         let seconds = end.saturating_sub(self.now).div_ceil(1_000);
         let remedy = match node.liveness {
             Liveness::Fenced => {
-                format!("start it, or replace them now: `placement-ctl node drain {id}`")
+                format!("start it, or replace them now: `placement-ctl broker drain {id}`")
             }
             _ => "it has registered but is not serving yet: check its log".to_owned(),
         };

@@ -248,7 +248,7 @@ pub enum Missing {
     #[error("cluster {}", .0.0)]
     Cluster(ClusterId),
     /// A broker.
-    #[error("node {0}")]
+    #[error("broker {0}")]
     Node(NodeId),
     /// A group.
     #[error("group {}", .0.0)]

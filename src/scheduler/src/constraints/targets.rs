@@ -149,11 +149,9 @@ impl<'a> Targets<'a> {
         let is_at_risk = in_sync <= 1 || in_sync < usize::from(check.group.policy.min_isr);
         let is_blind = open.is_empty() && kind == Kind::Repair && is_at_risk;
         if is_blind {
-            open.extend(
-                brokers
-                    .iter()
-                    .filter(|(_, it)| matches!(it, Some(Obstacle::Unknown(_)))),
-            );
+            open.extend(brokers.iter().filter(|(node, it)| {
+                matches!(it, Some(Obstacle::Unknown(_))) && !self.ledger.had_no_room(node.id, id)
+            }));
         }
         let accepts = |node: &Node| !self.refusals.contains(&(id, node.id));
         if open.iter().any(|(node, _)| accepts(node)) {

@@ -100,6 +100,12 @@ impl BrokerLoad {
         (self.measures_disk()).then(|| remaining.saturating_sub(self.relieved(settings)))
     }
 
+    /// Whether `bytes` more would take it above the low watermark, by its last report however old.
+    pub(super) fn was_too_full_for(&self, bytes: u64, settings: &LoadSettings) -> bool {
+        let used = self.disk.other.saturating_add(self.disk.assigned);
+        self.capacity.disk > 0 && used.saturating_add(bytes) > self.low(settings)
+    }
+
     /// Whether the copies under way would leave it above the high watermark.
     pub(super) fn overflows(&self, settings: &LoadSettings) -> bool {
         let disk = self.disk;
@@ -147,10 +153,19 @@ impl Snapshot {
         }
         let mut receives_unknown = vec![false; self.brokers.len()];
         let mut cursors = ReportCursors::new(&self.layout, reports, now);
-        for (shard, measured) in self.layout.shards.iter().zip(&self.measured) {
+        for ((shard, measured), last) in self
+            .layout
+            .shards
+            .iter()
+            .zip(&self.measured)
+            .zip(&self.loads)
+        {
             for node in &shard.replicas {
                 let stored = cursors.load(*node, shard.id).unwrap_or_default().disk;
-                let (size, at) = (measured.size.unwrap_or(stored), *node as usize);
+                let (size, at) = (
+                    measured.size.unwrap_or(stored.max(last.leader.disk)),
+                    *node as usize,
+                );
                 receives_unknown[at] |= measured.size.is_none() && shard.leader.is_some();
                 let disk = &mut self.brokers[at].disk;
                 disk.incoming = disk.incoming.saturating_add(size.saturating_sub(stored));

@@ -58,7 +58,9 @@ pub(super) struct ShardLayout {
     pub(super) leaving: Option<u32>,
     /// Bit `n` is set if `replicas[n]` is in sync.
     pub(super) in_sync: u64,
-    /// Whether its rates are typical, and a plan may change it: `leader` leads now, and no replica is moving.
+    /// Whether it has a leader that takes requests, so that its rates are typical.
+    pub(super) is_serving: bool,
+    /// Whether a plan may change it: `leader` leads now, and no replica is moving.
     pub(super) is_steady: bool,
     /// Whether all replicas are in sync and none is moving.
     pub(super) is_healthy: bool,
@@ -174,6 +176,7 @@ impl ShardLayout {
                 .find(|it| shard.isr().any(|node| node == *it)))
             .and_then(index),
             in_sync,
+            is_serving: shard.acting_leader().is_some() && !shard.recovering,
             is_steady: staying.is_some()
                 && shard.handover.is_none()
                 && !shard.recovering

@@ -116,6 +116,21 @@ impl<'a> Ledger<'a> {
         }
     }
 
+    /// Whether the last figures, however old, say that a broker has no room for a replica.
+    pub(crate) fn had_no_room(&self, node: NodeId, shard: ShardId) -> bool {
+        let bytes = self
+            .booked(node)
+            .arriving
+            .saturating_add(self.last_size(shard));
+        self.broker(node)
+            .is_some_and(|(broker, settings)| broker.was_too_full_for(bytes, settings))
+    }
+
+    fn last_size(&self, shard: ShardId) -> u64 {
+        self.size(shard)
+            .unwrap_or_else(|| self.load(shard).leader.disk)
+    }
+
     /// Whether a broker sends no reports, although it has served long enough before the sample.
     fn is_silent(&self, node: NodeId) -> bool {
         let cluster = self.cluster;
@@ -235,8 +250,9 @@ impl<'a> Ledger<'a> {
             source.leaving = source.leaving.saturating_add(size.unwrap_or(0));
         }
         let Some(to) = to else { return };
+        let bytes = self.last_size(shard);
         let target = self.booked.entry(to).or_default();
-        target.arriving = target.arriving.saturating_add(size.unwrap_or(0));
+        target.arriving = target.arriving.saturating_add(bytes);
         target.is_size_unknown |= size.is_none();
         if self.tallies.get().is_some() {
             self.add(to, self.load(shard).follower, (1, 0));

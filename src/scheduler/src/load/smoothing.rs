@@ -149,13 +149,34 @@ impl Smoothed {
         }
         self.size = size.unwrap_or(self.size);
         let follower = (count > 0).then(|| Resources::from_fn(|it| followers[it] / count));
+        if let Some(leader) = leader
+            .as_mut()
+            .filter(|_| !shard.is_steady && !self.leader.is_empty())
+        {
+            // A move can take hours, so sampling goes on. Only a rise that the copy cannot explain counts.
+            let known = self.leader.with_size(0).bytes_out;
+            let least = leader.bytes_out.saturating_sub(copy_rate(shard, cursors));
+            leader.bytes_out = known.clamp(least, leader.bytes_out);
+        }
         for (rates, sample) in [(&mut self.leader, leader), (&mut self.follower, follower)] {
-            // Rates that include a copy are better than none.
-            if let Some(sample) = sample.filter(|_| shard.is_steady || rates.is_empty()) {
+            if let Some(sample) = sample.filter(|_| shard.is_serving || rates.is_empty()) {
                 rates.add(sample);
             }
         }
     }
+}
+
+/// The most bytes per second that the replicas which are not in sync may be receiving.
+fn copy_rate(shard: &ShardLayout, cursors: &mut ReportCursors<'_>) -> u64 {
+    let copying = (0..)
+        .zip(&shard.replicas)
+        .filter(|(at, _)| shard.in_sync >> at & 1 == 0);
+    let rates = copying.map(|(_, node)| {
+        cursors
+            .load(*node, shard.id)
+            .map_or(u64::MAX, |it| it.bytes_in)
+    });
+    rates.fold(0, u64::saturating_add)
 }
 
 impl Rates {

@@ -95,7 +95,7 @@ impl Snapshot {
         resources.any(|it| own[it] == 0 && self.capacity[it] > 0 && amount[it] > 0)
     }
 
-    /// Why no load decision can be made. Balancing by load begins only with fresh reports from every serving broker. It
+    /// Why no load decision can be made. Balancing by load begins only with fresh reports from most serving brokers. It
     /// then goes on without those that have none, except right after the center's leader has changed.
     pub(super) fn waiting(&self) -> Option<String> {
         let brokers = self.layout.nodes.iter().zip(&self.brokers);
@@ -103,11 +103,17 @@ impl Snapshot {
         if serving.clone().next().is_none() {
             return Some("no broker is serving".to_owned());
         }
-        let goes_on = self.layout.load.by_load
-            && self.tenure >= START_INTERVALS * self.settings().report_interval_ms
-            && serving
-                .clone()
-                .any(|(_, it)| it.reports == Freshness::Fresh);
+        let fresh = serving
+            .clone()
+            .filter(|(_, it)| it.reports == Freshness::Fresh)
+            .count();
+        let too_few = if self.layout.load.by_load {
+            0
+        } else {
+            serving.clone().count() / 2
+        };
+        let goes_on =
+            fresh > too_few && self.tenure >= START_INTERVALS * self.settings().report_interval_ms;
         let problem = serving.find_map(|(node, broker)| broker.reports.problem(node.id));
         problem.filter(|_| !goes_on)
     }

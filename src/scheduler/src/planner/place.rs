@@ -41,7 +41,7 @@ pub enum Rejection {
     Invalid(#[from] Invalid),
     /// Fewer nodes than replicas.
     #[error(
-        "not enough nodes for {replicas} replicas: {nodes} are serving, uncordoned and have room"
+        "not enough brokers for {replicas} replicas: {nodes} are serving, uncordoned and have room"
     )]
     Nodes {
         /// Replicas per shard.
@@ -50,7 +50,7 @@ pub enum Rejection {
         nodes: u32,
     },
     /// The nodes' caps leave too little room.
-    #[error("the limits of nodes and racks leave no room for {lacking} of {wanted} replicas")]
+    #[error("the limits of brokers and racks leave no room for {lacking} of {wanted} replicas")]
     Room {
         /// Replicas that do not fit.
         lacking: u64,

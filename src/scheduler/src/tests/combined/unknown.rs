@@ -125,11 +125,48 @@ fn a_copy_that_would_overfill_its_target_is_cancelled() {
 #[test]
 fn the_others_are_balanced_while_one_broker_sends_no_reports() {
     let mut fleet = skewed();
-    fleet.apply(Command::StartLoadBalancing(CLUSTER));
     fleet.machine(FIRST).sends_reports = false;
     fleet.run(120);
     let mut others = fleet.utilization();
     others.remove(&FIRST);
     assert!(others.values().all(|it| it.peak() <= 440), "{others:?}");
     assert!(fleet.moved.iter().all(|it| it.to != FIRST));
+}
+
+#[test]
+fn a_shard_at_risk_is_not_repaired_onto_a_disk_that_was_full_when_last_reported() {
+    for silent in [4..=4, 1..=6] {
+        let mut fleet = nearly_full();
+        silent.for_each(|node| fleet.machine(NodeId(node)).sends_reports = false);
+        fleet.run(30);
+        lose(&mut fleet, FIRST);
+        lose(&mut fleet, NodeId(2));
+        fleet.run(120);
+        assert!(
+            fleet
+                .state
+                .shards(GroupId(1))
+                .iter()
+                .any(|it| it.isr().count() == 1)
+        );
+        assert_eq!(fleet.copies(), 0, "{:?}", fleet.utilization());
+    }
+}
+
+#[test]
+fn load_is_still_measured_during_a_long_copy() {
+    let mut fleet = settled(&[log_load(MB, 200 * MB); 24]);
+    fleet.copy_seconds = 1_000;
+    fleet.drain(FIRST, true);
+    fleet.run(30);
+    let shard = fleet.state.running().next().expect("a copy").shard;
+    fleet
+        .loads
+        .get_mut(&shard)
+        .expect("a load")
+        .leader
+        .bytes_out = percent(130, Resource::BytesOut);
+    fleet.run(60);
+    let shown = fleet.sample().summary().peak_permille;
+    assert!(shown >= 1_250, "{shown}");
 }
