@@ -104,7 +104,7 @@ stop() {
 }
 
 status() {
-    "$ctl" local status --folder "$run_dir"
+    "$ctl" local status --folder "$run_dir" "${only[@]}"
     echo
     "$ctl" --endpoint "$(addresses grpc_port)" --http-endpoint "$(addresses http_port)" status --all
 }

@@ -54,7 +54,7 @@ programs() {
 # protos DIRECTORY: installs the definitions of the client APIs.
 protos() {
     local file
-    for file in src/protocol/proto/{etcd,placement/v1}/*.proto; do
+    for file in src/protocol/proto/{etcd,placement/v1}/*.proto src/protocol/proto/shard_of.tsv; do
         copy "$file" "$1/${file#src/protocol/proto/}"
     done
 }
@@ -62,7 +62,8 @@ protos() {
 # examples DIRECTORY: installs the Redis, PostgreSQL and Python examples.
 examples() {
     local file
-    for file in example/redis/{agent.toml,redis.conf,client.py} example/postgres/agent.toml example/python/worker.py; do
+    for file in example/redis/{agent.toml,redis.conf,client.py} example/postgres/{agent.toml,haproxy.cfg} \
+        example/python/worker.py; do
         copy "$file" "$1/${file#example/}"
     done
     install --mode=755 example/redis/redis.sh "$1/redis/"

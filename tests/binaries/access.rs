@@ -55,10 +55,10 @@ fn script_is_warned_about_brokers_at_risk_and_continues() {
     assert_eq!(
         rows.collect::<Vec<_>>(),
         [
-            "a:b      1     one    it presents no login",
-            "a:b      2     -      its user ann lacks the role broker",
-            "a:b      3     -      its user typo does not exist",
-            "a:b      4     -      unknown: this server version does not report logins",
+            "a:b      1       one    it presents no login",
+            "a:b      2       -      its user ann lacks the role broker",
+            "a:b      3       -      its user typo does not exist",
+            "a:b      4       -      unknown: this server version does not report logins",
         ]
     );
     assert_eq!(text(&output.stdout), "access is restricted to users\n");

@@ -70,27 +70,27 @@ fn commands_send_expected_requests_and_print_responses() {
     let shards = "SHARD  LEADER  REPLICAS  IN SYNC  EPOCH\n\
                   a/0    3       3,1       3        9\n\
                   there are more: --limit 0 lists all\n";
-    let reasons = "NODE  ROLE    IN SYNC  REPLICAS  LEADERS  WHY\n\
-                   1     member  yes      2         1        leads\n\
+    let reasons = "BROKER  ROLE    IN SYNC  REPLICAS  LEADERS  WHY\n\
+                   1       member  yes      2         1        leads\n\
                    limit reached: 4 moves to node 1\n";
     let plan = "plan 4: 9 moves, 8 of them copy a replica (lower bound: 8)\n\
                 to run it: placement-ctl plan approve 4\n\
                 2 shards cannot be repaired, such as a/0: no room\n";
     let simulated = "6 replicas would be created (lower bound: 6); 1 shards would be without a leader\n\
-                    NODE  REPLICAS  LEADERS\n\
-                    1     9         3\n\
-                    -     8         2\n\
-                    after one more loss, a node would lead at most 5 shards\n\
+                    BROKER  REPLICAS  LEADERS\n\
+                    1       9         3\n\
+                    -       8         2\n\
+                    after one more loss, a broker would lead at most 5 shards\n\
                     1 shards cannot be repaired, such as a/0: gone\n";
     #[rustfmt::skip]
     let cases = [
         ("node list", "GET", "/nodes", nodes),
-        ("node drain 3", "POST", "/nodes/3/drain", &format!("node 3 is draining\n{BLOCKED}")),
-        ("node weight 3 200", "PATCH", r#"/nodes/3 {"weight":200}"#, "node 3 has weight 200\n"),
+        ("node drain 3", "POST", "/nodes/3/drain", &format!("broker 3 is draining\n{BLOCKED}")),
+        ("node weight 3 200", "PATCH", r#"/nodes/3 {"weight":200}"#, "broker 3 has weight 200\n"),
         ("node maintenance 3 --minutes 5", "POST", r#"/nodes/3/maintenance {"minutes":5}"#,
-            "node 3 is under maintenance for 5 minutes\ndone\n"),
-        ("node maintenance 3 --end", "DELETE", "/nodes/3/maintenance", "maintenance of node 3 ended\n"),
-        ("node remove 3 --force", "DELETE", "/nodes/3?force", "node 3 removed\ndone\n"),
+            "broker 3 is under maintenance for 5 minutes\ndone\n"),
+        ("node maintenance 3 --end", "DELETE", "/nodes/3/maintenance", "maintenance of broker 3 ended\n"),
+        ("node remove 3 --force", "DELETE", "/nodes/3?force", "broker 3 removed\ndone\n"),
         ("group list", "GET", "/groups", groups),
         ("group create a --shards 2 --spread zone", "POST",
             r#"/groups {"name":"a","policy":{"spread":"zone"},"shards":2}"#, "group a created\n"),
@@ -99,13 +99,13 @@ fn commands_send_expected_requests_and_print_responses() {
         ("group delete a", "DELETE", "/groups/a", "group a deleted\n"),
         ("shard list --limit 1", "GET", "/shards?limit=1", shards),
         ("shard explain a/b/17", "GET", "/shards/a%2Fb/17/explain", reasons),
-        ("shard transfer a/0 --to 3", "POST", r#"/shards/a/0/leader {"to":3}"#, "shard a/0 is led by node 3\n"),
+        ("shard transfer a/0 --to 3", "POST", r#"/shards/a/0/leader {"to":3}"#, "shard a/0 is led by broker 3\n"),
         ("shard move a/0 --from 1 --to 3", "POST", r#"/shards/a/0/move {"from":1,"to":3}"#,
-            "operator 12 moves shard a/0 from node 1 to node 3\nprogressing, 2 steps left\n"),
+            "operator 12 moves shard a/0 from broker 1 to broker 3\nprogressing, 2 steps left\n"),
         ("node owner a/b --count 2", "GET", "/owners?key=a%2Fb&count=2",
-            "NODE  ALIAS  ADDRESSES\n3     three  h:1\n"),
+            "BROKER  ALIAS  ADDRESSES\n3       three  h:1\n"),
         ("node owner a --partitions 50", "GET", "/owners?key=a&partitions=50",
-            "NODE  ALIAS  ADDRESSES\n3     three  h:1\n"),
+            "BROKER  ALIAS  ADDRESSES\n3       three  h:1\n"),
         ("operator cancel 42", "POST", r#"/operators/42/cancel {"reason":""}"#, "operator 42 cancelled\n"),
         ("plan make", "POST", r#"/plans {"spread":"rack"}"#, plan),
         ("plan approve 4", "POST", "/plans/4/approve", "plan 4 approved\ndone\n"),
@@ -142,7 +142,7 @@ fn only_cluster_is_the_default_and_lists_are_paged() {
 fn broker_is_found_by_alias() {
     let server = Server::start(api);
     let drained = server.ctl(&["node", "drain", "three", "--cluster", "log:main"]);
-    let expected = format!("node three is draining\n{BLOCKED}");
+    let expected = format!("broker three is draining\n{BLOCKED}");
     assert_eq!(text(&drained.stdout), expected);
     assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");
     assert_eq!(
@@ -167,7 +167,7 @@ fn recover_requires_accepting_the_loss() {
     let refused = server.ctl(&arguments);
     assert_eq!(refused.status.code(), Some(2));
     let message = text(&refused.stderr);
-    assert!(message.contains("\n1     cannot take over"), "{message}");
+    assert!(message.contains("\n1       cannot take over"), "{message}");
     assert!(message.contains("--accept-loss"), "{message}");
     assert_eq!(server.next_request(), format!("GET {base}/explain"));
     assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");

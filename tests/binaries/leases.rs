@@ -36,7 +36,7 @@ fn key_is_deleted_with_its_lease() {
         &["kv", "put", "a", "1", "--lease", id],
     ] {
         let output = run(&mut sandbox.ctl(arguments));
-        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(output.status.code(), Some(3));
         assert!(
             text(&output.stderr).contains("lease not found"),
             "{output:?}"

@@ -214,7 +214,7 @@ impl Drop for Running {
 pub fn serving(sandbox: &Sandbox, arguments: &[&str]) -> Running {
     let mut running = Running::start(&mut sandbox.server(arguments));
     let line = running.line();
-    assert!(line.contains(" serving: gRPC http://"), "{line}");
+    assert!(line.contains(" serving: gRPC http"), "{line}");
     running
 }
 

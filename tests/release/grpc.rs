@@ -48,7 +48,7 @@ fn add_files(directory: &Path, protoc: &mut Command) -> Result<()> {
         let path = entry?.path();
         if path.is_dir() {
             add_files(&path, protoc)?;
-        } else {
+        } else if path.extension().is_some_and(|it| it == "proto") {
             protoc.arg(path);
         }
     }

@@ -20,7 +20,7 @@ use super::center::Center;
 use super::confirm::counted;
 use super::output::{Output, notify};
 use super::placement::listed;
-use arguments::{LaunchOptions, LocalCommand, ProcessCommand, Start, Stop};
+use arguments::{LaunchOptions, LocalCommand, ProcessCommand, Selection, Start};
 use member::{Member, POLL_INTERVAL, Ports};
 
 /// Timeout for a member to start serving or to exit.
@@ -76,8 +76,8 @@ pub fn state_dir() -> Option<PathBuf> {
 pub async fn run(center: &Center, output: &Output, command: &LocalCommand) -> Result<(), Error> {
     match command {
         LocalCommand::Process(command) => control(center, output, command).await,
-        LocalCommand::Status(place) => {
-            let members = member::found(&place.folder)?;
+        LocalCommand::Status(selection @ Selection { place, .. }) => {
+            let members = selected(selection)?;
             output.print(&rows(&members), |rows| listed(rows, &COLUMNS))?;
             let running = members.iter().find_map(Member::pid).map(drop);
             Ok(running.ok_or_else(|| LocalError::NoneRuns(place.folder.clone()))?)
@@ -247,10 +247,15 @@ async fn until_serving(children: &mut Vec<(&Member, Child)>) -> Result<(), Error
     }
 }
 
-async fn stop_members(output: &Output, stop: &Stop) -> Result<(), Error> {
+fn selected(selection: &Selection) -> Result<Vec<Member>, Error> {
+    let mut members = member::found(&selection.place.folder)?;
+    members.retain(|member| selection.member.is_none_or(|id| id == member.id()));
+    Ok(members)
+}
+
+async fn stop_members(output: &Output, stop: &Selection) -> Result<(), Error> {
     let folder = &stop.place.folder;
-    let mut members = member::found(folder)?;
-    members.retain(|member| stop.member.is_none_or(|id| id == member.id()));
+    let mut members = selected(stop)?;
     members
         .extract_if(.., |member| member.pid().is_none())
         .for_each(|it| it.forget_pid());

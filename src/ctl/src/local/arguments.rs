@@ -15,7 +15,7 @@ pub enum LocalCommand {
     Process(ProcessCommand),
     /// Show which local members are running; exit code 1 if none is
     #[command(after_help = "Example:\n  placement-ctl local status")]
-    Status(Folder),
+    Status(Selection),
     /// Stop the local members and delete their data
     #[command(after_help = "Example:\n  placement-ctl local reset")]
     Reset(Folder),
@@ -39,7 +39,7 @@ pub enum ProcessCommand {
     #[command(
         after_help = "Examples:\n  placement-ctl local stop\n  placement-ctl local stop --member 2"
     )]
-    Stop(Stop),
+    Stop(Selection),
 }
 
 /// `local start`
@@ -68,10 +68,10 @@ pub struct Join {
     pub launch: LaunchOptions,
 }
 
-/// `local stop`
+/// `local stop` and `local status`
 #[derive(Debug, Args)]
-pub struct Stop {
-    /// Stop only this member
+pub struct Selection {
+    /// Only this member
     #[arg(long, value_name = "N")]
     pub member: Option<u64>,
     #[command(flatten)]

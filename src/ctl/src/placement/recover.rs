@@ -188,7 +188,10 @@ mod tests {
         let node = |node: u32, sync: &str| json!({ "node": node, "sync": sync, "reason": "gone" });
         let explained = json!({ "nodes": [node(1, "formerly"), node(2, "no"), { "node": 3 }] });
         let message = warning("a/0", &explained, &Value::Null);
-        assert!(message.ends_with("\nNODE  NOW\n1     gone"), "{message}");
+        assert!(
+            message.ends_with("\nBROKER  NOW\n1       gone"),
+            "{message}"
+        );
         let message = warning("a/0", &json!({ "nodes": [node(2, "no")] }), &Value::Null);
         assert!(
             message.ends_with("No replica is known to be complete."),
@@ -204,7 +207,7 @@ mod tests {
         let far = json!({ "node": 2, "log": { "last_epoch": 7, "end": 1200 } });
         let message = logs(&json!({ "nodes": [{ "node": 1, "log": null }, far] }));
         let message = message.expect("one is known");
-        assert!(message.ends_with("\n2     7           1200"), "{message}");
+        assert!(message.ends_with("\n2       7           1200"), "{message}");
         assert_eq!(logs(&json!({ "nodes": [{ "node": 1 }] })), None);
     }
 }

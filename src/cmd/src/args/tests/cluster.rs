@@ -164,7 +164,7 @@ fn invalid_token_file_is_rejected() {
     }
     fs::write(&path, b"\xff0123456789abcdef").expect("writable");
     assert!(load_error(&[&flag], &[], None).contains("cannot read it"));
-    assert!(load_error(&["--cluster-token-file=/dev/zero"], &[], None).contains("a valid token"));
+    assert!(load_error(&["--cluster-token-file=/dev/zero"], &[], None).contains("is longer than"));
 }
 
 #[test]

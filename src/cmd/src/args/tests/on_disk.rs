@@ -100,8 +100,12 @@ fn the_reference_file_documents_every_key() {
     let text = fs::read_to_string(&path).expect("readable");
     for key in KEYS {
         // A derived default must be commented out there, or it would stop following the other key.
+        let header = format!("\n[{}]\n", key.section());
         let commented = text
+            .split_once(&header)
+            .map_or(&*text, |(_, section)| section)
             .lines()
+            .take_while(|line| !line.starts_with('['))
             .any(|line| line.starts_with(&format!("# {} = ", key.leaf())));
         let set = *effective.origin(key.name) != Origin::Default;
         assert!(set != commented, "{} in the reference file", key.name);

@@ -131,7 +131,7 @@ async fn simulate_and_explain_describe_the_cluster() {
     assert_eq!(nodes, [1, 2, 3, 4, 0]);
     assert!(response.nodes[4].replicas >= 1 && response.outcome.unwrap().copies >= 3);
     let lost = error_of(client.simulate(request(what_if::Event::LoseNode(9))).await);
-    assert_eq!(lost, not_applied(Code::NotFound, "there is no node 9"));
+    assert_eq!(lost, not_applied(Code::NotFound, "there is no broker 9"));
     let nothing = SimulateRequest {
         cluster: cluster(),
         events: vec![WhatIf { event: None }],
