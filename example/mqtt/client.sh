@@ -10,6 +10,7 @@ fi
 ctl=${CTL:-${CARGO_TARGET_DIR:-$(dirname "$0")/../../target}/release/placement-ctl}
 [[ -x $ctl ]] || ctl=placement-ctl
 topic=$2
+export PLACEMENT_CTL_ENDPOINT=${PLACEMENT_CTL_ENDPOINT:-127.0.0.1:8871,127.0.0.1:8881,127.0.0.1:8891}
 
 locate() {
     "$ctl" locate topics -- "$topic"

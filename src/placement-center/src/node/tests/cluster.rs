@@ -408,7 +408,7 @@ async fn wiped_disk_with_old_id_is_rejected() {
     let victim = (leader(&members).await + 1) % 3;
     let (config, _old) = members.remove(victim).stop().await;
     let (config, _new) = wiped(config);
-    let end = exit_error(start(config)).await;
+    let end = Box::pin(exit_error(start(config))).await;
     assert!(end.contains("OtherInstance"), "{end}");
     write(&members[0], "key", "2").await;
     for member in members {
