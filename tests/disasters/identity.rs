@@ -41,7 +41,7 @@ fn an_empty_center_and_a_wrong_cluster_are_refused() -> Result<()> {
     fs::rename(&data, &aside)?;
     rig.center.restart(1)?;
     (1..=3).try_for_each(|node| rig.refused(node, &[&uuid, "does not exist"]))?;
-    rig.expect("cluster health", 3, &["there is no cluster yet"])?;
+    rig.expect("broker list", 3, &["there is no cluster yet"])?;
     rig.ctl("cluster create example:test")?;
     rig.refused(1, &[&uuid, &rig.text("", "uuid")?])?;
     rig.center.kill(1)?;
