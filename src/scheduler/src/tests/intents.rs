@@ -78,7 +78,7 @@ fn the_drain_of_a_dead_broker_does_not_wait_for_its_return() {
     assert_blocked(
         &intent(&mut center, IntentKind::Repair, &[]),
         "left to return",
-        "node drain 3",
+        "broker drain 3",
     );
     center.done(drain(3));
     assert_eq!(

@@ -143,10 +143,10 @@ fn a_shard_stays_during_its_cooldown() {
 }
 
 #[test]
-fn balancing_by_load_does_not_start_while_half_the_reports_are_missing_stale_or_absurd() {
+fn balancing_by_load_does_not_start_while_most_reports_are_missing_stale_or_absurd() {
     let faults: [fn(&mut Fleet); 3] = [
-        |fleet| (1..=3).for_each(|it| fleet.machine(NodeId(it)).sends_reports = false),
-        |fleet| (1..=3).for_each(|it| fleet.machine(NodeId(it)).capacity.bytes_in = 1_000),
+        |fleet| (1..=5).for_each(|it| fleet.machine(NodeId(it)).sends_reports = false),
+        |fleet| (1..=5).for_each(|it| fleet.machine(NodeId(it)).capacity.bytes_in = 1_000),
         |fleet| {
             fleet
                 .machines
