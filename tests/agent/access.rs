@@ -41,7 +41,7 @@ fn agent_logs_in_over_tls() -> Result<()> {
     );
     let center = command(binary::placement_center()?, &flags);
     let _center = Process::spawn("center", center, &dir.path().join("center.out"))?;
-    fs::write(dir.path().join("right"), "a long secret\n")?;
+    fs::write(dir.path().join("right"), "a long secret\r\n \r\n")?;
     fs::write(dir.path().join("wrong"), "another secret\n")?;
     ctl("role add broker")?;
     for (user, role) in [("root", "root"), ("worker", "broker")] {

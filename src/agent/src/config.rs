@@ -258,8 +258,9 @@ impl Config {
             options = options.tls(tls);
         }
         if let Some(login) = &self.login {
-            let password = read(&login.password_file)?;
-            options = options.user(&login.user, password.trim_end_matches(['\r', '\n']));
+            let password = encoding::first_line(&login.password_file, FILE_BYTES_MAX)
+                .map_err(|error| Error::file(&login.password_file, error))?;
+            options = options.user(&login.user, &password);
         }
         Ok(options.client()?)
     }
