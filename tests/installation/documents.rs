@@ -156,6 +156,34 @@ fn local_center_refuses_another_size_and_leaves_nothing_after_a_failure() -> Res
 }
 
 #[test]
+#[ignore = "needs network namespaces: make test"]
+fn local_center_keeps_its_flags_or_refuses_to_start() -> Result<()> {
+    run(&[step(
+        r#"
+        fails() { if placement-ctl "${@:2}" 2>error; then exit 1; fi; grep -- "$1" error; }
+        placement-ctl cert init
+        placement-ctl cert issue member 1
+        export PLACEMENT_CTL_CACERT=$PWD/certs/client-ca.crt
+        tls='--tls-cert certs/node-1.crt --tls-key=certs/node-1.key'
+        placement-ctl local start --members 1 --folder run -- --data-path 'data{member}' $tls
+        placement-ctl kv put color blue
+        placement-ctl local stop --folder run
+        (cd certs; placement-ctl local start --folder ../run)
+        placement-ctl kv get color
+        placement-ctl local stop --folder run
+        fails "member 1 is not running" local stop --folder run --member 1
+        fails "--data-path .*/data1" local start --folder run -- --data-path other $tls
+        fails "--tls-cert, --tls-key" local start --folder run -- --data-path data1
+        placement-ctl local start --folder run -- --force-new-cluster --data-path=./data1 $tls
+        placement-ctl local stop --folder run
+        placement-ctl local start --folder run -- --data-path data1 $tls
+        placement-ctl kv get color
+        placement-ctl local reset --folder run
+        "#,
+    )])
+}
+
+#[test]
 fn translations_have_the_same_commands() -> Result<()> {
     for (document, translation) in [
         ("README.md", "README.zh-CN.md"),

@@ -2,6 +2,7 @@
 //! each member on its own machine.
 
 pub mod arguments;
+mod flags;
 mod member;
 
 use std::env;
@@ -76,11 +77,11 @@ pub fn state_dir() -> Option<PathBuf> {
 pub async fn run(center: &Center, output: &Output, command: &LocalCommand) -> Result<(), Error> {
     match command {
         LocalCommand::Process(command) => control(center, output, command).await,
-        LocalCommand::Status(selection @ Selection { place, .. }) => {
+        LocalCommand::Status(selection) => {
             let members = selected(selection)?;
             output.print(&rows(&members), |rows| listed(rows, &COLUMNS))?;
             let running = members.iter().find_map(Member::pid).map(drop);
-            Ok(running.ok_or_else(|| LocalError::NoneRuns(place.folder.clone()))?)
+            running.ok_or_else(|| none_runs(selection))
         }
         LocalCommand::Reset(place) => {
             let members = member::found(&place.folder)?;
@@ -183,15 +184,26 @@ async fn start_members(
     if members.is_empty() {
         return Err(LocalError::AlreadyRuns(ids[0]).into());
     }
+    let flags = members
+        .iter()
+        .map(|it| it.next_flags(membership, &launch.flags));
+    let flags = flags.collect::<Result<Vec<_>, _>>()?;
     let is_new_center = membership.0 == "--nodes" && member::found(folder)?.is_empty();
     let new: Vec<&Member> = members.iter().filter(|it| !it.has_directory()).collect();
     let mut children = Vec::new();
     let starting = async {
         // None serves without a quorum, so all start before the wait.
-        for member in &members {
-            children.push((member, member.spawn(membership, launch)?));
+        for (member, flags) in members.iter().zip(&flags) {
+            children.push((
+                member,
+                member.spawn(membership, launch.program.as_deref(), flags)?,
+            ));
         }
-        until_serving(&mut children).await
+        until_serving(&mut children).await?;
+        members
+            .iter()
+            .zip(&flags)
+            .try_for_each(|(member, flags)| member.keep(flags))
     };
     let started = tokio::select! {
         biased;
@@ -250,7 +262,20 @@ async fn until_serving(children: &mut Vec<(&Member, Child)>) -> Result<(), Error
 fn selected(selection: &Selection) -> Result<Vec<Member>, Error> {
     let mut members = member::found(&selection.place.folder)?;
     members.retain(|member| selection.member.is_none_or(|id| id == member.id()));
-    Ok(members)
+    match selection.member {
+        Some(id) if members.is_empty() => Err(Error::Missing(format!(
+            "there is no member {id} in {}",
+            selection.place.folder.display()
+        ))),
+        _ => Ok(members),
+    }
+}
+
+fn none_runs(selection: &Selection) -> Error {
+    match selection.member {
+        Some(id) => Error::Unfinished(format!("member {id} is not running")),
+        None => LocalError::NoneRuns(selection.place.folder.clone()).into(),
+    }
 }
 
 async fn stop_members(output: &Output, stop: &Selection) -> Result<(), Error> {
@@ -260,7 +285,7 @@ async fn stop_members(output: &Output, stop: &Selection) -> Result<(), Error> {
         .extract_if(.., |member| member.pid().is_none())
         .for_each(|it| it.forget_pid());
     if members.is_empty() {
-        return Err(LocalError::NoneRuns(folder.clone()).into());
+        return Err(none_runs(stop));
     }
     stop_all(&members).await?;
     let ids: Vec<String> = members.iter().map(|it| it.id().to_string()).collect();

@@ -86,7 +86,7 @@ pub struct LaunchOptions {
     /// The server to run [default: placement-center beside this program, else on the PATH]
     #[arg(long, value_name = "FILE")]
     pub program: Option<PathBuf>,
-    /// Extra flags for placement-center, after --, with {member} for the member's id
+    /// Extra flags for placement-center, after --, with {member} for the member's id [default: those of the last start]
     #[arg(last = true, value_name = "FLAG")]
     pub flags: Vec<OsString>,
 }

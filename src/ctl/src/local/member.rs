@@ -13,7 +13,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{LaunchOptions, LocalError};
+use super::LocalError;
+use super::flags::Flags;
 use crate::Error;
 
 /// The server binary, looked up next to this one and then in `PATH`.
@@ -149,6 +150,55 @@ impl Member {
         let _ = fs::remove_file(self.pid_file());
     }
 
+    /// The flags to start with: those `given`, or else those of the last start. Refuses to lose a setting or the data.
+    pub fn next_flags(&self, membership: (&str, &str), given: &[OsString]) -> Result<Flags, Error> {
+        let file = self.flags_file();
+        let mut next = Flags {
+            directory: env::current_dir().map_err(Error::Runtime)?,
+            words: given.to_vec(),
+        };
+        let Some(last) = Flags::read(&file).map_err(|source| file_error("read", &file, source))?
+        else {
+            return Ok(next);
+        };
+        if given.is_empty() {
+            next.words.clone_from(&last.words);
+            if last.directory.is_dir() {
+                next.directory.clone_from(&last.directory);
+            }
+        }
+        let data = |given: &Flags| {
+            let all = Flags {
+                words: self.flags(membership, &given.words),
+                directory: given.directory.clone(),
+            };
+            ["--data-path", "--conf"]
+                .into_iter()
+                .find_map(|flag| Some(format!("{flag} {}", all.path(flag)?.display())))
+        };
+        let mut lost = last.dropped_by(&next);
+        if lost.is_empty() && data(&last) != data(&next) {
+            lost.extend(data(&last));
+        }
+        if lost.is_empty() {
+            return Ok(next);
+        }
+        Err(Error::Center(format!(
+            "member {} last ran with {}: repeat that, give no server flags to keep all, or delete {} to forget them",
+            self.id,
+            lost.join(", "),
+            file.display()
+        )))
+    }
+
+    /// Saves the flags for the next start.
+    pub fn keep(&self, flags: &Flags) -> Result<(), Error> {
+        let file = self.flags_file();
+        flags
+            .save(&file)
+            .map_err(|source| file_error("write", &file, source))
+    }
+
     /// The given flags, after those of its own that they do not replace.
     fn flags(&self, membership: (&str, &str), given: &[OsString]) -> Vec<OsString> {
         let id = self.id.to_string();
@@ -162,8 +212,8 @@ impl Member {
             ("--grpc-port", self.ports.grpc.to_string().into()),
             ("--http-port", self.ports.http.to_string().into()),
             ("--peer-port", self.ports.peer.to_string().into()),
-            ("--data-path", self.directory.join("data").into()),
-            ("--log-path", self.directory.join("logs").into()),
+            ("--data-path", absolute(&self.directory).join("data").into()),
+            ("--log-path", absolute(&self.directory).join("logs").into()),
             (membership.0, membership.1.into()),
         ];
         // A file for each member says all of that itself.
@@ -198,15 +248,24 @@ impl Member {
     }
 
     /// Starts the member in its own process group, so that Ctrl-C does not reach it.
-    pub fn spawn(&self, membership: (&str, &str), launch: &LaunchOptions) -> Result<Child, Error> {
+    pub fn spawn(
+        &self,
+        membership: (&str, &str),
+        server: Option<&Path>,
+        flags: &Flags,
+    ) -> Result<Child, Error> {
         fs::create_dir_all(&self.directory)
             .map_err(|source| file_error("create", &self.directory, source))?;
         let output = File::create(self.output_file())
             .and_then(|file| Ok((file.try_clone()?, file)))
             .map_err(|source| file_error("create", &self.output_file(), source))?;
-        let program = launch.program.clone().unwrap_or_else(program);
+        let program = match server {
+            Some(path) if path.components().count() > 1 => absolute(path),
+            name => name.map_or_else(program, Path::to_owned),
+        };
         let child = Command::new(&program)
-            .args(self.flags(membership, &launch.flags))
+            .args(self.flags(membership, &flags.words))
+            .current_dir(&flags.directory)
             .stdin(Stdio::null())
             .stdout(output.0)
             .stderr(output.1)
@@ -241,6 +300,10 @@ impl Member {
         Ok(())
     }
 
+    fn flags_file(&self) -> PathBuf {
+        self.directory.join("flags")
+    }
+
     fn pid_file(&self) -> PathBuf {
         self.directory.join("placement-center.pid")
     }
@@ -248,6 +311,11 @@ impl Member {
     fn output_file(&self) -> PathBuf {
         self.directory.join("placement-center.out")
     }
+}
+
+/// A member may run in another working directory than this process.
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
 fn program() -> PathBuf {
