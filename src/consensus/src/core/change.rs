@@ -79,15 +79,16 @@ impl Core {
         if voters.is_empty() {
             return Err(ChangeRefused::LastVoter);
         }
-        if !voters.contains(&self.config.node_id) {
-            return Err(ChangeRefused::Leads);
-        }
         let present = voters.iter().filter(|id| self.is_reachable(**id)).count();
         if present * 2 <= voters.len() {
             return Err(ChangeRefused::QuorumAtRisk {
                 present,
                 voters: voters.len(),
             });
+        }
+        // Last, because it makes the caller transfer leadership.
+        if !voters.contains(&self.config.node_id) {
+            return Err(ChangeRefused::Leads);
         }
         Ok(())
     }

@@ -312,6 +312,15 @@ async fn invalid_or_quorum_breaking_change_is_rejected() {
 async fn leader_transfers_leadership_before_its_removal() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let old = cluster.leader().await;
+    until(|| {
+        let status = cluster.nodes[&old].handle.status();
+        let peers = status.progress.iter().filter(|peer| peer.node_id != old);
+        peers
+            .filter(|peer| peer.matched == status.last_index)
+            .count()
+            == 2
+    })
+    .await;
     let removal = vec![MemberChange::Remove(old)];
     let refused = cluster.nodes[&old]
         .handle
