@@ -27,6 +27,15 @@ impl<'a> Spread<'a> {
         }
     }
 
+    /// Whether the spread is strict, and the shard is crowded or has all of its replicas in one domain.
+    pub fn is_broken(&self, shard: &Shard) -> bool {
+        let policy = &self.group.policy;
+        // During a move, the extra replica may share a domain with the one that it replaces.
+        policy.strictness == Strictness::Strict
+            && (2..=usize::from(policy.replicas)).contains(&shard.slots().len())
+            && (self.is_crowded(shard) || spread(self.state, self.group, shard, None).len() == 1)
+    }
+
     /// Whether a rack, zone or host holds more of the shard's replicas than necessary.
     pub fn is_crowded(&self, shard: &Shard) -> bool {
         let counts = spread(self.state, self.group, shard, None);

@@ -17,6 +17,7 @@ use scheduler::planner::{FailoverLoad, FailoverSimulator};
 use scheduler::{Intent, IntentState, ShardCounts};
 use serde::Serialize;
 use state::placement::Scan;
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Brokers that the forecast compares as the next owner of an assignment shard.
@@ -196,6 +197,7 @@ impl Health<'_> {
         let readiness = self.leader.readiness(cluster, true).await?;
         let mut scan = Scan::new(cluster, None, None);
         let (mut counts, mut crowded) = (ShardCounts::default(), 0);
+        let mut broken_spreads = BTreeMap::new();
         let placement = self.store.local();
         let (mut forecast, down, outages) = placement.read(|state| {
             let outages = Outages::of(state.nodes(cluster), &expired);
@@ -212,6 +214,9 @@ impl Health<'_> {
                 crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {
                     counts.add(&down, id, shard, &group.policy);
+                    if checker.spread(group).is_broken(shard) {
+                        *broken_spreads.entry(id.group).or_default() += 1;
+                    }
                 }
                 true
             })
@@ -231,6 +236,7 @@ impl Health<'_> {
         let summary = self.load.summary(cluster, HOTTEST_MAX).await?;
         placement.read(|state| {
             problems.extend(problems::of_readiness(state, &readiness));
+            problems.extend(problems::of_spread(state, &broken_spreads));
             problems.extend(problems::address_clashes(state, cluster));
             problems.extend(problems::of_load(state, cluster, summary.as_ref()));
         });

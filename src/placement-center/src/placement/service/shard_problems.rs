@@ -1,7 +1,7 @@
 //! Problems that a single shard can have.
 
 use scheduler::controller::readiness::{Readiness, ShardState};
-use scheduler::entity::{GroupId, Shard, ShardId};
+use scheduler::entity::{Group, GroupId, Shard, ShardId};
 use scheduler::{Availability, DownNodes, Spread};
 
 /// A way in which a shard violates its group's policy.
@@ -45,6 +45,14 @@ impl<'a> ProblemChecker<'a> {
         }
     }
 
+    pub(super) fn spread(&mut self, group: &'a Group) -> &Spread<'a> {
+        let known = self.group.take().filter(|(known, _)| *known == group.id);
+        let (_, spread) = self
+            .group
+            .insert(known.unwrap_or_else(|| (group.id, Spread::of(self.state, group))));
+        spread
+    }
+
     pub(super) fn has(&mut self, id: ShardId, shard: &Shard, problem: ShardProblem) -> bool {
         let Some(group) = self.state.group(id.group) else {
             return false;
@@ -59,13 +67,7 @@ impl<'a> ProblemChecker<'a> {
             ShardProblem::UnderMinIsr => is(Availability::UnderMinIsr),
             ShardProblem::Stalled => is(Availability::Stalled),
             ShardProblem::UnderReplicated => self.down.is_under_replicated(shard, &group.policy),
-            ShardProblem::Crowded => {
-                let known = self.group.take().filter(|(known, _)| *known == id.group);
-                let (_, spread) = self
-                    .group
-                    .insert(known.unwrap_or_else(|| (id.group, Spread::of(self.state, group))));
-                spread.is_crowded(shard)
-            }
+            ShardProblem::Crowded => self.spread(group).is_crowded(shard),
         }
     }
 }

@@ -3,10 +3,11 @@
 use super::Outages;
 use crate::placement::service::names::shard_name;
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
-use scheduler::entity::{ClusterId, NodeId, NodeKey};
+use scheduler::entity::{ClusterId, GroupId, NodeId, NodeKey};
 use scheduler::load::{Freshness, Summary};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Maximum brokers listed in one message.
@@ -20,8 +21,8 @@ const FINDINGS_MAX: usize = 3;
 pub(super) struct Problem {
     pub(super) severity: Severity,
     /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`,
-    /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing` or
-    /// `starting`.
+    /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
+    /// `starting` or `spread_broken`.
     code: &'static str,
     message: String,
     remedy: String,
@@ -188,6 +189,19 @@ pub(super) fn address_clashes(state: &State, cluster: ClusterId) -> Option<Probl
     let remedy =
         "restart one of them with an address of its own; until then no shard is placed on both";
     Some(warning("address_clash", listed(clashes.collect())?, remedy))
+}
+
+/// `broken` counts the shards of each group that break its strict spread.
+pub(super) fn of_spread(state: &State, broken: &BTreeMap<GroupId, u64>) -> Option<Problem> {
+    let groups = broken.iter().filter_map(|(id, count)| {
+        let name = &state.group(*id)?.name;
+        Some(format!(
+            "{count} shards of group {name} break its strict spread"
+        ))
+    });
+    let remedy = "correct `placement-ctl broker labels`, add brokers in other failure domains and rebalance, or \
+                  update the group to --strictness preferred";
+    Some(warning("spread_broken", listed(groups.collect())?, remedy))
 }
 
 /// `summary` is the last sample of the cluster's load, if there is one.
