@@ -1,14 +1,12 @@
 //! `placement-ctl api`: calls any route of the HTTP API.
 
-use std::io;
-
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use ureq::http::Method;
 
 use super::Error;
 use super::http::Client;
-use super::kv::put::read_value;
+use super::kv::put::read_input;
 use super::output::Output;
 
 pub const EXAMPLES: &str = "\
@@ -75,7 +73,7 @@ pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
     let body = match &api.data {
         Some(Data::Given(value)) => Some(value.clone()),
         Some(Data::Input) => {
-            let text = read_value(io::stdin().lock())?;
+            let text = read_input()?;
             let value = serde_json::from_slice(&input::encoding::normalized(&text));
             Some(value.map_err(|error| Error::NoJson(error.to_string()))?)
         }

@@ -1,4 +1,4 @@
-//! Asks on a terminal before a command destroys data, and says how much.
+//! Asks on a terminal before a command destroys or exposes data, and says how much.
 
 use protocol::etcdserverpb::RangeRequest;
 use serde_json::Value;
@@ -13,7 +13,7 @@ use crate::local::arguments::LocalCommand;
 use crate::output::{Output, escaped, printable};
 use crate::placement::{entries, segment};
 use crate::session::Effect;
-use crate::user::arguments::{RoleCommand, UserCommand};
+use crate::user::arguments::{AccessCommand, RoleCommand, UserCommand};
 use crate::{Error, local, maintenance, member, placement, prompt};
 
 /// Returns an error if the command would destroy something and the operator declines.
@@ -89,6 +89,11 @@ async fn question(
                 "Remove member {member}, one of {}? Its id and its data cannot be used again.",
                 amount("/v1/members".to_owned(), "member")?
             )
+        }
+        Command::Access {
+            command: AccessCommand::Open,
+        } if get("/v1/access".to_owned())?["restricted"] == true => {
+            "Disable authentication, so that anyone can read and change everything?".to_owned()
         }
         Command::Api(api) if api.method == Verb::Delete => format!("Delete {}?", api.path),
         _ => return Ok(None),

@@ -5,7 +5,9 @@ mod complete;
 mod prompt;
 
 use std::ffi::OsString;
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use super::center::{Center, CenterArguments};
 use super::output::Output;
@@ -26,6 +28,9 @@ In the shell:
   use 10.0.0.4:8871              switch to another address or profile
   exit";
 
+/// Global, as standard input is.
+static READS_SCRIPT: AtomicBool = AtomicBool::new(false);
+
 /// Whether to read another line.
 enum Next {
     Read,
@@ -38,8 +43,14 @@ struct Shell<'a> {
     prompt: Prompt,
 }
 
+/// Whether standard input holds the commands that follow.
+pub fn reads_script() -> bool {
+    READS_SCRIPT.load(Relaxed)
+}
+
 /// Runs commands until `exit` or EOF. A failed command ends a script, but not an interactive session.
 pub async fn run(center: &Center, output: &Output) -> Result<(), Error> {
+    READS_SCRIPT.store(!io::stdin().is_terminal(), Relaxed);
     let completions = Completions::new(center.arguments().clone());
     let mut shell = Shell {
         center: Center::new(center.arguments().clone()),

@@ -25,7 +25,7 @@ struct Written {
 
 fn value_of(argument: &std::ffi::OsString) -> Result<Bytes, Error> {
     match argument == "-" {
-        true => read_value(std::io::stdin().lock()),
+        true => read_input(),
         false => Ok(bytes(argument)),
     }
 }
@@ -126,6 +126,16 @@ async fn revoke_unused(session: &Session, id: i64) {
     let revoking = client.lease_revoke(session.request(LeaseRevokeRequest { id }));
     // If this fails too, the lease expires.
     let _ = session.wait(Effect::Write, revoking).await;
+}
+
+/// Reads standard input until EOF.
+pub fn read_input() -> Result<Bytes, Error> {
+    if crate::shell::reads_script() {
+        return Err(Error::Center(
+            "`-` would read the rest of the script: give the value on the line".to_owned(),
+        ));
+    }
+    read_value(std::io::stdin().lock())
 }
 
 /// Reads a value until EOF.

@@ -52,21 +52,14 @@ pub fn question(
             shards(&get("groups", name)?)
         ))),
         PlacementCommand::Group(Group {
-            command: GroupCommand::Update { name, policy, .. },
-        }) if let Some(wanted) = policy.replicas => {
-            let group = get("groups", name)?;
-            let dropped = group["policy"]["replicas"]
-                .as_u64()
-                .unwrap_or(0)
-                .saturating_sub(wanted.into());
-            Ok((dropped > 0).then(|| {
-                format!(
-                    "Delete {} of each of {}?",
-                    counted(dropped, "replica"),
-                    shards(&group)
-                )
-            }))
-        }
+            command:
+                GroupCommand::Update {
+                    name,
+                    shards,
+                    policy,
+                    ..
+                },
+        }) => Ok(of_update(&get("groups", name)?, *shards, policy.replicas)),
         PlacementCommand::Node(Node {
             command: NodeCommand::Remove { node, force },
         }) => {
@@ -88,6 +81,24 @@ pub fn question(
         }
         _ => Ok(None),
     }
+}
+
+fn of_update(group: &Value, size: Option<u32>, replicas: Option<u8>) -> Option<String> {
+    let (before, all) = (group["shards"].as_u64()?, shards(group));
+    let remapped = size.filter(|it| u64::from(*it) > before).map(|size| {
+        format!(
+            "Go from {all} to {size} for good, which maps keys to other shards and moves no data?"
+        )
+    });
+    let dropped =
+        replicas.and_then(|it| group["policy"]["replicas"].as_u64()?.checked_sub(it.into()));
+    let deleted = dropped
+        .filter(|it| *it > 0)
+        .map(|it| format!("Delete {} of each of {all}?", counted(it, "replica")));
+    remapped
+        .into_iter()
+        .chain(deleted)
+        .reduce(|one, other| format!("{one} {other}"))
 }
 
 fn shards(group: &Value) -> String {

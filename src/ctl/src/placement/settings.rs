@@ -1,14 +1,16 @@
 //! `placement-ctl broker labels|caps|config` and `cluster limits`. Each changes only what is given, and prints the
 //! result.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::names::NodeName;
-use super::{ClusterApi, cell, facts, nodes};
+use super::{ClusterApi, cell, entries, facts, nodes};
 use crate::Error;
-use crate::output::table;
+use crate::output::{notify, table};
 
 /// The labels that have fields of their own.
 const DOMAINS: [&str; 3] = ["rack", "zone", "host"];
@@ -100,6 +102,8 @@ fn cap(text: &str) -> Result<Value, &'static str> {
 fn millis(text: &str) -> Result<u64, &'static str> {
     let time = humantime::parse_duration(text)
         .ok()
+        // A bare 0 is easily meant as "never".
+        .filter(|_| text.contains(char::is_alphabetic))
         .and_then(|it| it.as_millis().try_into().ok());
     time.ok_or("expected a time with its unit, such as 90s or 10m")
 }
@@ -118,8 +122,24 @@ fn values_table(values: &Map<String, Value>) -> String {
 }
 
 impl Edits {
+    /// A hint if a value looks like several, as in `a=1,b=2`.
+    fn list_hint(&self) -> Option<String> {
+        let is_list = |value: &str| value.split(',').skip(1).any(|it| it.contains('='));
+        let (name, value) = self.set.iter().find(|it| is_list(&it.1))?;
+        Some(format!(
+            "\"{value}\" is one value of {name}: separate several NAME=VALUE with spaces"
+        ))
+    }
+
     /// The new value of each name; null removes it.
     fn patch(&self, current: &Map<String, Value>) -> Result<Map<String, Value>, Error> {
+        let mut seen = BTreeSet::new();
+        let mut names = self.set.iter().map(|it| &it.0).chain(&self.remove);
+        if let Some(name) = names.find(|it| !seen.insert(*it)) {
+            return Err(Error::Center(format!(
+                "{name} is given twice; nothing was changed"
+            )));
+        }
         if let Some(name) = self.remove.iter().find(|it| !current.contains_key(*it)) {
             return Err(Error::Missing(format!(
                 "{name} is not set; nothing was changed"
@@ -138,6 +158,9 @@ impl Edits {
 
 impl Labels {
     pub(super) fn run(&self, api: &ClusterApi<'_>, broker_path: &str) -> Result<(), Error> {
+        if let Some(hint) = self.edits.list_hint() {
+            return Err(Error::Center(hint));
+        }
         let stored = &api.client.get::<Value>(broker_path)?["labels"];
         let domains = DOMAINS.into_iter().filter(|it| stored[it] != "");
         let mut labels = fields(&stored["others"]);
@@ -153,9 +176,41 @@ impl Labels {
             body.insert("others".to_owned(), others.into());
             api.client
                 .patch::<Value>(broker_path, &json!({ "labels": body }))?;
+            for domain in DOMAINS
+                .into_iter()
+                .filter(|it| body.get(*it).is_some_and(|new| *new != stored[it]))
+            {
+                // The labels are changed, even if this check fails.
+                let _ = warn_of_few_domains(api, domain);
+            }
         }
         Ok(api.output.print(&labels, values_table)?)
     }
+}
+
+/// Health accepts an even spread over the domains that are left, so it does not show that one has gone.
+fn warn_of_few_domains(api: &ClusterApi<'_>, domain: &str) -> Result<(), Error> {
+    let (brokers, groups) = (api.get("/nodes")?, api.pages("/groups", "groups", 0)?);
+    let brokers = entries(&brokers["nodes"])
+        .iter()
+        .filter(|it| it["state"] != "removed");
+    let mut seen = BTreeSet::new();
+    let labels = brokers.filter_map(|it| it["labels"][domain].as_str());
+    let count = labels
+        .filter(|it| it.is_empty() || seen.insert(*it))
+        .count() as u64;
+    for group in entries(&groups["groups"]) {
+        let (name, policy) = (cell(&group["name"]), &group["policy"]);
+        if policy["strictness"] == "strict"
+            && policy["spread"] == domain
+            && policy["replicas"].as_u64() > Some(count)
+        {
+            notify(&format!(
+                "warning: group {name} has a strict spread, but more replicas than there are {domain}s ({count})"
+            ));
+        }
+    }
+    Ok(())
 }
 
 impl Caps {
@@ -190,6 +245,10 @@ impl Config {
         if !patch.is_empty() {
             api.client
                 .patch::<Value>(&path, &json!({ "values": patch }))?;
+            // A setting may well be such a list.
+            if let Some(hint) = self.edits.list_hint() {
+                notify(&format!("warning: {hint}"));
+            }
             config = api.client.get(&path)?;
         }
         Ok(api
@@ -212,6 +271,16 @@ impl Limits {
             api.client
                 .put::<Value>(&format!("{}/limits", api.path), Some(&limits))?;
         }
-        Ok(api.output.print(&limits, facts)?)
+        if self.replace_after_ms == Some(0) {
+            notify(
+                "warning: a broker's replicas are now replaced as soon as it is down, even for a restart",
+            );
+        }
+        Ok(api.output.print(&limits, |limits| {
+            let mut shown = fields(limits);
+            let total = shown.remove("cluster").unwrap_or_default();
+            shown.insert("total".to_owned(), total);
+            facts(&shown.into())
+        })?)
     }
 }
