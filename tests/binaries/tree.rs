@@ -42,6 +42,28 @@ impl Ctl {
         )
     }
 
+    #[track_caller]
+    fn says(&self, words: &str, code: i32, part: &str) {
+        let output = self.run(words);
+        let printed = [text(&output.stdout), text(&output.stderr)].concat();
+        assert!(
+            output.status.code() == Some(code) && printed.contains(part),
+            "{words}: {output:?}"
+        );
+    }
+
+    fn restricted() -> Result<Ctl> {
+        let ctl = Ctl(Server::center()?);
+        let script =
+            b"user add root --new-password-file -\nsecret\nuser grant root root\naccess restrict\n";
+        assert!(ctl.script(script).status.success());
+        Ok(ctl)
+    }
+
+    fn script(&self, lines: &[u8]) -> Output {
+        run_with_input(Command::new("sh").args(["-c", &self.line("shell")]), lines)
+    }
+
     fn has(&self, words: &str) -> bool {
         self.run(&format!("{words} --help")).status.success()
     }
@@ -104,6 +126,8 @@ async fn verbs_are_the_same_under_every_noun_and_a_missing_object_exits_with_3()
         }
     }
     for line in [
+        "local stop --member 9",
+        "local status --member 9",
         "lease renew 99",
         "kv put a b --lease 99",
         "locate none key",
@@ -142,6 +166,7 @@ async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
         ("kv rm --all", "2 keys"),
         ("group rm orders", "7 shards"),
         ("group update orders --replicas 2", "1 replica of each of 7"),
+        ("group update orders --shards 9", "7 shards to 9"),
         ("broker rm 1 --force", "7 replicas"),
         (&format!("cluster rm {cluster} --force"), "3 brokers"),
         (&format!("lease rm {lease}"), "1 key"),
@@ -236,5 +261,61 @@ async fn settings_change_only_what_is_given() -> Result<()> {
             "{line}"
         );
     }
+    Ok(())
+}
+
+#[test]
+fn opening_access_asks_on_a_terminal() -> Result<()> {
+    let (ctl, open) = (Ctl::restricted()?, "--user root:secret access open");
+    assert_eq!(ctl.on_terminal(open, "n\n").status.code(), Some(2));
+    ctl.says("kv ls", 1, "requires a login");
+    ctl.says(open, 0, "access is open");
+    Ok(())
+}
+
+#[test]
+fn doctor_says_how_to_log_in() -> Result<()> {
+    let ctl = Ctl::restricted()?;
+    ctl.says("doctor", 1, "members: log in");
+    ctl.says("--user root:wrong doctor", 1, "members: log in");
+    Ok(())
+}
+
+#[test]
+fn backup_never_overwrites_a_file() -> Result<()> {
+    let ctl = Ctl(Server::center()?);
+    let file = ctl.0.dir().join("old");
+    std::fs::write(&file, "old")?;
+    let save = format!("snapshot save {file:?}");
+    ctl.says(&save, 1, "already exists");
+    assert_eq!(ctl.on_terminal(&save, "y\n").status.code(), Some(1));
+    assert_eq!(std::fs::read(file)?, b"old");
+    Ok(())
+}
+
+#[test]
+fn script_is_not_read_as_a_value() -> Result<()> {
+    let ctl = Ctl(Server::center()?);
+    for line in ["kv put x -", "kv create x -", "api put /v1/kv/x --data -"] {
+        let output = ctl.script(format!("{line}\nkv put y 1\n").as_bytes());
+        assert!(
+            output.status.code() == Some(2) && text(&output.stderr).contains("rest of the script"),
+            "{output:?}"
+        );
+    }
+    assert_eq!(ctl.ok("kv ls --no-headers"), "");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ambiguous_settings_are_not_taken_silently() -> Result<()> {
+    let (ctl, _fleet) = Ctl::with_brokers().await?;
+    ctl.says("broker labels 1 a=1,b=2", 2, "with spaces");
+    ctl.says("broker labels 1 a=1 a=2", 2, "twice");
+    ctl.says("broker config a=1,b=2", 0, "with spaces");
+    ctl.says("broker config a=3 --remove a", 2, "twice");
+    ctl.says("cluster limits --replace-after 0", 2, "unit");
+    ctl.says("cluster limits --replace-after 0s", 0, "warning");
+    ctl.says("cluster limits --total 5", 0, "total");
     Ok(())
 }

@@ -132,3 +132,89 @@ fn doctor_checks_the_brokers_while_a_member_hangs() -> Result<()> {
     rig.until("doctor", &["BAD", "node-1", "all 3 accept writes"])
         .map(drop)
 }
+
+#[test]
+fn relabelling_that_breaks_a_strict_spread_is_reported() -> Result<()> {
+    let rig = Rig::start(1, 3, 3, &[])?;
+    rig.ctl("group update orders --strictness strict")?;
+    rig.healthy()?;
+    let warning = rig.ctl("broker labels 2 rack=a")?;
+    rig.ctl("broker labels 3 rack=a")?;
+    rig.expect(
+        "cluster health --check",
+        1,
+        &["3 shards of group orders break"],
+    )?;
+    ensure!(warning.contains("racks (2)"), "{warning}");
+    rig.ctl("group update orders --strictness preferred")?;
+    rig.healthy()
+}
+
+#[test]
+fn every_status_shows_a_lost_quorum() -> Result<()> {
+    let mut rig = Rig::start(3, 3, 3, &[])?;
+    let lines = ["status", "status --all", "alarm list"];
+    for line in lines {
+        ensure!(!rig.ctl(line)?.contains("no quorum"), "{line}");
+    }
+    rig.center.kill(2)?;
+    rig.center.kill(3)?;
+    for line in lines {
+        rig.expect(line, 0, &["no quorum"])?;
+    }
+    let found = rig.expect("doctor", 1, &["no quorum"])?;
+    for line in found.lines().filter(|it| it.starts_with("good")) {
+        let checks = ["leader", "voters", "lag", "digests", "integrity"];
+        ensure!(!checks.iter().any(|it| line.contains(it)), "{found}");
+    }
+    ensure!(!found.contains("advertise_http"), "{found}");
+    Ok(())
+}
+
+#[test]
+fn refused_removal_of_the_leader_moves_no_leadership() -> Result<()> {
+    let mut rig = Rig::start(3, 3, 3, &[])?;
+    let leader = rig.center.leader(DEADLINE)?;
+    rig.center.kill(rig.center.others(leader)[0])?;
+    let status = || rig.center.get_json(leader, "/v1/status");
+    let before = wait::until("a silent member", DEADLINE, || {
+        let status = status().ok()?;
+        let is_silent = status["peers"]
+            .as_array()?
+            .iter()
+            .any(|it| it["last_contact_ms"].as_u64() > Some(3000));
+        is_silent.then_some(status)
+    })?;
+    for verb in ["remove", "demote"] {
+        rig.expect(&format!("member {verb} {leader}"), 1, &["only 1 of the 2"])?;
+        ensure!(
+            status()?["term"] == before["term"],
+            "{verb} moved leadership"
+        );
+    }
+    Ok(())
+}
+
+/// The wait for a leader must leave time for the checks after it.
+#[test]
+fn doctor_reports_a_hung_majority_within_its_timeout() -> Result<()> {
+    let mut center = harness::Cluster::three()?;
+    let survivor = center.others(center.leader(DEADLINE)?)[0];
+    center
+        .others(survivor)
+        .into_iter()
+        .try_for_each(|id| center.pause(id))?;
+    let output = std::process::Command::new(harness::binary::placement_ctl()?)
+        .args([
+            "doctor",
+            "--http-endpoint",
+            &center.member(survivor)?.http_endpoint(),
+        ])
+        .output()?;
+    let found = String::from_utf8(output.stdout)?;
+    ensure!(
+        found.contains("no quorum: 1 of 3") && !found.contains("advertise_http"),
+        "{found}"
+    );
+    Ok(())
+}

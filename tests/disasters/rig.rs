@@ -44,6 +44,7 @@ impl Rig {
         let members = self.center.ids().into_iter();
         let endpoints = members.map(|id| Ok(self.center.member(id)?.http_endpoint()));
         let output = Command::new(binary::placement_ctl()?)
+            .args(["--endpoint", &self.center.urls().join(",")])
             .args([
                 "--http-endpoint",
                 &endpoints.collect::<Result<Vec<_>>>()?.join(","),

@@ -6,9 +6,10 @@ use protocol::etcdserverpb::{AlarmRequest, CompactionRequest, StatusRequest};
 use serde_json::{Value, json};
 
 use crate::Error;
-use crate::output::Output;
+use crate::output::{Output, notify};
 use crate::placement::listed;
 use crate::session::{Effect, Session};
+use crate::status::NO_QUORUM;
 
 /// `compact`
 #[derive(Debug, Args)]
@@ -79,6 +80,9 @@ pub async fn alarms(
         response.map(|it| it.alarms)
     };
     let shown = send(Effect::Read, AlarmRequest::default()).await?;
+    if !session.has_quorum().await {
+        notify(&format!("warning: {NO_QUORUM}"));
+    }
     if let AlarmCommand::Disarm = command {
         for it in &shown {
             send(

@@ -9,6 +9,10 @@ use super::Error;
 use super::output::{Output, table};
 use super::session::{Effect, Session};
 
+/// Accompanies what a member reports on its own.
+pub const NO_QUORUM: &str =
+    "no quorum confirms this, so it may be stale and writes may fail: see `placement-ctl doctor`";
+
 #[derive(Serialize)]
 struct StatusView {
     endpoint: String,
@@ -46,7 +50,10 @@ pub async fn run(session: Session, output: &Output) -> Result<(), Error> {
         linearizable: false,
     }));
     let members = session.wait(Effect::Read, members).await?.members;
-    let view = view(session.endpoint().to_string(), status, &members);
+    let mut view = view(session.endpoint().to_string(), status, &members);
+    if !session.has_quorum().await {
+        view.errors.push(NO_QUORUM.to_owned());
+    }
     output.print(&view, tables)?;
     Ok(())
 }

@@ -35,7 +35,7 @@ pub fn check(client: &Client) -> Vec<Finding> {
         vec![Finding::new(
             "brokers",
             outcome,
-            format!("cannot be checked: {error}"),
+            format!("cannot be checked: {}", error.printable()),
         )]
     };
     names.map_or_else(failed, |names: Vec<String>| {

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use placement_center::members::{MemberRole, NodeStatus};
+use placement_center::members::NodeStatus;
 use serde_json::Value;
 use tokio::time::sleep;
 
 use super::{CheckResult, Finding};
+use crate::Error;
 use crate::http::Client;
 use crate::status::all::{Cluster, MemberReport, age, lags};
 use placement_center::clock;
@@ -31,17 +32,14 @@ const UNCOMPACTED_PERCENT_MAX: u64 = 10;
 /// Same threshold as for the local disk.
 const SYNC_SECONDS_MAX: f64 = 0.025;
 
+/// The errors that another login ends.
+const LOGIN_CODES: [&str; 3] = ["user_missing", "authentication_failed", "permission_denied"];
+
 /// Runs all member checks; returns a single finding if no member is reachable.
 pub async fn check(client: &Client) -> Vec<Finding> {
     let mut cluster: Cluster = match client.get("/v1/status?all=true") {
         Ok(cluster) => cluster,
-        Err(error) => {
-            return vec![
-                Finding::new("members", CheckResult::Bad, error.to_string()).advise(
-                    "start placement-center there, or select other members with --endpoint",
-                ),
-            ];
-        }
+        Err(error) => return vec![without_status(&error)],
     };
     let mut digests = digests(&cluster);
     for _ in 1..DIGEST_ATTEMPTS {
@@ -56,13 +54,16 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         }
     }
     let mut findings = vec![reachability(&cluster), leader(&cluster), voters(&cluster)];
-    findings.extend([
-        progress(&cluster),
-        digests,
-        integrity(&cluster),
-        log_age(&cluster),
-        versions(&cluster),
-    ]);
+    findings.extend(
+        [
+            progress(&cluster),
+            digests,
+            integrity(&cluster),
+            log_age(&cluster),
+            versions(&cluster),
+        ]
+        .map(|finding| confirmed(&cluster, finding)),
+    );
     if let Ok(status) = client.get("/v1/status") {
         findings.push(quota(&status));
         findings.extend(compaction(&status));
@@ -71,6 +72,34 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         findings.extend(check_member(client, entry));
     }
     findings
+}
+
+fn without_status(error: &Error) -> Finding {
+    let advice = match error {
+        Error::Http { code, .. } if LOGIN_CODES.contains(&code.as_str()) => {
+            "log in as a user with the role root: --user NAME, and the password or --password-file FILE"
+        }
+        Error::HttpUnreachable(_) => {
+            "start placement-center there, or select other members with --endpoint"
+        }
+        _ => "check the address, the TLS flags and that a majority of the members runs",
+    };
+    Finding::new("members", CheckResult::Bad, error.printable()).advise(advice)
+}
+
+/// A finding about all members is good only if all have reported, under a leader.
+fn confirmed(cluster: &Cluster, finding: Finding) -> Finding {
+    let (responding, all) = (statuses(cluster).count(), cluster.members.len());
+    let found = match finding.outcome {
+        CheckResult::Good if responding < all => {
+            format!("only {responding} of {all} members could be checked")
+        }
+        CheckResult::Good if cluster.leader().is_none() => {
+            "cannot be checked without a leader".to_owned()
+        }
+        _ => return finding,
+    };
+    Finding::new(finding.what, CheckResult::Unknown, found)
 }
 
 fn statuses(cluster: &Cluster) -> impl Iterator<Item = &NodeStatus> {
@@ -96,8 +125,7 @@ fn reachability(cluster: &Cluster) -> Finding {
 }
 
 fn leader(cluster: &Cluster) -> Finding {
-    let newest = statuses(cluster).max_by_key(|status| status.term);
-    match newest.and_then(|status| status.leader) {
+    match cluster.leader() {
         Some(leader) => Finding::good("leader", format!("member {leader}")),
         None => Finding::new("leader", CheckResult::Bad, "none").advise(
             "a majority of the voters must run and reach each other; if so, check again in a few seconds",
@@ -106,16 +134,19 @@ fn leader(cluster: &Cluster) -> Finding {
 }
 
 fn voters(cluster: &Cluster) -> Finding {
-    let voters = cluster
-        .members
-        .iter()
-        .filter(|entry| entry.member.role != MemberRole::Learner);
-    let voters = voters.count();
-    let summary = format!(
-        "{voters}, of which {} may fail",
-        voters.saturating_sub(1) / 2
-    );
+    let voters = cluster.voters().count();
+    let responding = cluster.voters().filter(|it| it.status.is_some()).count();
+    let Some(spare) = responding.checked_sub(voters / 2 + 1) else {
+        return Finding::new("voters", CheckResult::Bad, format!("no quorum: {responding} of {voters} respond"))
+.advise("start the others; if they are lost for good, see --force-new-cluster in docs/backup.md");
+    };
+    let summary = format!("{voters}, of which {spare} may fail");
     match voters {
+        _ if responding < voters => Finding::new(
+            "voters",
+            CheckResult::Warning,
+            format!("{responding} of {voters} respond, and {spare} more may fail"),
+        ),
         1 => Finding::new("voters", CheckResult::Warning, summary)
             .advise("fine for testing; three members tolerate one failure"),
         even if even % 2 == 0 => Finding::new("voters", CheckResult::Warning, summary)
@@ -273,6 +304,7 @@ fn check_member(client: &Client, entry: &MemberReport) -> Vec<Finding> {
     if entry.status.is_none() {
         return Vec::new();
     }
+    let is_late = client.is_late();
     let response = client
         .of_member(&member.http_url)
         .map(|client| client.text("/metrics"));
@@ -283,6 +315,13 @@ fn check_member(client: &Client, entry: &MemberReport) -> Vec<Finding> {
             let disk = sync_seconds(&metrics).map(|seconds| disk_of(&member.alias, seconds));
             let certificates = super::certificates::check(&member.alias, &metrics, now);
             clock.into_iter().chain(disk).chain(certificates).collect()
+        }
+        // Neither a refusal nor a timeout that other checks have used up says anything against the address.
+        Some(Err(error))
+            if is_late || matches!(error, Error::Http { .. } | Error::Timeout { .. }) =>
+        {
+            let found = format!("{}: {}", member.alias, error.printable());
+            vec![Finding::new("clock and disk", CheckResult::Unknown, found)]
         }
         Some(Err(error)) => {
             vec![
@@ -402,7 +441,7 @@ mod tests {
                 member["status"]["version"] = json!("2")
             }),
             ("members", CheckResult::Bad, |member| {
-                (member["status"], member["error"]) = (json!(null), json!("connection refused"));
+                member["error"] = json!("connection refused");
             }),
             ("voters", CheckResult::Warning, |member| {
                 member["member"]["role"] = json!("learner")
@@ -424,6 +463,37 @@ mod tests {
             assert_eq!((finding.what, finding.outcome), (what, outcome));
             assert!(!finding.todo.is_empty(), "{what}");
         }
+    }
+
+    #[test]
+    fn silent_voters_count_against_the_quorum() {
+        use CheckResult::{Bad, Good, Unknown, Warning};
+        for (silent, expected) in [
+            (3..=3, [Good, Warning, Unknown]),
+            (1..=1, [Bad, Warning, Unknown]),
+            (2..=3, [Bad, Bad, Unknown]),
+        ] {
+            let it = cluster(|id, member| {
+                if silent.contains(&id) {
+                    member["status"] = json!(null);
+                }
+            });
+            let found = [leader(&it), voters(&it), confirmed(&it, digests(&it))];
+            assert_eq!(found.map(|it| it.outcome), expected, "{silent:?}");
+        }
+    }
+
+    #[test]
+    fn timeout_is_not_blamed_on_the_address() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", silent.local_addr().unwrap());
+        let it = cluster(|_, member| member["member"]["http_url"] = json!(url));
+        let client =
+            Client::new(url.parse().unwrap(), None, Duration::from_millis(200), None).unwrap();
+        assert_eq!(
+            check_member(&client, &it.members[0])[0].outcome,
+            CheckResult::Unknown
+        );
     }
 
     #[test]

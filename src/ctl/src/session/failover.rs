@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::etcdserverpb::RangeRequest;
+use protocol::etcdserverpb::{MemberListRequest, RangeRequest};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
@@ -73,6 +73,14 @@ impl Session {
             Err(error) if failed_member(&error).is_some() => Health::NoLeader,
             _ => Health::Healthy,
         }
+    }
+
+    /// Whether a majority confirms the member's leader. A member goes on naming one for a while after it has lost it.
+    pub async fn has_quorum(&self) -> bool {
+        let request = self.request_with_leader(MemberListRequest { linearizable: true });
+        self.wait(Effect::Read, self.cluster().member_list(request))
+            .await
+            .is_ok()
     }
 
     /// Whether the session has another member to go on with after `error`. Searches for the request timeout.

@@ -10,7 +10,7 @@ use crate::Error;
 use crate::arguments::Status;
 use crate::http::Client;
 use crate::member::{contact, dash, lag, role};
-use crate::output::{Output, table};
+use crate::output::{Output, notify, table};
 
 /// Refresh interval of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
@@ -42,6 +42,22 @@ pub struct MemberReport {
 }
 
 impl Cluster {
+    /// The members that count for a quorum.
+    pub fn voters(&self) -> impl Iterator<Item = &MemberReport> {
+        self.members
+            .iter()
+            .filter(|it| it.member.role != MemberRole::Learner)
+    }
+
+    /// The member that responds and that a majority of the voters names as leader.
+    pub fn leader(&self) -> Option<u64> {
+        let statuses = || self.voters().filter_map(|it| it.status.as_ref());
+        let votes = |id| statuses().filter(|it| it.leader == Some(id)).count();
+        statuses()
+            .map(|it| it.node_id)
+            .find(|id| votes(*id) * 2 > self.voters().count())
+    }
+
     /// Whether all members respond, are voters and have caught up.
     fn is_settled(&self) -> bool {
         self.members.iter().all(|report| {
@@ -60,7 +76,11 @@ pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result
             output.begin_frame()?;
         }
         output.print(&cluster, text)?;
-        if !arguments.watch || cluster.is_settled() {
+        let has_quorum = cluster.leader().is_some();
+        if !has_quorum {
+            notify(&format!("warning: {}", super::NO_QUORUM));
+        }
+        if !arguments.watch || has_quorum && cluster.is_settled() {
             return Ok(());
         }
         tokio::time::sleep(WATCH_PAUSE).await;

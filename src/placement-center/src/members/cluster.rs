@@ -435,8 +435,9 @@ impl Admin for Cluster {
     fn status_all(&self) -> AdminFuture<'_, Vec<(MemberView, Result<NodeStatus, String>)>> {
         Box::pin(async {
             // Fall back to the local view: status is needed most when there is no leader.
-            let view = match self.on_leader(Request::Members).await {
-                Ok(Response::Members(view)) => view,
+            let asking = timeout(STATUS_TIMEOUT, self.on_leader(Request::Members));
+            let view = match asking.await {
+                Ok(Ok(Response::Members(view))) => view,
                 _ => self.view(),
             };
             let calls = view.members.into_iter().map(|member| async {
