@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use etcd_client::{AlarmAction, AlarmType, Client};
 use harness::binary;
 use harness::cluster::Plan;
 use serde_json::{Value, json};
@@ -370,4 +371,20 @@ fn lost_quorum_comes_first_and_refuses_a_backup() -> Result<()> {
     let lag = browser.text("[data-key='Apply lag'] li:last-child b")?;
     ensure!(lag == "–", "a dead member has a lag of {lag}");
     browser.screenshot("no-quorum")
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn alarm_needs_attention() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        let url = fixture.center.url(1)?;
+        tokio::runtime::Runtime::new()?.block_on(async {
+            let mut client = Client::connect([url], None).await?;
+            client
+                .alarm(AlarmAction::Activate, AlarmType::Nospace, None)
+                .await
+        })?;
+        browser.go("overview")?;
+        browser.sees(&["An alarm is active"])
+    })
 }

@@ -14,7 +14,8 @@ import { listed, plain, plural } from '../words.js';
  * @typedef {{ code: string, severity: string, message: string, remedy: string }} Problem
  * @typedef {{ problems: Problem[], intents: Intent[], nodes_not_serving: number[] } & Record<string, number>} Health
  * @typedef {{ cluster: string, health: Health }} Fleet
- * @typedef {{ member: object, error?: string }} Member
+ * @typedef {{ corruption: string | null, alarms: unknown[] }} Integrity
+ * @typedef {{ member: object, error?: string, status?: { integrity?: Integrity } }} Member
  */
 
 const KINDS = ['bad', 'warn', ''];
@@ -60,6 +61,9 @@ function ofCenter(isOverQuota, members) {
     if (isOverQuota) {
         const text = 'The store is over its quota and refuses to grow: compact, delete, or raise the quota.';
         found.push({ kind: 'bad', text });
+    }
+    if (members.some(({ status }) => status?.integrity?.corruption || status?.integrity?.alarms.length)) {
+        found.push({ kind: 'bad', text: 'An alarm is active, or a member is corrupt: run placement-ctl doctor.' });
     }
     const down = members.filter(({ error }) => error);
     if (down.length > 0) {
