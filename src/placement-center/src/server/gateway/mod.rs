@@ -32,7 +32,7 @@ use printer::{JsonPrinter, PrintError};
 use prost_reflect::{DescriptorError, MessageDescriptor};
 use replies::{Replies, frame};
 use routes::{Messages, Route, Routes};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use tonic::Code;
 use tonic::body::Body;
 use tower::Service;
@@ -43,6 +43,10 @@ const PAGES: [&str; 5] = ["/health", "/livez", "/readyz", "/version", "/metrics"
 /// Bodies and responses up to this size are converted on the runtime thread, in under a millisecond. Larger ones would
 /// block other tasks.
 const SHORT_BYTES_MAX: usize = 64 * 1024;
+
+/// Built on first use, because the descriptors take megabytes.
+static ROUTES: LazyLock<Routes> =
+    LazyLock::new(|| Routes::new().expect("the compiled-in descriptors have every route"));
 
 /// The gateway cannot be built from the descriptors compiled into the binary.
 #[derive(Debug, thiserror::Error)]
@@ -59,17 +63,12 @@ pub enum GatewayError {
 #[derive(Clone)]
 pub(super) struct Gateway {
     frontend: Arc<Frontend>,
-    routes: Arc<Routes>,
     pages: Router,
 }
 
 impl Gateway {
-    pub(super) fn new(frontend: Arc<Frontend>, pages: Router) -> Result<Gateway, GatewayError> {
-        Ok(Gateway {
-            frontend,
-            routes: Arc::new(Routes::new()?),
-            pages,
-        })
+    pub(super) fn new(frontend: Arc<Frontend>, pages: Router) -> Gateway {
+        Gateway { frontend, pages }
     }
 
     /// Handles a non-gRPC request, calling its RPC through `dispatch`.
@@ -117,7 +116,7 @@ impl Gateway {
         request: Request<Body>,
     ) -> Result<Response<Body>, ErrorResponse> {
         let (head, body) = request.into_parts();
-        let Some(route) = self.routes.find(head.uri.path()) else {
+        let Some(route) = ROUTES.find(head.uri.path()) else {
             let text = format!("Not Found: no RPC has the path {}", head.uri.path());
             return Err(ErrorResponse::new(
                 StatusCode::NOT_FOUND,

@@ -4,6 +4,7 @@
 mod caller_body;
 mod gzip;
 mod panics;
+mod reflection;
 mod status_text;
 
 use super::connection::{Slot, Slots, Streams, own_task};
@@ -20,7 +21,7 @@ use crate::raft::Deadline;
 use crate::raft::Raft;
 use crate::raft::session;
 use crate::server::Frontend;
-use crate::server::gateway::{Gateway, GatewayError};
+use crate::server::gateway::Gateway;
 use axum::Router;
 use caller_body::CallerBody;
 use futures::FutureExt;
@@ -96,17 +97,6 @@ pub(crate) struct Dispatch {
     streams: Arc<Streams>,
 }
 
-/// The services cannot be built because the descriptors compiled into the binary are invalid.
-#[derive(Debug, thiserror::Error)]
-pub enum ServicesError {
-    /// The descriptors for server reflection.
-    #[error("build the reflection service")]
-    Reflection(#[source] tonic_reflection::server::Error),
-    /// The descriptors for the JSON gateway.
-    #[error("build the JSON gateway")]
-    Gateway(#[source] GatewayError),
-}
-
 type BoxedResponse = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
 impl Dispatch {
@@ -114,26 +104,19 @@ impl Dispatch {
         frontend: Arc<Frontend>,
         mut services: GrpcServices,
         pages: Router,
-    ) -> Result<Dispatch, ServicesError> {
+    ) -> Dispatch {
         let health = HealthServer::new(HealthService::new(Arc::clone(&frontend.raft)));
-        services.routes = services
-            .routes
+        services.routes = reflection::add_to(services.routes)
             .add_service(health)
-            .add_service(reflection().build_v1().map_err(ServicesError::Reflection)?)
-            .add_service(
-                reflection()
-                    .build_v1alpha()
-                    .map_err(ServicesError::Reflection)?,
-            )
             .prepare();
-        let gateway = Gateway::new(Arc::clone(&frontend), pages).map_err(ServicesError::Gateway)?;
-        Ok(Dispatch {
+        let gateway = Gateway::new(Arc::clone(&frontend), pages);
+        Dispatch {
             streams: Arc::new(Streams::new(&frontend.raft.limits, &frontend.raft.memory)),
             frontend,
             services: Arc::new(services),
             gateway,
             client: Arc::default(),
-        })
+        }
     }
 
     /// Specializes the services for one client connection.
@@ -214,12 +197,6 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
     let content = request.headers().get(header::CONTENT_TYPE);
     request.version() == Version::HTTP_2
         && content.is_some_and(|content| content.as_bytes().starts_with(b"application/grpc"))
-}
-
-fn reflection<'a>() -> tonic_reflection::server::Builder<'a> {
-    tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(protocol::FILE_DESCRIPTOR_SET)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
 }
 
 impl hyper::service::Service<Request<Incoming>> for Dispatch {

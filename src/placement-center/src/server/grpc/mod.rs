@@ -18,10 +18,11 @@ use crate::raft::Raft;
 use crate::tls::{AcceptedClient, ClientAcceptor, Refused};
 use axum::Router;
 use connection::{Ended, RequestExecutor, Streams, WRITE_TIME};
+use dispatch::Dispatch;
 use dispatch::GrpcServices;
-use dispatch::{Dispatch, ServicesError};
 use replica::guests::ConnectionLimiter;
 use replica::{accept_failed, prepare};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -58,9 +59,6 @@ const CLOSE_TIME: Duration = Duration::from_millis(500);
 /// Serves the gRPC services, the JSON gateway and `pages` until `shutdown` resolves. It then accepts no more
 /// connections or requests, and returns when those in flight are complete. Requests still running after
 /// `limits.shutdown_timeout`, or when [`Raft::abort`] is cancelled, fail with "server stopped".
-///
-/// # Errors
-/// The services cannot be built. Nothing has been served then.
 pub(crate) async fn serve(
     listener: TcpListener,
     acceptor: ClientAcceptor,
@@ -68,11 +66,11 @@ pub(crate) async fn serve(
     services: GrpcServices,
     pages: Router,
     shutdown: impl Future<Output = ()>,
-) -> Result<(), ServicesError> {
+) -> Result<(), Infallible> {
     let requests = TaskTracker::new();
     let mut connections = Connections {
         acceptor,
-        dispatch: Dispatch::new(Arc::clone(&frontend), services, pages)?,
+        dispatch: Dispatch::new(Arc::clone(&frontend), services, pages),
         requests: requests.clone(),
         running: JoinSet::new(),
         permits: Arc::new(Semaphore::new(frontend.raft.limits.connections_max)),

@@ -29,6 +29,8 @@ pub(crate) struct RouteDoc {
     /// Error statuses beyond the common ones.
     pub(crate) failures: Vec<u16>,
     pub(crate) schemas: Schemas,
+    /// [`refer`] for each type that the route names. Their schemas take megabytes, so they are built on demand.
+    pub(crate) types: Vec<fn(&mut Schemas) -> Value>,
 }
 
 /// A request body.
@@ -54,6 +56,7 @@ pub(crate) fn about(id: impl Into<String>, text: impl Into<String>) -> RouteDoc 
         responses: Vec::new(),
         failures: Vec::new(),
         schemas: Schemas::new(),
+        types: Vec::new(),
     }
 }
 
@@ -136,7 +139,7 @@ impl RouteDoc {
     /// Registers a schema that no type describes, and returns a `$ref` to it.
     pub(crate) fn define(&mut self, name: &str, schema: Value) -> Value {
         register(&mut self.schemas, name.to_owned(), schema);
-        json!({ "$ref": format!("#/components/schemas/{name}") })
+        reference(name)
     }
 
     /// A response of one `T`, or a page of them in the field `list`.
@@ -181,7 +184,8 @@ impl RouteDoc {
 
     /// Refers to the schema of a type.
     fn schema<T: ToSchema>(&mut self) -> Value {
-        refer::<T>(&mut self.schemas)
+        self.types.push(refer::<T>);
+        reference(&T::name())
     }
 }
 
@@ -193,7 +197,11 @@ pub(crate) fn refer<T: ToSchema>(schemas: &mut Schemas) -> Value {
         let schema = serde_json::to_value(schema).expect("a schema is JSON");
         register(schemas, name, schema);
     }
-    json!({ "$ref": format!("#/components/schemas/{}", T::name()) })
+    reference(&T::name())
+}
+
+fn reference(name: &str) -> Value {
+    json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
 /// Registers a schema.

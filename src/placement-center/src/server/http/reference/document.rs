@@ -111,6 +111,9 @@ pub(crate) fn write(operations: &[Operation]) -> Value {
     let failure = refer::<error::Body<'_>>(&mut schemas);
     let mut paths: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     for operation in operations {
+        for refer in &operation.about.types {
+            refer(&mut schemas);
+        }
         for (name, schema) in &operation.about.schemas {
             register(&mut schemas, name.clone(), schema.clone());
         }

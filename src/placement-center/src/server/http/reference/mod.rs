@@ -17,6 +17,7 @@ use axum::middleware::from_fn;
 use axum::routing::{MethodFilter, get, on};
 use bytes::Bytes;
 use http::{Method, header};
+use std::sync::{Arc, LazyLock};
 
 /// The path of the document.
 const PATH: &str = "/v1/openapi.json";
@@ -147,9 +148,10 @@ impl Api {
             path: PATH.to_owned(),
             about: about("get_openapi", text).returns_any(200, "application/json"),
         });
-        let document = Bytes::from(document::write(&self.operations).to_string());
+        let write = move || Bytes::from(document::write(&self.operations).to_string());
+        let document = Arc::new(LazyLock::new(write));
         let kind = [(header::CONTENT_TYPE, "application/json")];
-        let serve = async move || (kind, document);
+        let serve = async move || (kind, Bytes::clone(&document));
         self.router.route(PATH, get(serve))
     }
 }
