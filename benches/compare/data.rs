@@ -13,6 +13,9 @@ use protocol::etcdserverpb::{RequestOp, TxnRequest};
 /// Size of the key space.
 pub const BENCH_KEYS: u64 = 10_000;
 
+/// Number of objects.
+pub const OBJECTS: u64 = 2_000;
+
 /// Size of a value, unless the workload names another.
 pub const VALUE_BYTES: usize = 256;
 
@@ -59,4 +62,22 @@ pub async fn load(url: &str, keys: u64, writers: u64) -> Result<()> {
         anyhow::Ok(())
     };
     try_join_all((0..writers).map(write)).await.map(drop)
+}
+
+/// Overwrites the first [`OBJECTS`] keys with values of 2 to 20 kB, the sizes of Kubernetes objects.
+pub async fn load_objects(url: &str) -> Result<()> {
+    let (mut kv, mut random) = (client::kv(url).await?, Random::new(1));
+    for from in (0..OBJECTS).step_by(10) {
+        let put = |number| {
+            let bytes = 2_000 + random.below(18_000) as usize;
+            client::put(key(number), value(bytes, random.bits()))
+        };
+        let puts = (from..from + 10).map(put).map(Request::RequestPut);
+        let request = TxnRequest {
+            success: puts.map(op).collect(),
+            ..TxnRequest::default()
+        };
+        kv.txn(request).await.context("load objects")?;
+    }
+    Ok(())
 }

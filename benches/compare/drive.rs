@@ -33,6 +33,8 @@ pub struct Sample {
     pub cpu_us: f64,
     /// Bytes the server wrote to disk per operation.
     pub written: f64,
+    /// Context switches of the server per operation.
+    pub switches: f64,
 }
 
 impl fmt::Display for Sample {
@@ -43,12 +45,13 @@ impl fmt::Display for Sample {
             p99_us,
             cpu_us,
             written,
+            switches,
         } = self;
         write!(
             out,
             "{rate:.0} ops/s, p50 {p50_us} us, p99 {p99_us} us, {cpu_us:.1} us CPU/op, "
         )?;
-        write!(out, "{written:.0} B written/op")
+        write!(out, "{written:.0} B written/op, {switches:.1} switches/op")
     }
 }
 
@@ -88,6 +91,7 @@ impl Window {
             let usage = Usage::of(*pid)?;
             sum.cpu += usage.cpu;
             sum.written_bytes += usage.written_bytes;
+            sum.switches += usage.switches;
         }
         Ok(sum)
     }
@@ -106,6 +110,7 @@ impl Window {
             p99_us: latency.value_at_quantile(0.99),
             cpu_us: (after.cpu - before.cpu).as_secs_f64() * 1e6 / count,
             written: (after.written_bytes - before.written_bytes) as f64 / count,
+            switches: after.switches.saturating_sub(before.switches) as f64 / count,
         }
     }
 }

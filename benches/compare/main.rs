@@ -21,7 +21,7 @@ use clap::{Parser, value_parser};
 use harness::{Kind, binary};
 
 use subject::{Program, Subject};
-use table::{Both, Row, Run};
+use table::{PerServer, Row, Run};
 
 /// What to measure and for how long.
 #[derive(Clone, Debug, Parser)]
@@ -50,6 +50,9 @@ struct Flags {
     /// The etcd binary; by default the one on the PATH
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
+    /// An earlier build of this server, whose CPU time is measured in the same rounds
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
     /// Write a chart of the CPU ratios to this SVG file
     #[arg(long, value_name = "FILE", conflicts_with = "alone")]
     chart: Option<PathBuf>,
@@ -141,30 +144,35 @@ async fn run(flags: &Flags, nodes: u64) -> Result<Run> {
     let wanted = || workload::ALL.iter().filter(|(name, _)| flags.wants(name));
     let rows = wanted().map(|(name, _)| Row {
         name,
-        samples: Both::default(),
+        samples: PerServer::default(),
     });
     let mut run = Run {
         nodes,
         rows: rows.collect(),
-        resident: Both::default(),
+        resident: PerServer::default(),
     };
     let mut programs = flags.programs();
+    programs.extend(flags.baseline.clone().map(|path| Program {
+        kind: Kind::Center,
+        path: Some(path),
+    }));
     for round in 0..flags.rounds {
         // One cluster at a time, so that its background work never competes with the other.
         for program in &programs {
             let subject = Subject::start(program, nodes)?;
             let fixture = subject.prepare().await?;
-            run.resident.add(subject.kind, subject.resident_bytes()?);
+            run.resident.add(program, subject.resident_bytes()?);
             for ((name, workload), row) in wanted().zip(&mut run.rows) {
-                let line = format!("{name} on {}", subject.kind.name());
+                let server = program.path.as_deref().unwrap_or("this build".as_ref());
+                let line = format!("{name} on {}", server.display());
                 let sample = workload.run(&subject, fixture, flags.seconds).await;
                 let sample = sample.with_context(|| line.clone())?;
                 eprintln!("round {round}: {line}: {sample}");
-                row.samples.add(subject.kind, sample);
+                row.samples.add(program, sample);
             }
         }
-        // Neither server always gets the warmer machine.
-        programs.reverse();
+        // No server always gets the warmer machine.
+        programs.rotate_left(1);
     }
     Ok(run)
 }

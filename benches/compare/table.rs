@@ -10,18 +10,21 @@ use harness::Kind;
 
 use crate::drive::Sample;
 use crate::large::Large;
+use crate::subject::Program;
 
-/// Measurements of both servers.
+/// Measurements of each server, by round.
 #[derive(Debug, Default)]
-pub struct Both<T> {
+pub struct PerServer<T> {
     etcd: Vec<T>,
     center: Vec<T>,
+    baseline: Vec<T>,
 }
 
-impl<T> Both<T> {
+impl<T> PerServer<T> {
     /// Records one measurement.
-    pub fn add(&mut self, kind: Kind, measured: T) {
-        match kind {
+    pub fn add(&mut self, program: &Program, measured: T) {
+        match program.kind {
+            Kind::Center if program.path.is_some() => self.baseline.push(measured),
             Kind::Etcd => self.etcd.push(measured),
             Kind::Center => self.center.push(measured),
         }
@@ -31,6 +34,30 @@ impl<T> Both<T> {
     pub fn ratio(&self, figure: impl Fn(&T) -> f64) -> Option<f64> {
         let etcd = middle(&self.etcd, &figure);
         (etcd > 0.0).then(|| middle(&self.center, &figure) / etcd)
+    }
+
+    /// The first and third quartile of ours / etcd over the rounds.
+    fn spread(&self, figure: impl Fn(&T) -> f64) -> String {
+        let pairs = self.center.iter().zip(&self.etcd);
+        let mut ratios: Vec<_> = pairs
+            .map(|(ours, etcd)| figure(ours) / figure(etcd))
+            .collect();
+        ratios.sort_by(f64::total_cmp);
+        match ratios.len() {
+            0 => String::new(),
+            count => format!("{:.2}-{:.2}", ratios[count / 4], ratios[count * 3 / 4]),
+        }
+    }
+
+    /// Our median divided by the baseline's.
+    fn change(&self, figure: impl Fn(&T) -> f64) -> String {
+        match self.baseline.is_empty() {
+            true => String::new(),
+            false => format!(
+                "{:.2}x",
+                middle(&self.center, &figure) / middle(&self.baseline, &figure)
+            ),
+        }
     }
 
     /// Our median, and in parentheses its ratio to etcd's.
@@ -49,7 +76,7 @@ pub struct Row {
     /// The workload's name.
     pub name: &'static str,
     /// One sample per round and server.
-    pub samples: Both<Sample>,
+    pub samples: PerServer<Sample>,
 }
 
 /// All rounds with one cluster size.
@@ -60,7 +87,7 @@ pub struct Run {
     /// The workloads, in order.
     pub rows: Vec<Row>,
     /// Resident bytes per member, once the keys are loaded.
-    pub resident: Both<f64>,
+    pub resident: PerServer<f64>,
 }
 
 /// Describes the machine, and the version of `etcd`.
@@ -81,18 +108,22 @@ pub fn machine(etcd: Option<&Path>) -> Result<String> {
 /// The table of workloads.
 pub fn workloads(run: &Run) -> String {
     let mut out = format!(
-        "| {} member(s) | CPU us/op | ops/s | p50 ms | p99 ms | written B/op |\n|---|--:|--:|--:|--:|--:|\n",
+        "| {} member(s) | CPU us/op | spread | to baseline | ops/s | p50 ms | p99 ms | written B/op | switches/op |\n\
+         |---|--:|--:|--:|--:|--:|--:|--:|--:|\n",
         run.nodes
     );
     for Row { name, samples } in &run.rows {
         let _infallible = writeln!(
             out,
-            "| `{name}` | {} | {} | {} | {} | {:.0} |",
+            "| `{name}` | {} | {} | {} | {} | {} | {} | {:.0} | {:.1} |",
             samples.cell(1, |sample| sample.cpu_us),
+            samples.spread(|sample| sample.cpu_us),
+            samples.change(|sample| sample.cpu_us),
             samples.cell(0, |sample| sample.rate),
             samples.cell(2, |sample| sample.p50_us as f64 / 1000.0),
             samples.cell(2, |sample| sample.p99_us as f64 / 1000.0),
             middle(&samples.center, |sample| sample.written),
+            middle(&samples.center, |sample| sample.switches),
         );
     }
     let resident = run.resident.cell(0, |bytes| mib(*bytes));
@@ -136,6 +167,7 @@ pub fn median(samples: &[Sample]) -> Sample {
         p99_us: middle(samples, |sample| sample.p99_us as f64) as u64,
         cpu_us: middle(samples, |sample| sample.cpu_us),
         written: middle(samples, |sample| sample.written),
+        switches: middle(samples, |sample| sample.switches),
     }
 }
 

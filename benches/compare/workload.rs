@@ -1,18 +1,21 @@
 //! The lines of the benchmark. `docs/benchmarks.md` describes each.
 
 use anyhow::Result;
+use futures::future::try_join_all;
 use harness::Kind;
 
 use crate::drive::{self, CONNECTIONS, Clients, Sample, Window};
 use crate::operation::{Fixture, Operation};
-use crate::subject::Subject;
-use crate::{pipeline, streams};
+use crate::subject::{Subject, idle};
+use crate::{data, pipeline, streams};
 
 /// A load pattern.
 #[derive(Clone, Copy, Debug)]
 pub enum Workload {
     /// Clients that repeat one operation.
     Calls(Operation, Clients),
+    /// Pages of Kubernetes-sized objects, which it loads first.
+    Objects,
     KeepAlive,
     Watch,
     /// Puts over one connection, as fast as each server's API allows.
@@ -21,9 +24,9 @@ pub enum Workload {
 
 /// Every workload with its name. They run in this order on one store: reads come before the bursts of writes, which
 /// slow down etcd's later reads, and large values come last.
-pub const ALL: [(&str, Workload); 22] = {
+pub const ALL: [(&str, Workload); 23] = {
     use Operation::{CompareAndSwap, Count, Get, Lock, Mixed, Page, Put, Queue, Txn};
-    use Workload::{Calls, KeepAlive, OneConnection, Watch};
+    use Workload::{Calls, KeepAlive, Objects, OneConnection, Watch};
     let (one, few, many) = (Clients::closed(1), Clients::closed(8), Clients::closed(64));
     let (limit, old) = (500, true);
     let range = Page {
@@ -56,6 +59,7 @@ pub const ALL: [(&str, Workload); 22] = {
             "put100k",
             Calls(Put { bytes: 100_000 }, Clients { keys: 200, ..few }),
         ),
+        ("objects100", Objects),
     ]
 };
 
@@ -63,6 +67,10 @@ impl Workload {
     /// Measures it once.
     pub async fn run(self, subject: &Subject, fixture: Fixture, seconds: f64) -> Result<Sample> {
         let urls = subject.urls().await?;
+        if let Self::Objects = self {
+            data::load_objects(&urls[0]).await?;
+            try_join_all(subject.pids()?.into_iter().map(idle)).await?;
+        }
         let window = Window::after_warm_up(seconds, subject.pids()?);
         let calls = |operation: Operation, clients| {
             drive::measure(&urls, clients, &window, move |call| {
@@ -71,6 +79,14 @@ impl Workload {
         };
         match self {
             Self::Calls(operation, clients) => calls(operation, clients).await,
+            Self::Objects => {
+                let (limit, old) = (100, false);
+                let clients = Clients {
+                    keys: data::OBJECTS - 100,
+                    ..Clients::closed(8)
+                };
+                calls(Operation::Page { limit, old }, clients).await
+            }
             Self::KeepAlive => streams::keep_alive(&urls, (64, CONNECTIONS), &window).await,
             Self::Watch => streams::watch(&urls, 100, CONNECTIONS, &window).await,
             Self::OneConnection if subject.kind == Kind::Etcd => {

@@ -4,9 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-
-/// Clock ticks per second in `/proc/PID/stat`: 100 on every Linux that Rust supports.
-const TICKS_PER_SECOND: u64 = 100;
+use nix::time::ClockId;
+use nix::unistd::Pid;
 
 /// Resources of one process at one instant; counters run since its start.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,30 +18,34 @@ pub struct Usage {
     pub peak_bytes: u64,
     /// Bytes it caused to be written to a disk.
     pub written_bytes: u64,
+    /// Context switches of the threads that still run.
+    pub switches: u64,
 }
 
 impl Usage {
     /// Reads the counters of process `pid`.
     pub fn of(pid: u32) -> Result<Self> {
-        let stat = read(pid, "stat")?;
-        // The second field is the program name in parentheses and may contain spaces, so count from its end.
-        let after_name = stat.rsplit(')').next().unwrap_or_default();
-        let fields: Vec<&str> = after_name.split_whitespace().collect();
-        let ticks = |index: usize| {
-            fields
-                .get(index)
-                .and_then(|field| field.parse::<u64>().ok())
-        };
-        let user = ticks(11).context("read user time")?;
-        let system = ticks(12).context("read system time")?;
+        let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(pid.cast_signed()));
+        let cpu = clock.and_then(ClockId::now);
         let status = read(pid, "status")?;
         Ok(Self {
-            cpu: Duration::from_millis((user + system) * 1000 / TICKS_PER_SECOND),
+            cpu: cpu
+                .with_context(|| format!("read the CPU time of {pid}"))?
+                .into(),
             resident_bytes: field(&status, "VmRSS:").unwrap_or(0) * 1024,
             peak_bytes: field(&status, "VmHWM:").unwrap_or(0) * 1024,
             written_bytes: field(&read(pid, "io")?, "write_bytes:").unwrap_or(0),
+            switches: switches(pid)?,
         })
     }
+}
+
+fn switches(pid: u32) -> Result<u64> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
+    let statuses = threads.filter_map(|it| fs::read_to_string(it.path().join("status")).ok());
+    let names = ["voluntary_ctxt_switches:", "nonvoluntary_ctxt_switches:"];
+    let counts = statuses.flat_map(|status| names.map(|name| field(&status, name)));
+    Ok(counts.flatten().sum())
 }
 
 /// Resets a process's peak resident memory.
