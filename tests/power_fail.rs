@@ -146,6 +146,7 @@ fn plan(server: &Server) -> Plan {
     Plan {
         writers: 32,
         connections: 4,
+        large_every: 23,
         ..Plan::standard(&server.url(), "power")
     }
 }

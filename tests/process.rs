@@ -212,7 +212,11 @@ async fn kill_under_load_loses_nothing_acknowledged() -> Result<()> {
     for round in 0..count_from("KILL_ROUNDS", KILL_ROUNDS_DEFAULT) {
         let prefix = format!("kill{round}");
         let base = client::revision(&mut client::kv(&server.url()).await?).await?;
-        let load = Load::start(&Plan::standard(&server.url(), &prefix)).await?;
+        let plan = Plan {
+            large_every: 7,
+            ..Plan::standard(&server.url(), &prefix)
+        };
+        let load = Load::start(&plan).await?;
         // A random acknowledgement count puts the kill at an arbitrary point in a batch.
         load.reached(500 + random.below(4000), DEADLINE).await?;
         server.kill()?;

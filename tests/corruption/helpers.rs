@@ -17,9 +17,13 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 /// Configures frequent corruption checks.
 pub const FREQUENT_CHECKS: &str = "[storage]\ncorruption_check_interval_ms = 100";
 
-/// A value distinct enough to appear verbatim in compressed files.
+/// A value distinct enough to appear verbatim in compressed files. Some are large.
 pub fn value(number: u64) -> String {
-    format!("{:016x}", (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    let distinct = format!("{:016x}", (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    match number % 16 {
+        2 => distinct + &".".repeat(harness::load::LARGE_VALUE_BYTES),
+        _ => distinct,
+    }
 }
 
 /// Puts the numbered keys, one acknowledged write each.

@@ -13,6 +13,9 @@ use tonic::Status;
 use crate::client::{self, Kv};
 use crate::wait;
 
+/// The size from which data format 2 stores a value separately.
+pub const LARGE_VALUE_BYTES: usize = 32 << 10;
+
 /// Default retry timeout; longer than recovery from any fault on a busy machine.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -30,6 +33,8 @@ pub struct Plan {
     pub connections: usize,
     /// Value size. A value is never shorter than its key and sequence number.
     pub value_bytes: usize,
+    /// One write in this many has a value of [`LARGE_VALUE_BYTES`]; 0: none.
+    pub large_every: u64,
     /// Every n-th put overwrites the writer's hot key; the others create new keys. 0 disables overwrites.
     pub overwrite_every: u64,
     /// How long a writer retries a write that the members keep rejecting.
@@ -49,6 +54,7 @@ impl Plan {
             writers: 64,
             connections: 8,
             value_bytes: 256,
+            large_every: 0,
             overwrite_every: 4,
             retry_timeout: RETRY_TIMEOUT,
             rest: Duration::ZERO,
@@ -348,7 +354,11 @@ impl Writer {
             false => format!("{prefix}/new/{:05}/{sequence:010}", self.number),
         };
         let mut value = format!("{key}@{sequence};").into_bytes();
-        value.resize((*value_bytes).max(value.len()), b'.');
+        let bytes = match (sequence + 1).is_multiple_of(self.plan.large_every) {
+            true => LARGE_VALUE_BYTES,
+            false => *value_bytes,
+        };
+        value.resize(bytes.max(value.len()), b'.');
         Write {
             key: key.into(),
             value: value.into(),

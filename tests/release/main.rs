@@ -11,6 +11,7 @@ mod format;
 mod grpc;
 mod http;
 mod import;
+mod large_values;
 mod pinned;
 mod requests;
 mod stored;

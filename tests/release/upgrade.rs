@@ -17,6 +17,7 @@ use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use serde_json::Value;
 
+use crate::format::directory_format;
 use crate::pinned::{self, DEADLINE, agent};
 
 /// Writes acknowledged after each step.
@@ -98,15 +99,21 @@ async fn three_members_upgrade_one_at_a_time_under_load() -> Result<()> {
 #[ignore = "needs a released server: make upgrade-test"]
 async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Result<()> {
     let old = old_server()?;
+    // The first release has no state hashes.
+    let checks = match old_protocol()? {
+        "grpc" => "corruption_check_interval_ms = 2000",
+        _ => "",
+    };
     let mut cluster = Cluster::start(cluster::Plan {
         program: Some(old.clone()),
-        config: SHORT_LOG.to_owned(),
+        config: format!("{SHORT_LOG}\n{checks}"),
         ..cluster::Plan::default()
     })?;
     let base = client::revision(&mut client::kv(&cluster.url(1)?).await?).await?;
     let load = Load::start(&load::Plan {
         writers: 8,
         value_bytes: 4096,
+        large_every: 23,
         rest: Duration::from_millis(10),
         ..load::Plan::of_cluster(&cluster.urls(), PREFIX)
     })
@@ -127,6 +134,15 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
         wait_for_links(&cluster, upgraded)?;
         forwarded.push(forward(&cluster, id, leader, forwarded.len()).await?);
         write_more(&load).await?;
+        if !checks.is_empty() {
+            compare_state_hashes(&cluster, leader)?;
+        }
+        // Large values raise the format only once no member runs the release.
+        let expected = if upgraded.len() == 3 { 2 } else { 1 };
+        let data = cluster.member(leader)?.data();
+        wait::until(&format!("data format {expected}"), DEADLINE, || {
+            (directory_format(&data).ok()? == expected).then_some(())
+        })?;
         println!(
             "member {id} installed a snapshot from {leader} and forwarded a write to it; new: {upgraded:?}"
         );
@@ -134,6 +150,19 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
     let mut record = load.finish(DEADLINE).await?;
     record.acknowledged.extend(forwarded);
     verify(&cluster, base, &record).await
+}
+
+/// Waits until all members have hashed their state at one index, and compares the hashes.
+fn compare_state_hashes(cluster: &Cluster, leader: u64) -> Result<()> {
+    let hashes = wait::until("state hashes at one index", DEADLINE, || {
+        let all = cluster.get_json(leader, "/v1/status?all=true").ok()?;
+        let hash = |at: usize| all["members"][at]["status"]["integrity"]["state_hash"].clone();
+        let hashes = [0, 1, 2].map(hash);
+        let index = hashes[0]["index"].as_u64()?;
+        (hashes.iter().all(|it| it["index"] == index)).then_some(hashes)
+    })?;
+    ensure!(hashes.iter().all(|it| *it == hashes[0]), "{hashes:?}");
+    Ok(())
 }
 
 /// Stops a member until the leader has discarded the entries that it needs, and starts it on `program`.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request as Operation;
 use protocol::etcdserverpb::*;
+use state::kv::{LARGE_VALUE_BYTES_MIN, LARGE_VALUE_FORMAT};
 use state::machine;
 use std::collections::BTreeMap;
 
@@ -34,6 +35,10 @@ impl Change {
     /// The command for the log.
     pub(crate) fn command(&self) -> Bytes {
         match self {
+            // Some large values come before the format is raised, and are stored inline.
+            Change::Put(request) if request.value.len() > LARGE_VALUE_BYTES_MIN => {
+                machine::with_format(LARGE_VALUE_FORMAT, &machine::encode_put(request.clone()))
+            }
             Change::Put(request) => machine::encode_put(request.clone()),
             Change::Delete(request) => machine::encode_delete_range(request.clone()),
             Change::Txn(request) => machine::encode_txn(request.clone()),
@@ -63,6 +68,15 @@ pub(crate) struct Client {
 
 pub(crate) fn key(number: u64) -> Bytes {
     format!("key/{number:02}").into()
+}
+
+/// A distinct value. A few are one byte below the size of a large value, of that size, or one above.
+fn value(unique: u64) -> Bytes {
+    let mut value = format!("value {unique}").into_bytes();
+    if let excess @ 0..3 = (unique % 61) as usize {
+        value.extend(vec![b' '; LARGE_VALUE_BYTES_MIN - 1 + excess - value.len()]);
+    }
+    value.into()
 }
 
 impl Client {
@@ -121,7 +135,7 @@ impl Client {
     fn put(&mut self, unique: u64) -> Change {
         Change::Put(PutRequest {
             key: self.key(),
-            value: format!("value {unique}").into(),
+            value: value(unique),
             prev_kv: self.rng.chance(300),
             ..PutRequest::default()
         })
@@ -152,7 +166,7 @@ impl Client {
         };
         let put = operation(Operation::RequestPut(PutRequest {
             key: key.clone(),
-            value: format!("value {unique}").into(),
+            value: value(unique),
             ..PutRequest::default()
         }));
         let read = operation(Operation::RequestRange(RangeRequest {

@@ -8,6 +8,14 @@ use bytes::Bytes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Family(pub &'static str);
 
+impl Family {
+    /// The column family for large values that are written once, under ascending keys. Declare it like any other.
+    ///
+    /// It is RocksDB's default column family, which every database has, and a snapshot omits it while it is empty. A
+    /// program that does not declare it can therefore open the state and install its snapshots until it holds a row.
+    pub const LARGE_VALUES: Family = Family("default");
+}
+
 /// Direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {

@@ -185,6 +185,10 @@ impl Generator {
         match self.random.below(12) {
             0 => Bytes::new(),
             1 => self.random.bytes(40).into(),
+            2 => {
+                let bytes = harness::load::LARGE_VALUE_BYTES - 1 + self.random.below(3) as usize;
+                vec![b'u' + self.random.below(3) as u8; bytes].into()
+            }
             _ => format!("v{}", self.random.below(4)).into(),
         }
     }

@@ -148,6 +148,8 @@ pub struct StorageConfig {
     pub block_cache_bytes: usize,
     /// Write buffer size of each column family of the state; see [`WRITE_BUFFER_BYTES_MAX`].
     pub write_buffer_bytes: usize,
+    /// Whether a large value raises the data format to the one that stores it once.
+    pub large_values_raise_format: bool,
     /// Logical bytes of all retained versions above which writes that grow the store are refused.
     pub quota_bytes: u64,
     /// Revisions that auto-compaction retains; 0 retains all.
@@ -271,6 +273,7 @@ impl Default for StorageConfig {
             memory_bytes: 0,
             block_cache_bytes: 64 * MIB,
             write_buffer_bytes: 32 * MIB,
+            large_values_raise_format: true,
             quota_bytes: 8192 * MIB as u64,
             auto_compaction_revisions: 0,
             auto_compaction_period: Duration::ZERO,

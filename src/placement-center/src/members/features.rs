@@ -5,7 +5,16 @@ use crate::audit::audit_change;
 use crate::error::ServiceError;
 use crate::error::admin::AdminError;
 use crate::raft::Deadline;
+use consensus::Role;
+use state::kv::LARGE_VALUE_FORMAT;
 use state::machine;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// The time for one attempt to raise the format for large values, and the least time between two.
+const RAISE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl MembersService {
     /// Checks that every member reports `feature`.
@@ -69,5 +78,33 @@ impl MembersService {
             Ok(())
         };
         audit_change(&format!("raise the data format to {format}"), raising).await
+    }
+
+    /// On the leader, raises the data format when a large value is written and every member reads the format that
+    /// stores it separately. No write waits for this.
+    pub(crate) async fn raise_format_for_large_values(
+        self: Arc<Self>,
+        stop: CancellationToken,
+    ) -> Result<(), Infallible> {
+        let inlined = &self.raft.published.kv.large_value_inlined;
+        let attempt = || async {
+            inlined.notified().await;
+            let is_raised = (self.raft.state.format()).is_ok_and(|it| it >= LARGE_VALUE_FORMAT);
+            if is_raised || self.raft.handle.status().role != Role::Leader {
+                return;
+            }
+            let deadline = Deadline::after(RAISE_INTERVAL);
+            // Checked first, so that a rolling upgrade does not fill the audit log with refusals.
+            let raised = match self.require_format(LARGE_VALUE_FORMAT, deadline).await {
+                Ok(()) => self.raise_format(LARGE_VALUE_FORMAT, deadline).await,
+                refused => refused,
+            };
+            if let Err(error) = raised {
+                log::debug!("large values stay in data format 1: {error}");
+                tokio::time::sleep_until(deadline.at()).await;
+            }
+        };
+        while stop.run_until_cancelled(attempt()).await.is_some() {}
+        Ok(())
     }
 }

@@ -161,6 +161,10 @@ fn serve(
     tasks.spawn("announcement", announcing);
     let promoting = promote(opened.handle.clone(), members, stop.clone());
     tasks.spawn("promotion", promoting);
+    if config.storage.large_values_raise_format {
+        let raising = Arc::clone(&services.members).raise_format_for_large_values(stop.clone());
+        tasks.spawn("data format", raising);
+    }
     spawn_controllers(&services, &mut tasks, &stop);
     let monitor = Monitor {
         service: Arc::clone(&services.maintenance),

@@ -168,6 +168,7 @@ fn apply_entry(
     let mut replies = Vec::new();
     for command in decoder {
         let command = command.map_err(|error| broken(&error))?;
+        batch.raise_format(Machine::data_format(&command))?;
         let reply = machine
             .apply(context, command, batch)
             .map_err(|error| broken(&error))?;

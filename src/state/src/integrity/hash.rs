@@ -2,7 +2,7 @@
 
 use crate::{kv, machine, members};
 use serde::{Deserialize, Serialize};
-use storage::{Order, Read, Result};
+use storage::{Family, Order, Read, Result};
 use utoipa::ToSchema;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -23,14 +23,17 @@ pub fn hash<R: Read>(state: &R, should_continue: impl Fn() -> bool) -> Result<Op
     let mut hasher = Xxh3::new();
     hasher.update(&rows.counters());
     for family in machine::FAMILIES {
-        hasher.update(family.0.as_bytes());
+        // A member of data format 1 does not know this one.
+        if *family != Family::LARGE_VALUES {
+            hasher.update(family.0.as_bytes());
+        }
         let mut cursor = state.scan(*family, &[], None, Order::Forward)?;
         while let Some((key, value)) = cursor.entry() {
             if !should_continue() {
                 return Ok(None);
             }
             // A member's record may have fields that other versions drop.
-            if *family != members::MEMBERS && rows.includes(*family, key)? {
+            if *family != members::MEMBERS && rows.includes(state, *family, key)? {
                 for part in [key, value] {
                     hasher.update(&(part.len() as u64).to_le_bytes());
                     hasher.update(part);

@@ -68,7 +68,7 @@ impl LatestVersionCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::record::Record;
+    use crate::kv::record::{Record, Value};
 
     fn version(revision: i64, value: &[u8]) -> OwnedRecord {
         OwnedRecord::of(&Record {
@@ -77,7 +77,7 @@ mod tests {
             sub: 0,
             version: revision,
             lease: 0,
-            value,
+            value: Value::Inline(value),
         })
     }
 

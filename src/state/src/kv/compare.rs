@@ -1,7 +1,7 @@
 //! Evaluates a transaction's comparisons to select the branches to run.
 
 use super::key::Span;
-use super::record::Record;
+use super::record::{Record, Value};
 use super::snapshot::Snapshot;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
@@ -61,12 +61,11 @@ fn holds<R: Read>(snapshot: &Snapshot<'_, R>, compare: &Compare) -> Result<bool>
         snapshot.revision,
         &mut |_: &[u8], record: &Record<'_>| {
             found = true;
-            holds = holds_for(compare, record);
-            if holds {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            holds = holds_for(snapshot.reader, compare, record)?;
+            Ok(match holds {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            })
         },
     )?;
     if found {
@@ -78,12 +77,13 @@ fn holds<R: Read>(snapshot: &Snapshot<'_, R>, compare: &Compare) -> Result<bool>
         sub: 0,
         version: 0,
         lease: 0,
-        value: &[],
+        value: Value::Inline(&[]),
     };
-    Ok(compare.target != CompareTarget::Value as i32 && holds_for(compare, &never_written))
+    Ok(compare.target != CompareTarget::Value as i32
+        && holds_for(snapshot.reader, compare, &never_written)?)
 }
 
-fn holds_for(compare: &Compare, record: &Record<'_>) -> bool {
+fn holds_for<R: Read>(reader: &R, compare: &Compare, record: &Record<'_>) -> Result<bool> {
     // A missing operand, or one whose type differs from the target, counts as zero.
     let operand = compare.target_union.as_ref();
     let ordering = match CompareTarget::try_from(compare.target) {
@@ -99,7 +99,7 @@ fn holds_for(compare: &Compare, record: &Record<'_>) -> bool {
             Some(TargetUnion::ModRevision(revision)) => *revision,
             _ => 0,
         }),
-        Ok(CompareTarget::Value) => record.value.cmp(match operand {
+        Ok(CompareTarget::Value) => record.read_value(reader)?[..].cmp(match operand {
             Some(TargetUnion::Value(value)) => value,
             _ => &[],
         }),
@@ -109,12 +109,12 @@ fn holds_for(compare: &Compare, record: &Record<'_>) -> bool {
         }),
         Err(_) => Ordering::Equal,
     };
-    match CompareResult::try_from(compare.result) {
+    Ok(match CompareResult::try_from(compare.result) {
         Ok(CompareResult::Equal) => ordering.is_eq(),
         Ok(CompareResult::NotEqual) => ordering.is_ne(),
         Ok(CompareResult::Greater) => ordering.is_gt(),
         Ok(CompareResult::Less) => ordering.is_lt(),
         // etcd treats an unknown operator as true.
         Err(_) => true,
-    }
+    })
 }

@@ -3,6 +3,7 @@
 
 use super::counts::{Visit, visit_page};
 use super::key::Span;
+use super::record::Record;
 use super::resident::Resident;
 use super::snapshot::Snapshot;
 use super::subtotals::Recorder;
@@ -10,12 +11,28 @@ use super::{COUNT, CURRENT, visited};
 use std::ops::ControlFlow;
 use storage::{Cursor, Order, Read, Result};
 
+/// A write that counts at most this many keys walks them too, so that the next one knows them; see `scanned`.
+const WALKED_KEYS_MAX: u64 = if cfg!(test) { 4 } else { 64 };
+
 /// Counts the live keys in `span`.
 pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>) -> Result<u64> {
     match span {
         Span::Key(key) => Ok(u64::from(snapshot.reader.exists(CURRENT, key)?)),
         _ if span.is_empty() => Ok(0),
-        Span::Range { start, end } => count_rest(snapshot, snapshot.scan_current(start, end)?, end),
+        Span::Range { start, end } => {
+            let writer = snapshot.writer.zip(end);
+            let known =
+                writer.and_then(|(store, end)| store.scanned.borrow_mut().count(start, end));
+            if let Some(keys) = known {
+                return Ok(keys);
+            }
+            let keys = count_rest(snapshot, snapshot.scan_current(start, end)?, end)?;
+            if writer.is_some() && keys <= WALKED_KEYS_MAX {
+                let mut go_on = |_: &[u8], _: &Record<'_>| Ok(ControlFlow::Continue(()));
+                snapshot.walk(span, snapshot.revision, &mut go_on)?;
+            }
+            Ok(keys)
+        }
     }
 }
 

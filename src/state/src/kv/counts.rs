@@ -120,6 +120,10 @@ impl Counts {
         Ok(())
     }
 
+    pub(super) fn needs_split(&self) -> bool {
+        !self.oversized.is_empty()
+    }
+
     /// Splits one oversized bucket; false when there is none.
     pub(super) fn split_one(&mut self, batch: &mut ApplyBatch<'_>) -> Result<bool> {
         match self.oversized.first().cloned() {

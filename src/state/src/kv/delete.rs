@@ -7,7 +7,7 @@ use super::key::{Span, history_key};
 use super::record::{Change, Record, TOMBSTONE, version_bytes};
 use super::select::memory_of;
 use super::snapshot::OwnedRecord;
-use super::write::{Writer, key_value};
+use super::write::Writer;
 use super::{CURRENT, HISTORY};
 use bytes::Bytes;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
@@ -56,7 +56,7 @@ impl Writer<'_, '_> {
             let rest = step.rest().filter(|_| !request.range_end.is_empty());
             if request.prev_kv {
                 for (key, found) in step.keys {
-                    prev_kvs.push(key_value(key, &found)?);
+                    prev_kvs.push(self.key_value(key, &found)?);
                 }
             }
             match rest {
@@ -100,10 +100,10 @@ impl Writer<'_, '_> {
             snapshot.revision,
             &mut |key: &[u8], record: &Record<'_>| {
                 step.add(Bytes::copy_from_slice(key), OwnedRecord::of(record));
-                match step.is_full() {
+                Ok(match step.is_full() {
                     true => ControlFlow::Break(()),
                     false => ControlFlow::Continue(()),
-                }
+                })
             },
         )?;
         Ok(step)
@@ -123,6 +123,7 @@ impl Writer<'_, '_> {
             };
             self.batch.delete(CURRENT, key);
             self.store.cache.remove(key);
+            self.store.scanned.get_mut().deleted(key);
             history_key(key, self.next.main, &mut self.store.scratch.key);
             let tombstone = Bytes::from_static(&TOMBSTONE);
             self.batch
@@ -134,12 +135,13 @@ impl Writer<'_, '_> {
                 .create_delete_log
                 .deleted(key, self.next.main);
             if self.store.events.is_enabled() {
-                self.store.events.add(NewEvent {
+                let event = NewEvent {
                     key,
                     revision: self.next.main,
                     version: None,
                     previous: Some(found.shared()),
-                });
+                };
+                self.store.events.add(self.batch, event)?;
             }
             self.log(Change {
                 key,

@@ -1,12 +1,13 @@
 //! Watch events. Each event is encoded lazily, once, and shared by all watchers.
 
 use super::CURRENT;
-use super::record::Record;
+use super::record::{Record, Value};
 use bytes::Bytes;
 use prost::Message;
 use protocol::mvccpb::event::EventType;
 use protocol::mvccpb::{self, KeyValue};
 use std::sync::{Arc, OnceLock};
+use storage::{Read, Result};
 
 /// Estimated per-event memory overhead.
 const EVENT_OVERHEAD_BYTES: usize = 200;
@@ -20,7 +21,7 @@ const KEPT_BYTES_MAX: usize = 32 << 20;
 pub struct Event {
     key: Bytes,
     revision: i64,
-    /// The new version in stored form, already validated; `None` for a delete.
+    /// The new version as a validated record with an inline value; `None` for a delete.
     version: Option<Bytes>,
     /// The previous version, in the same form.
     previous: Option<Bytes>,
@@ -97,8 +98,10 @@ impl Event {
     fn key_value(&self, version: &Bytes) -> KeyValue {
         let record = Record::decode(CURRENT, version);
         let record = record.expect("the version was decoded when the event was made");
-        let value = version.slice_ref(record.value);
-        record.to_key_value(self.key.clone(), value)
+        let Value::Inline(value) = record.value else {
+            unreachable!("the value was inlined when the event was made");
+        };
+        record.to_key_value(self.key.clone(), version.slice_ref(value))
     }
 
     fn bytes(&self) -> usize {
@@ -170,7 +173,7 @@ impl Default for Collector {
     }
 }
 
-/// Input to the collector. Both versions must already be validated or freshly encoded.
+/// Input to the collector, with both versions in stored form.
 pub(super) struct NewEvent<'a> {
     pub(super) key: &'a [u8],
     pub(super) revision: i64,
@@ -199,12 +202,22 @@ impl Collector {
         self.is_enabled = is_enabled;
     }
 
-    pub(super) fn add(&mut self, changed: NewEvent<'_>) {
+    /// Adds an event. It outlives `reader`, so it gets copies of the values that are stored separately.
+    pub(super) fn add<R: Read>(&mut self, reader: &R, changed: NewEvent<'_>) -> Result<()> {
+        let inline = |version: Bytes| -> Result<Bytes> {
+            let record = Record::decode(CURRENT, &version)?;
+            if let Value::Inline(_) = record.value {
+                return Ok(version);
+            }
+            let value = record.read_value(reader)?;
+            let value = Value::Inline(&value);
+            Ok(Record { value, ..record }.encode().into())
+        };
         let event = Event {
             key: Bytes::copy_from_slice(changed.key),
             revision: changed.revision,
-            version: changed.version,
-            previous: changed.previous,
+            version: changed.version.map(inline).transpose()?,
+            previous: changed.previous.map(inline).transpose()?,
             encoded: OnceLock::new(),
             encoded_with_previous: OnceLock::new(),
         };
@@ -213,6 +226,7 @@ impl Collector {
         if self.open_bytes > self.bytes_max {
             self.open = Vec::new();
         }
+        Ok(())
     }
 
     /// Ends a revision. An empty or oversized one is dropped.

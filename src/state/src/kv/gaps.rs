@@ -54,8 +54,8 @@ impl Gap {
 }
 
 impl Gaps {
-    /// Scans the live keys in `start..end`. `reader` must be a committed state at `revision`. The cursor may be unable
-    /// to seek below its first key.
+    /// Scans the live keys in `start..end`. `reader` must hold all of `revision` and nothing later. The cursor may be
+    /// unable to seek below its first key.
     pub(super) fn scan<'r, R: Read>(
         &self,
         reader: &'r R,

@@ -86,7 +86,7 @@ fn has_live_keys<R: Read>(snapshot: &Snapshot<'_, R>, at: i64) -> Result<bool> {
     let mut found = false;
     snapshot.walk(all, at, &mut |_: &[u8], _: &Record<'_>| {
         found = true;
-        ControlFlow::Break(())
+        Ok(ControlFlow::Break(()))
     })?;
     Ok(found)
 }
@@ -121,7 +121,11 @@ fn hashed_value<R: Read>(
             return Err(Corruption { family, reason }.into());
         }
     };
-    Ok(Some(found.record()?.to_key_value(key, found.value()?)))
+    Ok(Some(
+        found
+            .record()?
+            .to_key_value(key, found.value(snapshot.reader)?),
+    ))
 }
 
 /// The key of a change in etcd's bucket.

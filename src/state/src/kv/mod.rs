@@ -4,7 +4,8 @@
 //!
 //! The latest version of each live key is one row in `CURRENT`, so a range is one sequential scan however many old
 //! versions exist. A version moves to `HISTORY` when it is overwritten or deleted. `REVISION` lists all changes in
-//! order, for compaction and watches. See `docs/decisions/0002-current-and-history.md`.
+//! order, for compaction and watches. Large values are in `LARGE`, and never move. See
+//! `docs/decisions/0002-current-and-history.md`.
 
 mod cache;
 mod check;
@@ -17,8 +18,10 @@ mod error;
 mod event;
 mod gaps;
 mod hash;
+mod history;
 mod intervals;
 mod key;
+mod large;
 mod meta;
 mod page;
 mod past;
@@ -30,6 +33,7 @@ mod replay;
 mod replicated;
 mod resident;
 mod response_limit;
+mod scanned;
 mod select;
 mod skipped;
 mod snapshot;
@@ -45,6 +49,7 @@ pub use check::{
 pub use error::ReadFailure;
 pub use event::{Event, Revision};
 pub use hash::HistoryHash;
+pub use large::{BYTES_MIN as LARGE_VALUE_BYTES_MIN, FORMAT as LARGE_VALUE_FORMAT};
 pub use page::{Page, PageRequest};
 pub use reader::KvReader;
 pub use rejection::Rejection;
@@ -66,13 +71,15 @@ const CURRENT: Family = Family("kv_current");
 const HISTORY: Family = Family("kv_history");
 /// Main and sub-revision -> what changed, and what it replaced.
 const REVISION: Family = Family("kv_revision");
+/// Main and sub-revision -> the value of that change, if it is large.
+const LARGE: Family = Family::LARGE_VALUES;
 /// Start key of a page -> live-key counts of its buckets.
 const COUNT: Family = Family("kv_count");
 /// The counters of the store.
 pub(crate) const META: Family = Family("kv_meta");
 
 /// The column families owned by this state machine.
-pub const FAMILIES: &[Family] = &[CURRENT, HISTORY, REVISION, COUNT, META];
+pub const FAMILIES: &[Family] = &[CURRENT, HISTORY, REVISION, COUNT, META, LARGE];
 
 /// Serves a range request. Only the revision is set in the header. [`KvReader::range`] gives the same response at a
 /// lower cost.

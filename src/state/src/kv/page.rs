@@ -52,17 +52,17 @@ pub(super) fn page<R: Read>(
     snapshot.walk(span, read_at, &mut |key: &[u8], record: &Record<'_>| {
         if page.kvs.len() >= request.keys_max || bytes >= request.bytes_max {
             page.more = true;
-            return ControlFlow::Break(());
+            return Ok(ControlFlow::Break(()));
         }
         let value = if request.keys_only {
             Bytes::new()
         } else {
-            Bytes::copy_from_slice(record.value)
+            record.read_value(snapshot.reader)?
         };
         bytes += key.len() + value.len();
         page.kvs
             .push(record.to_key_value(Bytes::copy_from_slice(key), value));
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
     })?;
     Ok(page)
 }

@@ -73,7 +73,7 @@ fn walk<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64) -> Result<
     let mut count = 0;
     snapshot.walk(span, at, &mut |_: &[u8], _: &Record<'_>| {
         count += 1;
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
     })?;
     Ok(count)
 }

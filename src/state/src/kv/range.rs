@@ -49,11 +49,11 @@ fn find<R: Read>(
             ..Selection::default()
         }),
         (Span::Key(_), _) => select::single(snapshot, request, plan, at),
-        (Span::Range { start, end }, Strategy::Ascending) if is_newest => {
+        (Span::Range { start, end }, Strategy::Ascending) if is_newest && request.limit > 0 => {
             select::ascending(snapshot, start, end, plan)
         }
         (Span::Range { end, .. }, Strategy::Ascending) => {
-            select::ascending_past(snapshot, span, end, at, plan)
+            select::ascending_at(snapshot, span, end, at, plan)
         }
         (Span::Range { start, end }, Strategy::Descending) if is_newest => {
             select::descending(snapshot, start, end, plan)

@@ -2,11 +2,11 @@
 
 use super::error::Corruption;
 use super::key::Position;
-use super::{REVISION, visited};
+use super::{REVISION, large, visited};
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 use protocol::mvccpb::KeyValue;
-use storage::Family;
+use storage::{Family, Read};
 
 /// Per-version overhead beyond key and value: its metadata, its `REVISION` row with a second copy of the key, and
 /// engine overhead, rounded up.
@@ -20,6 +20,8 @@ pub(super) fn version_bytes(key_bytes: usize, value_bytes: u64) -> u64 {
 /// Layout tags, the first byte of every record. A new layout needs a new tag; an unknown tag is corruption.
 const LIVE_V1: u8 = 1;
 const TOMBSTONE_V1: u8 = 2;
+/// Like `LIVE_V1`, with the length of the value in its place.
+const SEPARATE_V2: u8 = 3;
 
 /// Capacity reserved for a record's varints, which are mostly small.
 const NUMBERS_BYTES: usize = 32;
@@ -33,13 +35,27 @@ pub(super) struct Record<'a> {
     pub(super) sub: i64,
     pub(super) version: i64,
     pub(super) lease: i64,
-    pub(super) value: &'a [u8],
+    pub(super) value: Value<'a>,
+}
+
+/// The value of a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Value<'a> {
+    Inline(&'a [u8]),
+    /// In `LARGE`, at the position of the version.
+    Separate {
+        bytes: u64,
+    },
 }
 
 impl<'a> Record<'a> {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(NUMBERS_BYTES + self.value.len());
-        out.put_u8(LIVE_V1);
+        let (layout, value) = match self.value {
+            Value::Inline(value) => (LIVE_V1, value),
+            Value::Separate { bytes } => (SEPARATE_V2, &bytes.to_le_bytes()[..]),
+        };
+        let mut out = Vec::with_capacity(NUMBERS_BYTES + value.len());
+        out.put_u8(layout);
         for number in [
             self.create_revision,
             self.mod_revision,
@@ -49,7 +65,7 @@ impl<'a> Record<'a> {
         ] {
             encode_varint(number as u64, &mut out);
         }
-        out.put_slice(self.value);
+        out.put_slice(value);
         out
     }
 
@@ -69,8 +85,9 @@ impl<'a> Record<'a> {
     ) -> Result<Option<Self>, Corruption> {
         visited();
         let mut rest = bytes;
-        match rest.try_get_u8() {
-            Ok(LIVE_V1) => {}
+        let layout = rest.try_get_u8();
+        match layout {
+            Ok(LIVE_V1 | SEPARATE_V2) => {}
             Ok(TOMBSTONE_V1) if rest.is_empty() => return Ok(None),
             _ => {
                 return Err(Corruption {
@@ -93,13 +110,23 @@ impl<'a> Record<'a> {
                 reason: "inconsistent revisions in a record",
             });
         }
+        let value = match (layout, rest.try_into().map(u64::from_le_bytes)) {
+            (Ok(LIVE_V1), _) => Value::Inline(rest),
+            (_, Ok(bytes)) => Value::Separate { bytes },
+            (_, Err(_)) => {
+                return Err(Corruption {
+                    family,
+                    reason: "the length of a large value is not 8 bytes",
+                });
+            }
+        };
         Ok(Some(Record {
             create_revision,
             mod_revision,
             sub,
             version,
             lease: lease.cast_signed(),
-            value: rest,
+            value,
         }))
     }
 
@@ -114,7 +141,19 @@ impl<'a> Record<'a> {
     pub(super) fn replaced(&self) -> Replaced {
         Replaced {
             position: self.position(),
-            value_bytes: self.value.len() as u64,
+            value_bytes: match self.value {
+                Value::Inline(value) => value.len() as u64,
+                Value::Separate { bytes } => bytes,
+            },
+        }
+    }
+
+    /// A copy of the value. `reader` is where the record came from.
+    #[inline]
+    pub(super) fn read_value<R: Read>(&self, reader: &R) -> storage::Result<Bytes> {
+        match self.value {
+            Value::Inline(value) => Ok(Bytes::copy_from_slice(value)),
+            Value::Separate { bytes } => large::load(reader, self.position(), bytes),
         }
     }
 

@@ -121,13 +121,13 @@ fn add<R: Read>(
         Some(replaced) => Some(past_version(reader, change.key, replaced.position.main)?),
         None => None,
     };
-    collector.add(NewEvent {
+    let event = NewEvent {
         key: change.key,
         revision: position.main,
         version,
         previous,
-    });
-    Ok(())
+    };
+    collector.add(reader, event)
 }
 
 /// The version written at `revision`.

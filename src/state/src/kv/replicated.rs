@@ -3,7 +3,8 @@
 
 use super::key::{Position, split_history_key};
 use super::meta::Meta;
-use super::{COUNT, HISTORY, META, REVISION};
+use super::record::{Change, Record};
+use super::{COUNT, CURRENT, HISTORY, LARGE, META, REVISION};
 use storage::{Family, Read, Result};
 
 /// Selects the replicated rows of one state.
@@ -38,13 +39,28 @@ impl ReplicatedRows {
     /// Whether all members hold this row. True for the column families of other state machines.
     ///
     /// # Errors
-    /// When the key is corrupt.
-    pub fn includes(&self, family: Family, key: &[u8]) -> Result<bool> {
+    /// When the key is corrupt, or `reader` fails.
+    pub fn includes<R: Read>(&self, reader: &R, family: Family, key: &[u8]) -> Result<bool> {
         Ok(match family {
             COUNT | META => false,
             HISTORY => split_history_key(key, &mut Vec::new())? > self.0.compacted,
             REVISION => Position::decode(key)?.main > self.0.compacted,
+            LARGE => {
+                let position = Position::decode(key)?;
+                position.main > self.0.compacted || is_latest(reader, position)?
+            }
             _ => true,
         })
     }
+}
+
+/// Whether the change at `position` wrote the latest version of a live key.
+fn is_latest<R: Read>(reader: &R, position: Position) -> Result<bool> {
+    let Some(change) = reader.get(REVISION, &position.encode())? else {
+        return Ok(false);
+    };
+    Ok(match reader.get(CURRENT, Change::decode(&change)?.key)? {
+        Some(latest) => Record::decode(CURRENT, &latest)?.position() == position,
+        None => false,
+    })
 }

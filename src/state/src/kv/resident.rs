@@ -1,5 +1,5 @@
 //! The derived in-memory data that makes reads cheaper. It belongs to one opened store, so a restart or an installed
-//! snapshot starts it afresh. Applying a command never reads it.
+//! snapshot starts it afresh. It affects only cost, never results.
 
 use super::create_delete_log::CreateDeleteLog;
 use super::gaps::Gaps;

@@ -83,7 +83,7 @@ pub(super) fn single<R: Read>(
         let value = if plan.keys_only {
             Bytes::new()
         } else {
-            found.value()?
+            found.value(snapshot.reader)?
         };
         let _ = selection.take(record.to_key_value(request.key.clone(), value), plan);
     }
@@ -107,7 +107,7 @@ pub(super) fn ascending<R: Read>(
             break;
         }
         let record = Record::decode(CURRENT, bytes)?;
-        let kv = key_value(key, &record, !plan.keys_only);
+        let kv = key_value(snapshot.reader, key, &record, !plan.keys_only)?;
         if selection.take(kv, plan).is_break() {
             return Ok(selection);
         }
@@ -120,7 +120,8 @@ pub(super) fn ascending<R: Read>(
     Ok(selection)
 }
 
-pub(super) fn ascending_past<R: Read>(
+/// Like [`ascending`], at any revision. Counting the keys beyond the limit takes a second cursor.
+pub(super) fn ascending_at<R: Read>(
     snapshot: &Snapshot<'_, R>,
     span: Span<'_>,
     end: Option<&[u8]>,
@@ -133,9 +134,10 @@ pub(super) fn ascending_past<R: Read>(
         if selection.kvs.len() == plan.limit {
             rest.extend_from_slice(key);
             selection.more = true;
-            return ControlFlow::Break(());
+            return Ok(ControlFlow::Break(()));
         }
-        selection.take(key_value(key, record, !plan.keys_only), plan)
+        let kv = key_value(snapshot.reader, key, record, !plan.keys_only)?;
+        Ok(selection.take(kv, plan))
     })?;
     selection.count = selection.kvs.len() as u64;
     if selection.more {
@@ -162,7 +164,7 @@ pub(super) fn descending<R: Read>(
             break;
         }
         let record = Record::decode(CURRENT, bytes)?;
-        let kv = key_value(key, &record, !plan.keys_only);
+        let kv = key_value(snapshot.reader, key, &record, !plan.keys_only)?;
         if selection.take(kv, plan).is_break() {
             return Ok(selection);
         }
@@ -194,7 +196,7 @@ pub(super) fn selected<R: Read>(
         if plan.matches_filters(record) {
             taken += 1;
             if !plan.is_sorted_by_walk() || selection.kvs.len() < plan.limit {
-                selection.add(key_value(key, record, with_values));
+                selection.add(key_value(snapshot.reader, key, record, with_values)?);
             }
             let is_full = selection.kvs.len() >= full
                 || selection.bytes > kept_bytes.saturating_add(SELECTION_SLACK_BYTES);
@@ -205,8 +207,8 @@ pub(super) fn selected<R: Read>(
             }
         }
         match selection.kvs.len() <= plan.limit && selection.bytes > plan.bytes_max {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+            true => Ok(ControlFlow::Break(())),
+            false => Ok(ControlFlow::Continue(())),
         }
     })?;
     if !plan.is_sorted_by_walk() {
@@ -223,11 +225,16 @@ pub(super) fn selected<R: Read>(
     Ok(selection)
 }
 
-fn key_value(key: &[u8], record: &Record<'_>, with_value: bool) -> KeyValue {
+fn key_value<R: Read>(
+    reader: &R,
+    key: &[u8],
+    record: &Record<'_>,
+    with_value: bool,
+) -> Result<KeyValue> {
     let value = if with_value {
-        Bytes::copy_from_slice(record.value)
+        record.read_value(reader)?
     } else {
         Bytes::new()
     };
-    record.to_key_value(Bytes::copy_from_slice(key), value)
+    Ok(record.to_key_value(Bytes::copy_from_slice(key), value))
 }

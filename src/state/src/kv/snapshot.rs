@@ -1,13 +1,17 @@
 //! Point and range reads at any retained revision, over a view or the batch being applied. Yields versions in key
 //! order; `range` applies the request's options.
 
-use super::key::{Span, history_after, history_key, history_prefix, split_history_key};
+use super::history::History;
+use super::key::{Span, history_after, history_key};
 use super::meta::Meta;
-use super::record::Record;
+use super::record::{Record, Value};
 use super::resident::Resident;
-use super::{CURRENT, HISTORY, Rejection, visited};
+use super::scanned::{self, Access};
+use super::store::Store;
+use super::{CURRENT, HISTORY, Rejection};
 use bytes::Bytes;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use storage::{Cursor, Order, Read, Result};
 
@@ -17,8 +21,10 @@ pub(super) struct Snapshot<'r, R> {
     /// The latest revision visible to the reader.
     pub(super) revision: i64,
     pub(super) compacted: i64,
-    /// Present only if the reader is a committed state.
+    /// Absent while a revision is half written.
     pub(super) resident: Option<&'r Resident>,
+    /// Present if the reader is the batch that this store is writing.
+    pub(super) writer: Option<&'r Store>,
 }
 
 /// An encoded version that owns its bytes.
@@ -48,15 +54,19 @@ impl OwnedRecord {
         self.bytes.clone()
     }
 
-    /// The value, sharing the memory of the record.
-    pub(super) fn value(&self) -> Result<Bytes> {
-        Ok(self.bytes.slice_ref(self.record()?.value))
+    /// The value; an inline one shares the memory of the record.
+    pub(super) fn value<R: Read>(&self, reader: &R) -> Result<Bytes> {
+        let record = self.record()?;
+        match record.value {
+            Value::Inline(value) => Ok(self.bytes.slice_ref(value)),
+            Value::Separate { .. } => record.read_value(reader),
+        }
     }
 }
 
 /// Visitor called for each visible key, in key order.
-pub(super) trait Visit: FnMut(&[u8], &Record<'_>) -> ControlFlow<()> {}
-impl<F: FnMut(&[u8], &Record<'_>) -> ControlFlow<()>> Visit for F {}
+pub(super) trait Visit: FnMut(&[u8], &Record<'_>) -> Result<ControlFlow<()>> {}
+impl<F: FnMut(&[u8], &Record<'_>) -> Result<ControlFlow<()>>> Visit for F {}
 
 impl<'r, R: Read> Snapshot<'r, R> {
     /// Opens the latest state of `reader`.
@@ -71,6 +81,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
             revision: meta.revision,
             compacted: meta.compacted,
             resident: None,
+            writer: None,
         }
     }
 
@@ -104,14 +115,24 @@ impl<'r, R: Read> Snapshot<'r, R> {
         }
     }
 
+    /// The latest version of `key`.
+    pub(super) fn latest(&self, key: &[u8]) -> Result<Option<OwnedRecord>> {
+        if let Some(store) = self.writer {
+            let cached = store.cache.get(key);
+            if cached.is_some() || store.scanned.borrow_mut().is_absent(key) {
+                return Ok(cached.cloned());
+            }
+        }
+        let bytes = self.reader.get(CURRENT, key)?;
+        Ok(bytes.map(|bytes| OwnedRecord { bytes }))
+    }
+
     /// The version of `key` at revision `at`.
     pub(super) fn get(&self, key: &[u8], at: i64) -> Result<Option<OwnedRecord>> {
-        let current = self.reader.get(CURRENT, key)?;
-        if let Some(bytes) = current {
-            let visible = Record::decode(CURRENT, &bytes)?.mod_revision <= at;
-            if visible {
-                return Ok(Some(OwnedRecord { bytes }));
-            }
+        if let Some(found) = self.latest(key)?
+            && found.record()?.mod_revision <= at
+        {
+            return Ok(Some(found));
         }
         if at >= self.revision {
             return Ok(None);
@@ -136,17 +157,57 @@ impl<'r, R: Read> Snapshot<'r, R> {
         match span {
             Span::Key(key) => {
                 if let Some(found) = self.get(key, at)? {
-                    let _ = visit(key, &found.record()?);
+                    let _ = visit(key, &found.record()?)?;
                 }
                 Ok(())
             }
             _ if span.is_empty() => Ok(()),
-            Span::Range { start, end } if at >= self.revision => {
-                let cursor = self.scan_current(start, end)?;
-                walk_current(cursor, visit)
-            }
+            Span::Range { start, end } if at >= self.revision => match self.writer.zip(end) {
+                Some((store, end)) => self.walk_in_write(store, start, end, visit),
+                None => walk_current(self.scan_current(start, end)?, visit),
+            },
             Span::Range { start, end } => self.walk_past(start, end, at, visit),
         }
+    }
+
+    /// Walks the latest keys with the help of the ranges that earlier writes have scanned, and adds to them.
+    fn walk_in_write(
+        &self,
+        store: &Store,
+        start: &[u8],
+        end: &[u8],
+        visit: &mut impl Visit,
+    ) -> Result<()> {
+        let access = store.scanned.borrow_mut().access(start, end);
+        if let Access::Keys(keys) = access {
+            for key in keys {
+                if let Some(found) = self.latest(&key)?
+                    && visit(&key, &found.record()?)?.is_break()
+                {
+                    break;
+                }
+            }
+            return Ok(());
+        }
+        let mut live = matches!(access, Access::Unknown).then(BTreeSet::new);
+        let mut bytes = 0;
+        let cursor = self.scan_current(start, Some(end))?;
+        walk_current(cursor, &mut |key: &[u8], record: &Record<'_>| {
+            let flow = visit(key, record)?;
+            bytes += key.len();
+            let goes_on = flow.is_continue() && bytes < scanned::BYTES_MAX;
+            match &mut live {
+                Some(live) if goes_on && live.len() < scanned::KEYS_MAX => {
+                    live.insert(Bytes::copy_from_slice(key));
+                }
+                _ => live = None,
+            }
+            Ok(flow)
+        })?;
+        if let Some(live) = live {
+            store.scanned.borrow_mut().insert(start, end, live);
+        }
+        Ok(())
     }
 
     /// Merges scans of `CURRENT` and `HISTORY` in key order.
@@ -172,7 +233,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
                 let (key, bytes) = current.entry().expect("the comparison above saw an entry");
                 let record = Record::decode(CURRENT, bytes)?;
                 if record.mod_revision <= at {
-                    visit(key, &record)
+                    visit(key, &record)?
                 } else if order == Ordering::Equal {
                     history.visit(at, visit)?
                 } else {
@@ -194,97 +255,10 @@ impl<'r, R: Read> Snapshot<'r, R> {
 
 fn walk_current(mut cursor: Cursor<'_>, visit: &mut impl Visit) -> Result<()> {
     while let Some((key, bytes)) = cursor.entry() {
-        if visit(key, &Record::decode(CURRENT, bytes)?).is_break() {
+        if visit(key, &Record::decode(CURRENT, bytes)?)?.is_break() {
             break;
         }
         cursor.advance()?;
     }
     Ok(())
-}
-
-/// Rows to step over before seeking instead. Most keys have few old versions, and a seek costs many steps.
-const STEPS_BEFORE_SEEK: usize = 2;
-
-/// A cursor over the user keys in `HISTORY`.
-struct History<'r> {
-    cursor: Cursor<'r>,
-    /// User key under the cursor, unescaped; meaningless past the end.
-    key: Vec<u8>,
-    /// Reusable buffer for seek keys.
-    target: Vec<u8>,
-}
-
-impl<'r> History<'r> {
-    fn open<R: Read>(reader: &'r R, start: &[u8], end: Option<&[u8]>) -> Result<Self> {
-        let (mut from, mut to) = (Vec::new(), Vec::new());
-        history_prefix(start, &mut from);
-        if let Some(end) = end {
-            history_prefix(end, &mut to);
-        }
-        let cursor = reader.scan(
-            HISTORY,
-            &from,
-            end.is_some().then_some(&to[..]),
-            Order::Forward,
-        )?;
-        let mut history = History {
-            cursor,
-            key: Vec::new(),
-            target: from,
-        };
-        history.read_key()?;
-        Ok(history)
-    }
-
-    fn key(&self) -> Option<&[u8]> {
-        self.cursor.entry().is_some().then_some(&self.key[..])
-    }
-
-    /// Visits the current key's version at `at`, if it was live then. Leaves the cursor within or after that key's
-    /// versions, so `next_key` must follow.
-    fn visit(&mut self, at: i64, visit: &mut impl Visit) -> Result<ControlFlow<()>> {
-        history_key(&self.key, at, &mut self.target);
-        // A version that is too new is often followed by many more, so stepping would be wasted.
-        self.forward(0)?;
-        let prefix = &self.target[..self.target.len() - size_of::<i64>()];
-        if let Some((key, bytes)) = self.cursor.entry()
-            && key.starts_with(prefix)
-            && let Some(record) = Record::decode_version(HISTORY, bytes)?
-        {
-            return Ok(visit(&self.key, &record));
-        }
-        Ok(ControlFlow::Continue(()))
-    }
-
-    fn next_key(&mut self) -> Result<()> {
-        history_after(&self.key, &mut self.target);
-        self.forward(STEPS_BEFORE_SEEK)?;
-        self.read_key()
-    }
-
-    /// Moves to the first row at or after `target`, unless the cursor is there or beyond. Seeks after `steps` rows.
-    fn forward(&mut self, steps: usize) -> Result<()> {
-        for step in 0..=steps {
-            if self
-                .cursor
-                .entry()
-                .is_none_or(|(key, _)| key >= &self.target[..])
-            {
-                break;
-            }
-            visited();
-            match step < steps {
-                true => self.cursor.advance()?,
-                false => self.cursor.seek(&self.target)?,
-            }
-        }
-        Ok(())
-    }
-
-    fn read_key(&mut self) -> Result<()> {
-        if let Some((key, _)) = self.cursor.entry() {
-            split_history_key(key, &mut self.key)?;
-        }
-        Ok(())
-    }
 }

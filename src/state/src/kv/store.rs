@@ -7,6 +7,7 @@ use super::error::{Corruption, ReadFailure};
 use super::event::{Collector, Revision};
 use super::meta::Meta;
 use super::resident::Resident;
+use super::scanned::ScannedRanges;
 use super::skipped::Skipped;
 use super::write::{Scratch, Writer};
 use super::{
@@ -16,6 +17,7 @@ use super::{
 use crate::lease;
 use bytes::Bytes;
 use protocol::etcdserverpb::*;
+use std::cell::RefCell;
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
 
@@ -29,10 +31,13 @@ pub struct Store {
     /// Events for watchers. Collecting them affects no response.
     pub(super) events: Collector,
     pub(super) cache: LatestVersionCache,
+    pub(super) scanned: RefCell<ScannedRanges>,
     pub(super) resident: Arc<Resident>,
     pub(super) scratch: Scratch,
     /// Puts applied since the last publication.
     pub(super) puts: u64,
+    /// Whether the data format made one of them store a large value inline.
+    pub(super) has_inlined: bool,
 }
 
 /// A response, or the reason the request was rejected without effect.
@@ -57,9 +62,11 @@ impl Store {
             counts: Counts::load(reader)?,
             events: Collector::default(),
             cache: LatestVersionCache::default(),
+            scanned: RefCell::default(),
             resident: Arc::new(Resident::new(meta.revision, create_delete_log::BYTES_MAX)),
             scratch: Scratch::default(),
             puts: 0,
+            has_inlined: false,
         };
         if store.counts.total() != Some(store.meta.keys) {
             return Err(Corruption {
@@ -82,6 +89,9 @@ impl Store {
         published
             .puts
             .fetch_add(puts, std::sync::atomic::Ordering::Relaxed);
+        if std::mem::take(&mut self.has_inlined) {
+            published.large_value_inlined.notify_one();
+        }
         published.publish(&self.meta, &self.skipped, &self.resident);
     }
 
@@ -209,6 +219,11 @@ impl Store {
             self.resident.create_delete_log.reach(revision);
             self.meta.save(batch);
         }
+    }
+
+    /// Whether [`Store::housekeep`] has something to do.
+    pub fn needs_housekeeping(&self) -> bool {
+        self.counts.needs_split() || self.meta.compacted > self.meta.swept
     }
 
     /// Runs one bounded housekeeping step; false if there was nothing to do.

@@ -4,7 +4,7 @@
 use super::key::{Position, history_key};
 use super::meta::{Meta, Sweep};
 use super::record::{Change, Replaced, version_bytes};
-use super::{HISTORY, REVISION};
+use super::{HISTORY, LARGE, REVISION, large};
 use storage::{ApplyBatch, Order, Read, Result};
 
 /// Rows per step, a fraction of a millisecond of work. Small in tests, to force many steps.
@@ -23,6 +23,10 @@ pub(super) fn step(meta: &mut Meta, batch: &mut ApplyBatch<'_>) -> Result<bool> 
             history_key(change.key, version.position.main, &mut key);
             batch.delete(HISTORY, &key);
             batch.delete(REVISION, &version.position.encode());
+            // A value from before the format was raised is inline, and this deletes nothing.
+            if large::is_separate(version.value_bytes, batch)? {
+                batch.delete(LARGE, &version.position.encode());
+            }
             let freed = version_bytes(change.key.len(), version.value_bytes);
             meta.logical_bytes = meta.logical_bytes.saturating_sub(freed);
         }

@@ -3,10 +3,10 @@
 
 use super::event::NewEvent;
 use super::key::{Position, history_key};
-use super::record::{Change, Record, Replaced, version_bytes};
+use super::record::{Change, Record, Replaced, Value, version_bytes};
 use super::snapshot::{OwnedRecord, Snapshot};
 use super::store::Store;
-use super::{CURRENT, HISTORY, REVISION};
+use super::{CURRENT, HISTORY, LARGE, REVISION, large};
 use crate::lease;
 use bytes::Bytes;
 use protocol::etcdserverpb::{PutRequest, PutResponse, ResponseHeader};
@@ -53,20 +53,18 @@ impl<'w, 'b> Writer<'w, 'b> {
 
     /// The latest version of a key, including this writer's changes.
     pub(super) fn newest(&self, key: &[u8]) -> Result<Option<OwnedRecord>> {
-        match self.store.cache.get(key) {
-            Some(found) => Ok(Some(found.clone())),
-            None => {
-                let snapshot = self.snapshot();
-                snapshot.get(key, snapshot.revision)
-            }
-        }
+        self.snapshot().latest(key)
     }
 
     /// A snapshot that includes this writer's changes. To count with it after a put, flush the counts first.
     pub(super) fn snapshot(&self) -> Snapshot<'_, ApplyBatch<'b>> {
         let mut seen = self.store.meta;
         seen.revision = self.revision();
-        Snapshot::new(self.batch, &seen)
+        Snapshot {
+            resident: (self.next.sub == 0).then_some(&*self.store.resident),
+            writer: Some(self.store),
+            ..Snapshot::new(self.batch, &seen)
+        }
     }
 
     /// Whether the lease exists.
@@ -107,6 +105,9 @@ impl<'w, 'b> Writer<'w, 'b> {
         previous: Option<&OwnedRecord>,
     ) -> Result<PutResponse> {
         let old = previous.map(OwnedRecord::record).transpose()?;
+        let kept = previous.filter(|_| request.ignore_value);
+        let kept = kept.map(|found| found.value(self.batch)).transpose()?;
+        let value = kept.as_ref().unwrap_or(&request.value);
         let record = Record {
             create_revision: old.map_or(self.next.main, |old| old.create_revision),
             mod_revision: self.next.main,
@@ -115,9 +116,7 @@ impl<'w, 'b> Writer<'w, 'b> {
             lease: old
                 .filter(|_| request.ignore_lease)
                 .map_or(request.lease, |old| old.lease),
-            value: old
-                .filter(|_| request.ignore_value)
-                .map_or(&request.value, |old| old.value),
+            value: self.place(value)?,
         };
         self.store.puts += 1;
         self.attach(&request.key, old.map_or(0, |old| old.lease), record.lease)?;
@@ -129,15 +128,15 @@ impl<'w, 'b> Writer<'w, 'b> {
         self.batch
             .put_shared(CURRENT, &request.key, version.shared());
         if self.store.events.is_enabled() {
-            self.store.events.add(NewEvent {
+            let event = NewEvent {
                 key: &request.key,
                 revision: self.next.main,
                 version: Some(version.shared()),
                 previous: previous.map(OwnedRecord::shared),
-            });
+            };
+            self.store.events.add(self.batch, event)?;
         }
-        self.store.meta.logical_bytes +=
-            version_bytes(request.key.len(), record.value.len() as u64);
+        self.store.meta.logical_bytes += version_bytes(request.key.len(), value.len() as u64);
         self.log(Change {
             key: &request.key,
             is_tombstone: false,
@@ -149,18 +148,31 @@ impl<'w, 'b> Writer<'w, 'b> {
         }
         if old.is_none() {
             self.store.meta.keys += 1;
+            self.store.scanned.get_mut().created(&request.key);
             let create_delete_log = &self.store.resident.create_delete_log;
             create_delete_log.created(&request.key, self.next.main);
             self.store.counts.created(self.batch, &request.key)?;
         }
         let prev_kv = previous
             .filter(|_| request.prev_kv)
-            .map(|found| key_value(request.key.clone(), found))
+            .map(|found| self.key_value(request.key.clone(), found))
             .transpose()?;
         Ok(PutResponse {
             header: self.header(),
             prev_kv,
         })
+    }
+
+    /// Stores the value of the next change separately if it is large. Returns what its record holds.
+    fn place<'v>(&mut self, value: &'v Bytes) -> Result<Value<'v>> {
+        let bytes = value.len() as u64;
+        if large::is_separate(bytes, self.batch)? {
+            let position = self.next.encode();
+            self.batch.put_shared(LARGE, &position, value.clone());
+            return Ok(Value::Separate { bytes });
+        }
+        self.store.has_inlined |= value.len() >= large::BYTES_MIN;
+        Ok(Value::Inline(value))
     }
 
     /// Moves a key from lease `old` to lease `new`; 0 means no lease.
@@ -192,8 +204,8 @@ impl<'w, 'b> Writer<'w, 'b> {
             .put(REVISION, &self.next.encode(), &self.store.scratch.value);
         self.next.sub += 1;
     }
-}
 
-pub(super) fn key_value(key: Bytes, found: &OwnedRecord) -> Result<KeyValue> {
-    Ok(found.record()?.to_key_value(key, found.value()?))
+    pub(super) fn key_value(&self, key: Bytes, found: &OwnedRecord) -> Result<KeyValue> {
+        Ok(found.record()?.to_key_value(key, found.value(self.batch)?))
+    }
 }

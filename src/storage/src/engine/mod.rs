@@ -161,6 +161,14 @@ impl Engine {
         })
     }
 
+    /// Whether writes are throttled, or could be soon because `family` is being flushed.
+    pub(crate) fn may_stall(&self, family: Family) -> bool {
+        match &self.kind {
+            Kind::Rocks(engine) => engine.may_stall(family),
+            Kind::Memory(_) => false,
+        }
+    }
+
     /// Makes all writes so far durable, atomically across column families.
     pub(crate) fn flush(&self) -> Result<()> {
         self.guarded(Error::Flush, || match &self.kind {

@@ -9,7 +9,7 @@ use crate::error::EngineError;
 use crate::{Error, Family, Order, Result};
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED};
+use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED, NUM_IMMUTABLE_MEM_TABLE};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBRawIterator, ErrorKind,
     FlushOptions, ReadOptions, ReadTier, Snapshot, WriteBatch, WriteOptions,
@@ -215,6 +215,16 @@ impl RocksEngine {
         };
         let slowed = rate.map_or(0, |rate| 2 * bytes * 1000 / rate);
         Ok(1 + slowed)
+    }
+
+    pub(crate) fn may_stall(&self, family: Family) -> bool {
+        let family = self.family(family);
+        let signs = [
+            NUM_IMMUTABLE_MEM_TABLE,
+            ACTUAL_DELAYED_WRITE_RATE,
+            IS_WRITE_STOPPED,
+        ];
+        (signs.iter()).any(|name| self.db.property_int_value_cf(family, *name) != Ok(Some(0)))
     }
 
     fn batch(&self, changes: &Changes<'_>) -> WriteBatch {

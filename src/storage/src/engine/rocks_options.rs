@@ -57,6 +57,8 @@ const BUFFER_BLOOM_RATIO: f64 = 0.01;
 const SCANNED_DELETES_MAX: usize = 10_000;
 /// For the same reason, a table file is compacted early if half the entries in a window of this size are tombstones.
 const DELETES_WINDOW: usize = SCANNED_DELETES_MAX;
+/// A table file that deletes this many large values is compacted early, to free their space.
+const LARGE_DELETES_MAX: usize = 64;
 
 /// The block cache. Both databases share it, so that one setting bounds its memory.
 pub(crate) fn block_cache(bytes: usize) -> Cache {
@@ -114,6 +116,7 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
 
     let mut options = match profile {
         Profile::Log => Options::default(),
+        Profile::State { .. } if family == Family::LARGE_VALUES => large_value_options(),
         Profile::State { .. } => state_options(),
     };
     options.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
@@ -128,8 +131,6 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
         Profile::State { write_buffer_bytes } => {
             table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
             table.set_whole_key_filtering(true);
-            options.set_memtable_whole_key_filtering(true);
-            options.set_memtable_prefix_bloom_ratio(BUFFER_BLOOM_RATIO);
             options.set_compression_type(DBCompressionType::Lz4);
             options.set_write_buffer_size(*write_buffer_bytes);
             options.set_arena_block_size(STATE_ARENA_BLOCK_BYTES);
@@ -150,7 +151,17 @@ fn state_options() -> Options {
     );
     let options = Options::default().get_options_from_string(named);
     let mut options = options.expect("the options exist in the RocksDB that is built in");
+    options.set_memtable_whole_key_filtering(true);
+    options.set_memtable_prefix_bloom_ratio(BUFFER_BLOOM_RATIO);
     // The share of deletes in the whole file does not matter.
     options.add_compact_on_deletion_collector_factory(DELETES_WINDOW, DELETES_WINDOW / 2, 0.0);
+    options
+}
+
+/// Options for values that are written in key order. RocksDB moves their files between levels without rewriting them,
+/// so only a compaction for the sake of the deletes frees their space.
+fn large_value_options() -> Options {
+    let mut options = Options::default();
+    options.add_compact_on_deletion_collector_factory(DELETES_WINDOW, LARGE_DELETES_MAX, 0.0);
     options
 }

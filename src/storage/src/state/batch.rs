@@ -71,6 +71,12 @@ impl StateWriter {
         &self.store
     }
 
+    /// Whether the next commit might wait for a flush or a compaction.
+    pub fn may_stall(&self) -> bool {
+        // Every batch of commands writes this column family, so it takes part in every flush.
+        self.engine.may_stall(APPLIED_FAMILY)
+    }
+
     /// Starts a batch. Dropping it discards its writes.
     pub fn begin(&mut self) -> ApplyBatch<'_> {
         let store = &self.store;
@@ -134,15 +140,19 @@ impl ApplyBatch<'_> {
     /// [`FORMAT_MAX`](crate::FORMAT_MAX).
     pub fn raise_format(&mut self, format: u8) -> Result<()> {
         self.store.shared.format_file.raise(format)?;
-        let current = match self.pending.get(APPLIED_FAMILY, FORMAT_KEY) {
-            Some(Some(row)) => row[0],
-            _ => stored_format(&self.stored)?,
-        };
-        if format > current {
+        if format > self.format()? {
             let row = Bytes::copy_from_slice(&[format]);
             self.pending.set(APPLIED_FAMILY, FORMAT_KEY, Some(row));
         }
         Ok(())
+    }
+
+    /// The data format of the state, including this batch. It is the same on all members.
+    pub fn format(&self) -> Result<u8> {
+        match self.pending.get(APPLIED_FAMILY, FORMAT_KEY) {
+            Some(Some(row)) => Ok(row[0]),
+            _ => stored_format(&self.stored),
+        }
     }
 
     /// Whether this batch wrote or removed `key`.

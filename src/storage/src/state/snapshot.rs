@@ -26,10 +26,16 @@ impl Snapshot {
         let applied = applied.ok_or_else(|| {
             Error::BadSnapshot("cannot snapshot a state with no applied entries".to_owned())
         })?;
+        let mut families = store.shared.families.clone();
+        let large = Family::LARGE_VALUES;
+        if families.contains(&large) {
+            let rows = (view.borrow_dependent()).scan(large, &[], None, Order::Forward)?;
+            families.retain(|family| *family != large || rows.entry().is_some());
+        }
         Ok(Snapshot {
             format: super::stored_format(view.borrow_dependent())?,
             view,
-            families: store.shared.families.clone(),
+            families,
             applied,
             conf_state,
             bytes,

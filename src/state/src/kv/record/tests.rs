@@ -10,7 +10,7 @@ proptest! {
         version in 1..=i64::MAX, lease in 0..=i64::MAX, value in vec(any::<u8>(), 0..40),
     ) {
         let mod_revision = create_revision + age;
-        let record = Record { create_revision, mod_revision, sub, version, lease, value: &value };
+        let record = Record { create_revision, mod_revision, sub, version, lease, value: Value::Inline(&value) };
         let bytes = record.encode();
         prop_assert_eq!(Record::decode(CURRENT, &bytes), Ok(record));
         prop_assert_eq!(Record::decode_version(HISTORY, &bytes), Ok(Some(record)));
@@ -78,7 +78,7 @@ fn small_record_has_small_header() {
         sub: 0,
         version: 3,
         lease: 0,
-        value: b"v",
+        value: Value::Inline(b"v"),
     };
     let bytes = record.encode();
     assert_eq!(bytes.len(), 7);

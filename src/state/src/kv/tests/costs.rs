@@ -4,6 +4,7 @@ use super::fixture::{Command, Fixture};
 use super::meter::{Metered, rows};
 use crate::kv::PageRequest;
 use crate::kv::resident::Resident;
+use crate::kv::snapshot::Snapshot;
 use crate::kv::testing::{compare, delete, op, put, range, txn};
 use protocol::etcdserverpb::compare::{CompareResult, TargetUnion};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -339,6 +340,41 @@ fn head_of_a_queue_costs_the_same_however_many_items_have_passed() {
         // An item may still appear among the deleted ones.
         scene.put([key("m", 7)]);
         assert_eq!(scene.read(&first(1, 0)).0.kvs[0].key, key("m", 7));
+    }
+}
+
+#[test]
+fn range_in_a_write_costs_the_same_however_many_locks_were_released() {
+    let oldest = RangeRequest {
+        sort_target: SortTarget::Create.into(),
+        ..first(1, 0)
+    };
+    let count = RangeRequest {
+        count_only: true,
+        ..first(0, 0)
+    };
+    for request in [oldest, count, first(0, 0)] {
+        let mut scene = Scene::new(0);
+        for turn in 0..100 {
+            let own = key("m", turn * 37 % 100);
+            let lock = txn(
+                vec![],
+                vec![op(put(&own, b"")), op(request.clone())],
+                vec![],
+            );
+            scene.fixture.txn(lock).expect("accepted");
+            let view = scene.view();
+            let snapshot = Snapshot {
+                writer: Some(&scene.fixture.store),
+                ..Snapshot::open(&view).expect("open")
+            };
+            let rows = rows(|| {
+                let response = crate::kv::range::range(&snapshot, &request, &mut { usize::MAX });
+                assert_eq!(response.expect("a response").count, 1);
+            });
+            assert!(rows <= 2, "turn {turn} of {request:?}: {rows}");
+            scene.delete([own]);
+        }
     }
 }
 

@@ -24,6 +24,7 @@ enum Step {
     Housekeep,
     HousekeepFully,
     Reopen,
+    RaiseFormat,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -36,6 +37,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => Just(Step::Housekeep),
         1 => Just(Step::HousekeepFully),
         1 => Just(Step::Reopen),
+        2 => Just(Step::RaiseFormat),
     ]
 }
 
@@ -161,6 +163,7 @@ fn run(steps: Vec<Step>) {
             Step::Hold => held = (fixture.stores.state.view(), model.clone()),
             Step::Housekeep => drop(fixture.housekeep()),
             Step::HousekeepFully => fixture.housekeep_fully(),
+            Step::RaiseFormat => fixture.raise_format(),
             Step::Reopen => {
                 previous = fixture.store.published();
                 fixture = fixture.reopen();

@@ -2,7 +2,7 @@
 
 use crate::kv::counts::Counts;
 use crate::kv::key::{Position, split_history_key};
-use crate::kv::record::{Change, Record, version_bytes};
+use crate::kv::record::{Change, Record, Value, version_bytes};
 use crate::kv::*;
 use crate::lease;
 use protocol::etcdserverpb::*;
@@ -87,6 +87,11 @@ impl Fixture {
         batch.commit(applied).expect("commit");
         self.store.publish(&self.published);
         result
+    }
+
+    /// Stores large values separately from now on.
+    pub(crate) fn raise_format(&mut self) {
+        self.commit(|_, _, batch| batch.raise_format(LARGE_VALUE_FORMAT).expect("raise"));
     }
 
     /// Applies `commands` in one batch.
@@ -203,14 +208,19 @@ impl Fixture {
         let current = self.dump(CURRENT);
         let history = self.dump(HISTORY);
         let changes = self.dump(REVISION);
+        let mut large = self.dump(LARGE);
+        let mut value = |record: Record<'_>| match record.value {
+            Value::Inline(value) => value.to_vec(),
+            Value::Separate { .. } => {
+                let value = large.remove(&record.position().encode()[..]);
+                value.expect("a version has its large value")
+            }
+        };
         let mut versions = BTreeMap::new();
         let mut logged = BTreeMap::new();
         for (key, bytes) in &current {
             let record = Record::decode(CURRENT, bytes).expect("a current record");
-            versions.insert(
-                (key.clone(), record.mod_revision),
-                Some(record.value.to_vec()),
-            );
+            versions.insert((key.clone(), record.mod_revision), Some(value(record)));
             logged.insert(record.position().encode().to_vec(), (key.clone(), false));
         }
         for (history_key, bytes) in &history {
@@ -226,11 +236,13 @@ impl Fixture {
             }
             assert!(
                 versions
-                    .insert((key, revision), record.map(|record| record.value.to_vec()))
+                    .insert((key, revision), record.map(&mut value))
                     .is_none(),
                 "a version is stored once"
             );
         }
+        assert!(large.is_empty(), "a large value has its version");
+        self.store.scanned.borrow().check(&current);
         let mut tombstones = 0;
         for (row, bytes) in &changes {
             let change = Change::decode(bytes).expect("a change");

@@ -6,6 +6,7 @@ mod deletes;
 mod differential;
 pub(super) mod fixture;
 mod generate;
+mod large;
 pub(super) mod meter;
 mod model;
 mod ranges;

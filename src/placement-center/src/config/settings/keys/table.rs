@@ -165,6 +165,8 @@ pub const KEYS: &[Key] = keys! {
     "storage.block_cache_mib" => mib!(node.storage.block_cache_bytes, 1..=1_048_576),
     /// Write buffer of each column family in MiB; capped at 64.
     "storage.write_buffer_mib" => mib!(node.storage.write_buffer_bytes, 1..=65_536),
+    /// Raise the data format to 2 at the first value of 32 KiB or more; false keeps a downgrade to 0.2.0 possible.
+    "storage.large_values_raise_format" => field!(Switch, node.storage.large_values_raise_format),
     /// MiB of keys and values, old versions included, above which writes that grow the store are rejected.
     "storage.quota_mib" => mib!(node.storage.quota_bytes, 1..=16_777_216),
     /// Number of latest revisions that auto-compaction keeps; 0 disables it.

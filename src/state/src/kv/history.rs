@@ -1,0 +1,95 @@
+//! A cursor over the keys of `HISTORY`, which finds the version that each had at a revision.
+
+use super::key::{history_after, history_key, history_prefix, split_history_key};
+use super::record::Record;
+use super::snapshot::Visit;
+use super::{HISTORY, visited};
+use std::ops::ControlFlow;
+use storage::{Cursor, Order, Read, Result};
+
+/// Rows to step over before seeking instead. Most keys have few old versions, and a seek costs many steps.
+const STEPS_BEFORE_SEEK: usize = 2;
+
+/// A cursor over the user keys in `HISTORY`.
+pub(super) struct History<'r> {
+    cursor: Cursor<'r>,
+    /// User key under the cursor, unescaped; meaningless past the end.
+    key: Vec<u8>,
+    /// Reusable buffer for seek keys.
+    target: Vec<u8>,
+}
+
+impl<'r> History<'r> {
+    pub(super) fn open<R: Read>(reader: &'r R, start: &[u8], end: Option<&[u8]>) -> Result<Self> {
+        let (mut from, mut to) = (Vec::new(), Vec::new());
+        history_prefix(start, &mut from);
+        if let Some(end) = end {
+            history_prefix(end, &mut to);
+        }
+        let cursor = reader.scan(
+            HISTORY,
+            &from,
+            end.is_some().then_some(&to[..]),
+            Order::Forward,
+        )?;
+        let mut history = History {
+            cursor,
+            key: Vec::new(),
+            target: from,
+        };
+        history.read_key()?;
+        Ok(history)
+    }
+
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        self.cursor.entry().is_some().then_some(&self.key[..])
+    }
+
+    /// Visits the current key's version at `at`, if it was live then. Leaves the cursor within or after that key's
+    /// versions, so `next_key` must follow.
+    pub(super) fn visit(&mut self, at: i64, visit: &mut impl Visit) -> Result<ControlFlow<()>> {
+        history_key(&self.key, at, &mut self.target);
+        // A version that is too new is often followed by many more, so stepping would be wasted.
+        self.forward(0)?;
+        let prefix = &self.target[..self.target.len() - size_of::<i64>()];
+        if let Some((key, bytes)) = self.cursor.entry()
+            && key.starts_with(prefix)
+            && let Some(record) = Record::decode_version(HISTORY, bytes)?
+        {
+            return visit(&self.key, &record);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    pub(super) fn next_key(&mut self) -> Result<()> {
+        history_after(&self.key, &mut self.target);
+        self.forward(STEPS_BEFORE_SEEK)?;
+        self.read_key()
+    }
+
+    /// Moves to the first row at or after `target`, unless the cursor is there or beyond. Seeks after `steps` rows.
+    fn forward(&mut self, steps: usize) -> Result<()> {
+        for step in 0..=steps {
+            if self
+                .cursor
+                .entry()
+                .is_none_or(|(key, _)| key >= &self.target[..])
+            {
+                break;
+            }
+            visited();
+            match step < steps {
+                true => self.cursor.advance()?,
+                false => self.cursor.seek(&self.target)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn read_key(&mut self) -> Result<()> {
+        if let Some((key, _)) = self.cursor.entry() {
+            split_history_key(key, &mut self.key)?;
+        }
+        Ok(())
+    }
+}
