@@ -1,22 +1,24 @@
-//! The apply thread: runs committed entries through the state machine in log order and writes the state store.
+//! Runs committed entries through the state machine in log order and writes the state store.
 //!
-//! Queued entries are applied as one batch, whose replies go to the driver once it is committed and published. The
-//! thread never waits for a client or for fsync (the state store is not synced).
+//! Queued entries are applied as one batch, whose replies go to the driver once it is committed and published. It
+//! never waits for a client or for fsync (the state store is not synced).
+
+mod thread;
+
+pub(crate) use thread::{ApplyInline, ApplyThread};
 
 use crate::clock::Stopwatch;
 use crate::core::{Committed, CommittedKind, Position};
 use crate::error::{FatalError, ProposeError};
 use crate::handle::{Shared, Waiter};
-use crate::idle;
 use crate::machine::{ApplyContext, StateMachine};
 use crate::payload::{Decoder, PayloadError};
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, Sender};
+use crossbeam_channel::Sender;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::{Applied, ApplyBatch, LogStore, StagedSnapshot, StateWriter};
-use tokio::sync::mpsc;
 use xxhash_rust::xxh3::Xxh3;
 
 /// Capacity of the apply queue, in entries. Further entries wait in the driver.
@@ -27,8 +29,6 @@ const BATCH_BYTES_MAX: usize = 2 << 20;
 const WRITTEN_BYTES_MAX: usize = 16 << 20;
 /// A batch slower than this is counted and logged.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
-/// Under load, run one housekeeping step after this many batches so that it does not starve.
-const HOUSEKEEP_EVERY_BATCHES: u32 = 32;
 
 /// A committed entry and the waiters for its commands (none on replay or on a follower).
 pub(crate) struct Item<R> {
@@ -76,16 +76,14 @@ impl<R> AppliedBatch<R> {
     }
 }
 
-/// State of the apply thread.
+/// The state machine and its store.
 pub(crate) struct Apply<S: StateMachine> {
     pub(crate) machine: S,
     pub(crate) writer: StateWriter,
     pub(crate) applied: Applied,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) work_rx: Receiver<Work<S::Reply>>,
     /// Only used to clear the log when a snapshot is installed.
     pub(crate) log: LogStore,
-    pub(crate) applied_tx: mpsc::Sender<AppliedBatch<S::Reply>>,
 }
 
 /// Hash over the whole log up to and including one entry; equal on all members at the same index.
@@ -99,62 +97,17 @@ pub fn chain_hash(previous: u64, position: Position, payload: &[u8]) -> u64 {
 }
 
 impl<S: StateMachine> Apply<S> {
-    /// Runs until the driver is gone and the queue is empty.
-    pub(crate) fn run(mut self) -> Result<(), FatalError> {
-        // Resume any housekeeping that a shutdown interrupted.
-        let mut housekeeping_left = true;
-        let mut batches = 0_u32;
-        loop {
-            let next = if housekeeping_left {
-                match self.work_rx.try_recv() {
-                    Ok(work) => Some(work),
-                    Err(crossbeam_channel::TryRecvError::Empty) => None,
-                    Err(crossbeam_channel::TryRecvError::Disconnected) => return Ok(()),
-                }
-            } else {
-                match idle::next(&self.work_rx) {
-                    Some(work) => Some(work),
-                    None => return Ok(()),
-                }
-            };
-            match next {
-                Some(Work::Install(install)) => {
-                    self.install(install)?;
-                    housekeeping_left = true;
-                }
-                Some(Work::Entry(item)) => {
-                    if let Some(install) = self.apply_queued(item)? {
-                        self.install(install)?;
-                    }
-                    batches += 1;
-                    // A command may have left something to clean up.
-                    housekeeping_left = true;
-                    if batches.is_multiple_of(HOUSEKEEP_EVERY_BATCHES) {
-                        self.housekeep()?;
-                    }
-                }
-                None => housekeeping_left = self.housekeep()?,
-            }
-        }
-    }
-
-    /// Applies `first` and the entries queued behind it as one batch. Stops at a snapshot and returns it.
-    fn apply_queued(&mut self, first: Item<S::Reply>) -> Result<Option<Install>, FatalError> {
+    /// Applies entries as one batch until it is full; `None` if all were applied already.
+    fn apply(
+        &mut self,
+        items: impl Iterator<Item = Item<S::Reply>>,
+    ) -> Result<Option<AppliedBatch<S::Reply>>, FatalError> {
         let watch = Stopwatch::start();
         let mut batch = self.writer.begin();
         let mut replies = Vec::new();
         let mut applied = self.applied;
         let (mut bytes, mut commands) = (0, 0);
-        let mut install = None;
-        let queued = self.work_rx.try_iter().take(QUEUE_MAX);
-        for work in std::iter::once(Work::Entry(first)).chain(queued) {
-            let item = match work {
-                Work::Entry(item) => item,
-                Work::Install(next) => {
-                    install = Some(next);
-                    break;
-                }
-            };
+        for item in items {
             if item.committed.position.index <= applied.index {
                 // Covered by a snapshot that was installed in the meantime.
                 item.fail_unknown();
@@ -175,7 +128,7 @@ impl<S: StateMachine> Apply<S> {
         }
         let index = applied.index;
         if index == self.applied.index {
-            return Ok(install);
+            return Ok(None);
         }
         let before_commit = watch.elapsed();
         batch
@@ -186,14 +139,7 @@ impl<S: StateMachine> Apply<S> {
         self.applied = applied;
         self.machine.committed(applied);
         self.record_metrics(commands, bytes, watch.elapsed());
-        if let Err(refused) = self
-            .applied_tx
-            .blocking_send(AppliedBatch { index, replies })
-        {
-            // The driver has stopped. The batch is applied regardless, so reply from here.
-            refused.0.answer();
-        }
-        Ok(install)
+        Ok(Some(AppliedBatch { index, replies }))
     }
 
     /// Replaces the log and state with a snapshot.

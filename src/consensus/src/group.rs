@@ -1,7 +1,7 @@
 //! The running group: opens the core on its stores and owns the driver task and the worker threads. If one of them
 //! dies, all stop, and `Group::failed` returns the reason.
 
-use crate::apply::{self, Apply};
+use crate::apply::{self, Apply, ApplyThread};
 use crate::config::Config;
 use crate::core::{Bounds, Core, CoreConfig};
 use crate::driver::{
@@ -294,10 +294,10 @@ fn spawn_threads<S: StateMachine>(
         applied: stores.state.applied(),
         writer: stores.writer,
         shared: Arc::clone(shared),
-        work_rx,
         log: stores.log.clone(),
-        applied_tx,
     };
+    let apply = ApplyThread::new(apply, work_rx, applied_tx);
+    let inline = apply.inline();
     let maintenance = MaintenanceThread {
         state: stores.state,
         log: stores.log,
@@ -313,6 +313,7 @@ fn spawn_threads<S: StateMachine>(
     let channels = Channels {
         jobs_tx,
         work_tx,
+        inline,
         tasks_tx,
         reports_rx,
         applied_rx,

@@ -33,6 +33,13 @@ pub trait StateMachine: Send + 'static {
         storage::FORMAT_MIN
     }
 
+    /// Whether `command` takes only microseconds, such as a write of one key, and no housekeeping is due. A few such
+    /// commands may be applied by the task that drives Raft while the apply thread is idle, which saves two wake-ups.
+    /// Heartbeats wait meanwhile, so neither `apply` nor `committed` may block. No housekeeping step follows.
+    fn is_quick(&self, _command: &Bytes) -> bool {
+        false
+    }
+
     /// Called when a membership change takes effect. Must be deterministic, like `apply`. Only needed by a machine that
     /// keeps its own member list.
     ///

@@ -23,6 +23,18 @@ impl<S: StateMachine> StateMachine for Notifying<S> {
         self.machine.apply(context, command, batch)
     }
 
+    fn data_format(command: &[u8]) -> u8 {
+        S::data_format(command)
+    }
+
+    fn is_quick(&self, command: &Bytes) -> bool {
+        self.machine.is_quick(command)
+    }
+
+    fn ends_batch(&self) -> bool {
+        self.machine.ends_batch()
+    }
+
     fn membership(
         &mut self,
         context: ApplyContext,

@@ -6,6 +6,7 @@ use crate::machine::MachineError;
 use crate::payload::Encoder;
 use crate::status::Status;
 use storage::Family;
+use tokio::sync::mpsc;
 
 #[test]
 fn chain_hash_depends_on_every_input() {
@@ -87,11 +88,9 @@ fn batch_ends_at_written_bytes_limit() {
         writer: stores.writer,
         applied: Applied::default(),
         shared: Arc::new(Shared::new(&config, Status::default(), vec![1])),
-        work_rx,
         log: stores.log,
-        applied_tx,
     };
-    apply.run().unwrap();
+    ApplyThread::new(apply, work_rx, applied_tx).run().unwrap();
     let ends = std::iter::from_fn(|| applied_rx.try_recv().ok()).map(|batch| batch.index);
     assert_eq!(ends.collect::<Vec<u64>>(), [16, 32, 40]);
 }

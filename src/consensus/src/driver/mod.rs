@@ -1,7 +1,8 @@
 //! The driver: the single task that owns the core. It turns events (ticks, commands, reads, reports from the worker
-//! threads) into core inputs and performs the effects. It never blocks or touches the disk, and it holds each command's
-//! waiter until the entry commits.
+//! threads) into core inputs and performs the effects. It never waits for a sync, and it holds each command's waiter
+//! until the entry commits.
 
+mod applying;
 mod batch_delay;
 mod batching;
 mod control;
@@ -14,7 +15,7 @@ mod publish;
 mod readers;
 mod snapshots;
 
-use crate::apply::{AppliedBatch, Item, Work};
+use crate::apply::{AppliedBatch, ApplyInline, Work};
 use crate::clock::{self, Stopwatch};
 use crate::config::Config;
 use crate::control::Control;
@@ -36,8 +37,8 @@ pub(crate) use publish::status;
 use readers::Readers;
 use snapshots::Snapshots;
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::Snapshot;
 use tokio::sync::{mpsc, oneshot};
@@ -88,6 +89,7 @@ pub(crate) struct DriverEnd {
 pub(crate) struct Channels<R> {
     pub(crate) jobs_tx: crossbeam_channel::Sender<Job>,
     pub(crate) work_tx: crossbeam_channel::Sender<Work<R>>,
+    pub(crate) inline: Weak<dyn ApplyInline<R>>,
     pub(crate) tasks_tx: crossbeam_channel::Sender<Task>,
     pub(crate) reports_rx: mpsc::Receiver<Report>,
     pub(crate) applied_rx: mpsc::Receiver<AppliedBatch<R>>,
@@ -136,6 +138,7 @@ pub(crate) struct Driver<R> {
     progress: Vec<PeerProgress>,
     jobs: Outbox<Job>,
     items: Outbox<Work<R>>,
+    inline: Weak<dyn ApplyInline<R>>,
     snapshots: Snapshots,
     health: LeaderHealth,
     health_check_ticks: u32,
@@ -195,6 +198,7 @@ impl<R: Send + 'static> Driver<R> {
             progress: Vec::new(),
             jobs: Outbox::new(channels.jobs_tx),
             items: Outbox::new(channels.work_tx),
+            inline: channels.inline,
             maintenance: Maintenance::new(config, channels.tasks_tx, flushed_index),
             health: LeaderHealth::default(),
             health_check_ticks: config.ticks(config.tuning.fitness_interval),
@@ -215,7 +219,7 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Runs until it is stopped or a worker thread dies.
     pub(crate) async fn run(mut self) -> Result<DriverEnd, FatalError> {
-        self.finish_iteration();
+        self.finish_iteration()?;
         while !self.is_done() {
             let event = self.next_event().await;
             if matches!(event, Event::Reads) && !self.readers.has_round() {
@@ -233,7 +237,7 @@ impl<R: Send + 'static> Driver<R> {
             while let Ok(batch) = self.applied_rx.try_recv() {
                 self.handle(Event::Applied(batch))?;
             }
-            self.finish_iteration();
+            self.finish_iteration()?;
         }
         self.applied_rx.close();
         while let Ok(batch) = self.applied_rx.try_recv() {
@@ -293,15 +297,6 @@ impl<R: Send + 'static> Driver<R> {
             Event::Reads | Event::Deadline => {}
         }
         Ok(())
-    }
-
-    fn applied(&mut self, batch: AppliedBatch<R>) {
-        self.core.applied(batch.index);
-        self.readers.applied(batch.index);
-        let is_joint = !self.core.outgoing().is_empty();
-        self.controls.applied(batch.index, is_joint);
-        self.batch.applied(self.shared.pending());
-        batch.answer();
     }
 
     fn report(&mut self, report: Report) -> Result<(), FatalError> {
@@ -406,7 +401,7 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     /// Performs the effects and publishes the new status.
-    fn finish_iteration(&mut self) {
+    fn finish_iteration(&mut self) -> Result<(), FatalError> {
         self.propose_batch();
         self.read_batch();
         // Performing effects may open a round for readers that arrived during the previous one. That happens at most
@@ -416,15 +411,16 @@ impl<R: Send + 'static> Driver<R> {
             if effects.is_empty() {
                 break;
             }
-            self.perform(effects);
+            self.perform(effects)?;
         }
         self.send_batched(Vec::new());
         self.jobs.flush();
         self.items.flush();
         self.publish();
+        Ok(())
     }
 
-    fn perform(&mut self, effects: Effects) {
+    fn perform(&mut self, effects: Effects) -> Result<(), FatalError> {
         self.send_batched(effects.send);
         for message in effects.send_snapshots {
             let peers = &mut *self.peers;
@@ -436,15 +432,7 @@ impl<R: Send + 'static> Driver<R> {
         for persist in effects.persist {
             self.persist(persist);
         }
-        for committed in effects.apply {
-            let waiters = self.pending.committed(committed.position, self.leader);
-            self.controls.committed(committed.position, self.leader);
-            self.shared
-                .counters
-                .proposals_committed
-                .fetch_add(waiters.len() as u64, Ordering::Relaxed);
-            self.items.push(Work::Entry(Item { committed, waiters }));
-        }
+        self.apply(effects.apply)?;
         for (round, outcome) in effects.reads {
             let has_leader = self.core.leader().is_some();
             let core = &mut self.core;
@@ -456,6 +444,7 @@ impl<R: Send + 'static> Driver<R> {
                 ReadOutcome::NoLeader => self.readers.failed(core, round, ReadError::NoLeader),
             }
         }
+        Ok(())
     }
 
     fn persist(&mut self, persist: Persist) {

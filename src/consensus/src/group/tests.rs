@@ -7,6 +7,7 @@ mod cluster;
 mod crashes;
 mod failures;
 mod forced;
+mod inline;
 mod restarts;
 mod serving;
 mod snapshots;

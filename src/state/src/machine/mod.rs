@@ -7,6 +7,7 @@ mod format;
 mod integrity;
 mod leases;
 mod priority;
+mod quick;
 mod reply;
 
 pub use bump::{SKIP_FEATURE, encode_bump, encode_skip};
@@ -228,6 +229,10 @@ impl StateMachine for Machine {
 
     fn data_format(command: &[u8]) -> u8 {
         format::declared(command).unwrap_or(storage::FORMAT_MIN)
+    }
+
+    fn is_quick(&self, command: &Bytes) -> bool {
+        !self.kv.needs_housekeeping() && quick::is_quick(command)
     }
 
     fn membership(

@@ -80,6 +80,10 @@ impl StateMachine for Ledger {
         if command == b"format 2" { 2 } else { 1 }
     }
 
+    fn is_quick(&self, command: &Bytes) -> bool {
+        command.starts_with(b"quick")
+    }
+
     fn membership(
         &mut self,
         _context: ApplyContext,
