@@ -2,7 +2,8 @@
 
 use super::fixture::{Command, Fixture, Outcome};
 use crate::kv::event::{Collector, NewEvent};
-use crate::kv::testing::{copy, delete, op, put, range, txn};
+use crate::kv::record::{Record, Value};
+use crate::kv::testing::{delete, op, put, range, txn};
 use crate::kv::{HISTORY, Interest, Rejection, ReplayRequest, replay};
 use bytes::Bytes;
 use protocol::etcdserverpb::{DeleteRangeRequest, RangeRequest};
@@ -107,17 +108,27 @@ fn oversized_delete_is_rejected_but_its_parts_succeed() {
 
 #[test]
 fn oversized_revision_is_not_buffered_for_watchers() {
+    let view = Fixture::new().stores.state.view();
     let mut events = Collector::default();
     events.set_enabled(true);
     for (revision, bytes) in [(2, 10), (3, 12 << 20), (4, 10)] {
         for key in [b"a", b"b"] {
             if events.is_enabled() {
-                events.add(NewEvent {
+                let previous = Record {
+                    create_revision: 1,
+                    mod_revision: 1,
+                    sub: 0,
+                    version: 1,
+                    lease: 0,
+                    value: Value::Inline(&vec![0; bytes]),
+                };
+                let event = NewEvent {
                     key,
                     revision,
                     version: None,
-                    previous: Some(copy(&vec![0; bytes])),
-                });
+                    previous: Some(previous.encode().into()),
+                };
+                events.add(&view, event).expect("a valid record");
             }
         }
         events.close(revision);

@@ -1,7 +1,7 @@
 //! Values that are stored separately.
 
 use super::fixture::Fixture;
-use crate::integrity::hash;
+use crate::integrity::hash::hash;
 use crate::kv::testing::range;
 use crate::kv::{CURRENT, HISTORY, Interest, LARGE, ReplayRequest, Revision, history_hash, replay};
 use protocol::mvccpb::Event;
