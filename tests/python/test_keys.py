@@ -86,12 +86,13 @@ class Keys(unittest.TestCase):
             self.assertEqual([count for _, count in sorted(pool.map(increment, range(20)))], list(range(20)))
 
     def test_lock_times_out_and_reports_its_loss(self) -> None:
-        with self.assertRaisesRegex(LostError, "in use"), self.client.lock("lock", ttl=5) as lock:
+        with self.assertRaisesRegex(LostError, "in use") as lost, self.client.lock("lock", ttl=5) as lock:
             self.assertRaises(UnavailableError, self.client.lock, "lock", timeout=0.2)
             [holder] = self.client.list("lock/")
             self.center.rest(0, "/v3/lease/revoke", {"ID": str(int(holder.key.split(b"/")[1], 16))})
             self.assertFalse(self.client.txn([lock.condition]))
             until("the loss", lock.ended.is_set)
+        self.assertEqual(lost.exception.outcome, "unknown")
 
     def test_close_ends_watches_and_threads(self) -> None:
         before = set(threading.enumerate())

@@ -5,7 +5,7 @@ import unittest
 import xxhash
 
 from center import PORTS, ROOT, Center, Running, until
-from placement_client import RefusedError, UnavailableError, shard_of
+from placement_client import InvalidError, RefusedError, UnavailableError, Worker, shard_of
 
 
 class Lookup(unittest.TestCase):
@@ -23,6 +23,8 @@ class Lookup(unittest.TestCase):
         first = Running(center, 1, address=of_worker)
         center.create_jobs(4, 1)
         until("the worker's address", lambda: client.locate("jobs", "a").address == of_worker)
+        shard = until("a start", lambda: first.shards.get(0))
+        self.assertRaisesRegex(InvalidError, "without address=", shard.publish, of_shard)
         second = Running(center, 2, lambda shard: shard.publish(of_shard))
         center.wait_serving(2)
         first.stop()
@@ -37,6 +39,25 @@ class Lookup(unittest.TestCase):
         self.assertEqual(client.locate("jobs", "a").address, of_shard)
         center.start(0)
         until("a current table", lambda: not client.locate("jobs", "a").stale)
+
+    def test_bad_address_is_refused_and_fails_only_its_shard(self) -> None:
+        center = Center(self)
+        client, worker, good = center.client(), Running(center, 1), f"127.0.0.1:{next(PORTS)}"
+        center.create_jobs(2, 1)
+        until("the shards", lambda: len(worker.shards) == 2)
+        self.assertIsNone(client.locate("jobs", "a").address)
+        number = shard_of("a", 2)
+        other = worker.shards[1 - number]
+        for bad in "0.0.0.0:5", "[::]:5", "[0::0]:5", "[1.2]:5":
+            self.assertRaises(InvalidError, other.publish, bad)
+            self.assertRaises(InvalidError, Worker, client, 2, id, id, address=bad)
+        # As a client without that check would report it.
+        other._address = "0.0.0.0:5"
+        worker.shards[number].publish(good)
+        until("the good address", lambda: client.locate("jobs", "a").address == good)
+        shown = center.rest(0, f"/v1/clusters/worker:main/shards/{other}")
+        self.assertEqual((shown["state"], shown.get("address")), ("failing", None))
+        self.assertIn("0.0.0.0:5: a wildcard", shown["detail"])
 
     def test_group_is_grown_deleted_and_recreated(self) -> None:
         center = Center(self)

@@ -1,5 +1,6 @@
 """Checks and converts the caller's arguments."""
 
+import ipaddress
 import re
 
 from ._errors import InvalidError
@@ -50,6 +51,18 @@ def address(value: str) -> str:
     match = isinstance(value, str) and re.fullmatch(r"(\[[\da-fA-F:.]+\]|[\w.-]+):(\d{1,5})", value, re.ASCII)
     if not match or not 0 < int(match[2]) < 65536 or len(value) > 256:
         raise InvalidError(f"an address must be HOST:PORT, not {value!r}")
+    return value
+
+
+def reachable(value: str) -> str:
+    """An address for others to connect to."""
+    host = address(value).rpartition(":")[0]
+    try:
+        is_wildcard = ipaddress.IPv6Address(host[1:-1]).is_unspecified if host[0] == "[" else host == "0.0.0.0"
+    except ValueError:
+        raise InvalidError(f"{host} is not an IPv6 address") from None
+    if is_wildcard:
+        raise InvalidError(f"clients cannot connect to the wildcard {value}: use a specific address")
     return value
 
 

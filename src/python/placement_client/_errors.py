@@ -45,4 +45,6 @@ class OutcomeUnknownError(Error):
 
 
 class LostError(Error):
-    """A lease or a worker's registration has ended. Stop the work that it protected."""
+    """A lease or a worker's registration has ended. Stop the work that it protected, which may have taken effect."""
+
+    outcome = "unknown"

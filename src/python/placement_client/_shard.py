@@ -6,6 +6,7 @@ from typing import Any
 
 from . import _arguments as check
 from ._assignments import Assignment, ShardName
+from ._errors import InvalidError
 from ._pb.placement.v1 import shards_pb2 as pb
 from ._pb.placement.v1.placement_pb2 import ShardId
 from ._runtime import log, now
@@ -26,6 +27,7 @@ class Shard:
         self.stopping = threading.Event()
         self.data: Any = None
         self._is_held, self._wake, self._address, self._failure = is_held, wake, "", ""
+        self._may_publish = True
 
     def is_held(self) -> bool:
         """Whether this worker is the only owner now. Check it right before every side effect.
@@ -35,8 +37,10 @@ class Shard:
         return self._is_held()
 
     def publish(self, address: str) -> None:
-        """Has lookups return this HOST:PORT for the shard, instead of the worker's address."""
-        self._address = check.address(address)
+        """Has lookups return this HOST:PORT for the shard. Until then they return no address."""
+        if not self._may_publish:
+            raise InvalidError("publish needs a Worker without address=, which lookups would return in the meantime")
+        self._address = check.reachable(address)
         self._wake.set()
 
     def fail(self, reason: str) -> None:

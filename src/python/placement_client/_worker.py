@@ -28,7 +28,8 @@ class Worker:
 
     Each shard has a thread for its callbacks. `start` begins the work and returns; if it raises, the shard is reported
     as failing and `stop` is not called. `stop` returns once the work has ended; if it raises, it is called again.
-    The next owner waits for that, unless this worker's lease expires. `address` is the HOST:PORT that lookups return.
+    The next owner waits for that, unless this worker's lease expires. `address` is the HOST:PORT that lookups return
+    for every shard; leave it out to use `Shard.publish`.
     """
 
     def __init__(
@@ -47,7 +48,7 @@ class Worker:
             cluster=check.cluster(client._cluster),
             node=check.integer("node", node, 1, 2**32 - 1),
             incarnation=os.urandom(16),
-            addresses=[] if address is None else [check.address(address)],
+            addresses=[] if address is None else [check.reachable(address)],
             process_id=os.getpid(),
             started_ms=int(time.time() * 1000),
         )
@@ -131,6 +132,7 @@ class Worker:
             owned = Ownership(
                 name, assigned[name], lambda: self._heartbeats.period() == period, self._wake, released.get(name)
             )
+            owned.shard._may_publish = not self._registration.addresses
             spawn(f"shard {owned.shard}", owned.run, self._start, self._stop, self._ended)
             self._owned[name] = owned
         for name, owned in self._owned.items():

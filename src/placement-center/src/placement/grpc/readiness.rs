@@ -14,11 +14,11 @@ const ADDRESS_BYTES_MAX: usize = 256;
 
 pub(super) async fn report_shards(
     services: Services<'_>,
-    request: wire::ReportShardsRequest,
+    mut request: wire::ReportShardsRequest,
 ) -> Result<wire::ReportShardsResponse> {
     let addresses = request
         .shards
-        .iter()
+        .iter_mut()
         .map(address_from)
         .collect::<Result<_>>()?;
     let shards = request.shards.into_iter().map(status_from);
@@ -35,14 +35,18 @@ pub(super) async fn report_shards(
     Ok(wire::ReportShardsResponse { needs_full })
 }
 
-fn address_from(status: &wire::ShardStatus) -> Result<NewAddress> {
-    let address = status.address.clone();
-    if address.len() > ADDRESS_BYTES_MAX
-        || !address.is_empty() && check_reachable(&address).is_err()
-    {
-        return Err(ServiceError::Invalid(
-            "a shard's address must be a host:port of at most 256 bytes that others can connect to",
-        ));
+/// Takes the address out of a status. A bad one fails only its shard: the others depend on the same report.
+fn address_from(status: &mut wire::ShardStatus) -> Result<NewAddress> {
+    let mut address = std::mem::take(&mut status.address);
+    let checked = match address.len() {
+        0 => Ok(()),
+        1..=ADDRESS_BYTES_MAX => check_reachable(&address),
+        _ => Err("it has more than 256 bytes"),
+    };
+    if let Err(reason) = checked {
+        status.set_state(wire::ShardState::Failing);
+        status.detail = format!("cannot publish the address {address:.64}: {reason}");
+        address.clear();
     }
     Ok(NewAddress {
         shard: translate::shard_id_from(status.shard)?,

@@ -58,6 +58,7 @@ impl ShardReports<'_> {
         if addresses.is_empty() {
             return Ok(());
         }
+        // Also if all are empty: a member that lags would miss that one withdraws an address.
         store
             .read(|state| {
                 addresses.retain(|it| state.is_new_address(session, sequence, it));
