@@ -1,6 +1,7 @@
 //! Turns a DNS query into its response. No I/O.
 
 use super::names::{Meaning, Resource, Zone};
+use crate::config::check_reachable;
 use crate::placement::service::names::ClusterName;
 use simple_dns::rdata::{CNAME, OPT, RData, SOA, SRV};
 use simple_dns::{
@@ -37,12 +38,13 @@ enum Host {
 }
 
 impl Target {
-    /// `None` unless `address` is `host:port`, possibly after a scheme.
+    /// `None` unless `address` is a `host:port` that can be connected to, possibly after a scheme.
     pub(crate) fn parse(address: &str, weight: u16) -> Option<Target> {
-        let (host, port) = address.rsplit("://").next()?.rsplit_once(':')?;
+        let address = address.rsplit("://").next()?;
+        check_reachable(address).ok()?;
+        let (host, port) = address.rsplit_once(':')?;
         let host = match host.trim_matches(['[', ']']).parse() {
             Ok(ip) => Host::Ip(ip),
-            Err(_) if host.is_empty() => return None,
             Err(_) => Host::Name(Name::new(host).ok()?.into_owned()),
         };
         Some(Target {
@@ -81,7 +83,7 @@ pub(crate) async fn respond(
     }
     response.questions.clone_from(&query.questions);
     let question = &query.questions[0];
-    let targets = match check(&query).and_then(|()| zone.meaning(&question.qname)) {
+    let targets = match check(&query, packet).and_then(|()| zone.meaning(&question.qname)) {
         Ok(Meaning::Resource(cluster, resource)) => find(cluster, resource).await,
         Ok(Meaning::Address(ip)) if question.qtype != TYPE::SRV.into() => Ok(vec![Target {
             host: Host::Ip(ip),
@@ -118,11 +120,21 @@ pub(crate) async fn respond(
     encode(response, bytes_max.into())
 }
 
-fn check(query: &Packet<'_>) -> Result<(), RCODE> {
+/// simple-dns reverses the four bytes of an OPT record's extended code, version and flags, so that its `version` is the
+/// byte with the DNSSEC flag.
+fn edns_version(query: &Packet<'_>, packet: &[u8]) -> Option<u8> {
+    let [high, low] = query.opt()?.udp_packet_size.to_be_bytes();
+    // The root name, the type OPT, and the size.
+    let start = [0, 0, 41, high, low];
+    let mut candidates = packet.windows(7).skip(HEADER_BYTES);
+    candidates.find(|it| it.starts_with(&start)).map(|it| it[6])
+}
+
+fn check(query: &Packet<'_>, packet: &[u8]) -> Result<(), RCODE> {
     let Question { qtype, qclass, .. } = query.questions[0];
     if query.opcode() != OPCODE::StandardQuery {
         Err(RCODE::NotImplemented)
-    } else if query.opt().is_some_and(|it| it.version > 0) {
+    } else if edns_version(query, packet) > Some(0) {
         Err(RCODE::BADVERS)
     } else if qclass != QCLASS::CLASS(CLASS::IN) || matches!(qtype, QTYPE::AXFR | QTYPE::IXFR) {
         Err(RCODE::Refused)
@@ -203,7 +215,11 @@ fn start_of_authority(zone: &Zone) -> ResourceRecord<'_> {
 /// Leaves out what does not fit: first the additional records, then answers, for which the client asks over TCP.
 fn encode(mut response: Packet<'_>, bytes_max: usize) -> Option<Vec<u8>> {
     loop {
-        let bytes = response.build_bytes_vec_compressed().ok()?;
+        let mut bytes = response.build_bytes_vec_compressed().ok()?;
+        if response.rcode() == RCODE::BADVERS {
+            // The end of the OPT record, from its extended code on. See `edns_version`.
+            *bytes.last_chunk_mut()? = [1, 0, 0, 0, 0, 0];
+        }
         if bytes.len() <= bytes_max || response.answers.is_empty() {
             return Some(bytes);
         }

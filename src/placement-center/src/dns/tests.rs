@@ -190,3 +190,26 @@ fn other_packets_are_refused_or_dropped() {
         );
     }
 }
+
+#[test]
+fn addresses_that_nobody_can_connect_to_are_left_out() {
+    for address in ["0.0.0.0:1", "tcp://[::]:1", "[::1%1]:1", "10.0.0.1:0", ":1"] {
+        assert!(
+            answers(SHARD, TYPE::SRV, &[address]).is_empty(),
+            "{address}"
+        );
+    }
+}
+
+#[test]
+fn later_edns_version_gets_badvers_and_the_dnssec_flag_an_answer() {
+    let opt = |code, version, flags| [0, 0, 41, 4, 208, code, version, flags, 0, 0, 0];
+    for (version, flags, code, count) in [(0, 0, 0, 1), (0, 0x80, 0, 1), (1, 0, 1, 0)] {
+        let mut packet = query(SHARD, TYPE::A);
+        packet[11] = 1;
+        packet.extend(opt(0, version, flags));
+        let response = ask(&packet, Transport::Udp, &["10.0.0.1:1"]).0.unwrap();
+        assert_eq!((response[3], response[7]), (0, count), "{version} {flags}");
+        assert!(response.ends_with(&opt(code, 0, 0)), "{response:?}");
+    }
+}
