@@ -19,14 +19,27 @@ locate() {
 address=$(locate)
 [[ $1 == sub ]] || exec mosquitto_pub -h "${address%:*}" -p "${address##*:}" -t "$topic" "${@:3}"
 
+is_listening() {
+    timeout 2 bash -c ": </dev/tcp/\$0/\$1" "${address%:*}" "${address##*:}" 2>/dev/null
+}
+
 # mosquitto_sub would reconnect to the old address for ever, so it is restarted when the topic moves.
-trap 'kill "$subscriber" 2>/dev/null || true' EXIT
+trap 'kill "${subscriber-}" 2>/dev/null || true' EXIT
 while :; do
+    was_listening=true
+    is_listening || was_listening=false
     mosquitto_sub -h "${address%:*}" -p "${address##*:}" -t "$topic" "${@:3}" &
     subscriber=$!
-    while sleep 0.5 && now=$(locate 2>/dev/null || echo "$address") && [[ $now == "$address" ]]; do
-        kill -0 "$subscriber" 2>/dev/null || break
+    while sleep 0.5; do
+        # Exit code 3: the group is gone. The second lookup says so, and ends the script.
+        now=$(locate 2>/dev/null) || if (($? == 3)); then now=$(locate); else now=$address; fi
+        if [[ $now != "$address" ]] || ! kill -0 "$subscriber" 2>/dev/null; then break; fi
     done
-    kill "$subscriber" 2>/dev/null || { wait "$subscriber" && exit; } || true
+    if ! kill "$subscriber" 2>/dev/null; then
+        wait "$subscriber" && exit
+        status=$?
+        # A failure at a running broker, such as a wrong flag or password, would only repeat.
+        if $was_listening && is_listening; then exit "$status"; fi
+    fi
     address=$now
 done

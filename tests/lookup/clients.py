@@ -75,7 +75,7 @@ def mosquitto_by_locate(directory: Path) -> None:
     os.environ.update(CTL=str(BINARIES / "placement-ctl"), PLACEMENT_CTL_ENDPOINT=f"{BRIDGE}:8871")
     topic = next(f"t/{n}" for n in range(1000) if rig.request(f"groups/topics/locate?key=t/{n}")["number"] == 0)
     client = str(rig.example / "client.sh")
-    rig.spawn("subscriber", [client, "sub", topic])
+    subscriber = rig.spawn("subscriber", [client, "sub", topic])
 
     def is_delivered(text: str) -> bool:
         run(client, "pub", topic, "-q", "1", "-m", text)
@@ -84,6 +84,9 @@ def mosquitto_by_locate(directory: Path) -> None:
     until("a delivery", lambda: is_delivered("before"))
     fail_over(rig, is_delivered)
     until("a delivery by the new leader", lambda: is_delivered("after"))
+    assert rig.spawn("mistaken", [client, "sub", topic, "--no-such-flag"]).wait(30) == 1
+    rig.ctl("group", "delete", "topics")
+    assert subscriber.wait(30) == 3
 
 
 def dig_agrees_with_shard_list(directory: Path) -> None:

@@ -4,11 +4,15 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Args;
+use clap::error::ErrorKind;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 use super::{ClusterApi, cell, segment};
 use crate::Error;
 use crate::arguments::Format;
+
+/// Percent-encoded, a key of this size fits the head of a request.
+const KEY_BYTES_MAX: usize = 4096;
 
 /// `locate`
 #[derive(Debug, Args)]
@@ -24,6 +28,15 @@ pub(super) fn run(
     cluster_api: &ClusterApi<'_>,
     Locate { group, key }: &Locate,
 ) -> Result<(), Error> {
+    if key.len() > KEY_BYTES_MAX {
+        let problem = format!(
+            "the key has {} bytes; `locate` takes at most {KEY_BYTES_MAX}\n",
+            key.len()
+        );
+        return Err(Error::Usage(
+            clap::Error::raw(ErrorKind::InvalidValue, problem).into(),
+        ));
+    }
     let (group, key) = (
         segment(group),
         percent_encode(key.as_bytes(), NON_ALPHANUMERIC),

@@ -23,7 +23,7 @@ use utoipa::ToSchema;
 const HINT_SET: &str = "send {\"check\": {\"http\": \"/health\", \"interval_ms\": 5000}, \"protect_percent\": 30}; a \
                         check can be {\"tcp\": {}} or {\"grpc\": \"\"}, too; {} disables the checks";
 const HINT_REGISTER: &str = "send {\"address\": \"10.0.0.1:80\", \"weight\": 100, \"owner\": {\"lease\": \"7587\"}}; \
-                             without an owner it stays until it is deleted";
+                             without an owner it stays until it is deleted; a check is set on the service";
 
 const USABLE: Parameter = Parameter::new(
     "usable",

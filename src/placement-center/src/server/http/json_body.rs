@@ -54,6 +54,13 @@ pub async fn read_optional(request: Request, limits: &Limits) -> Result<Option<B
 /// Parses a body; `hint` shows a valid one.
 pub fn parse<T: DeserializeOwned>(body: &[u8], hint: &'static str) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
+        let mut error = error.to_string();
+        // The name of a Rust type means nothing to the sender.
+        if let Some((problem, rest)) = error.rsplit_once("expected struct ")
+            && let Some((_, place)) = rest.split_once(" at line ")
+        {
+            error = format!("{problem}expected an object, {{...}}, at line {place}");
+        }
         ApiError::bad_request(format!("the body is not the expected JSON: {error}"), hint)
     })
 }
