@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 
-use super::fleet::{Center, DEADLINE, Fleet, HOOKS, get_json};
+use super::fleet::{Center, DEADLINE, Fleet, HOOKS, WORKER, get_json};
 
 /// Each process writes its address to a file named after its shard and broker.
 const LISTENER: &str = r#"
@@ -86,7 +87,6 @@ async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart
         ..Options::default()
     };
     let mut fleet = Fleet::under(Server::start(harness::Kind::Center, options)?)?;
-    let _stranger = TcpListener::bind("127.0.0.1:61100");
     fleet.configure(LISTENER)?;
     (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
     fleet.create_jobs(2, 6)?;
@@ -98,14 +98,7 @@ async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart
     let (number, mut dead) = (shard_of(b"a b/+", 6).context("a shard")?, 0);
     for is_last in [false, true] {
         let all = addresses(&fleet, dead)?;
-        assert_eq!(
-            all.iter()
-                .filter(|it| !it.ends_with(":61100"))
-                .collect::<BTreeSet<_>>()
-                .len(),
-            6,
-            "{all:?}"
-        );
+        assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), 6, "{all:?}");
         let address = all[number as usize].as_str();
         wait::until("the table", DEADLINE, || {
             table.locate("a b/+").filter(|it| it.address == address)
@@ -155,6 +148,101 @@ async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart
     // An address that outlived its replica would keep the data from opening.
     fleet.center.stop()?;
     fleet.center.restart().map(drop)
+}
+
+#[test]
+fn shards_keep_their_ports_on_another_agent_of_the_host() -> Result<()> {
+    let mut fleet = Fleet::new()?;
+    fleet.configure(&LISTENER.replace("61100-61299", "61400-61499"))?;
+    (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
+    fleet.create_jobs(2, 12)?;
+    let before = addresses(&fleet, 0)?;
+    (1..=2).try_for_each(|node| fleet.process(node).kill().map(drop))?;
+    fleet.start_agent(3, &[])?;
+    wait::until("all shards on broker 3", DEADLINE, || {
+        (0..12)
+            .all(|it| fleet.path(format!("at-{it}-3")).exists())
+            .then_some(())
+    })?;
+    assert_eq!(addresses(&fleet, 0)?, before);
+    Ok(())
+}
+
+#[test]
+fn drain_is_blocked_when_the_ports_run_out() -> Result<()> {
+    let mut fleet = Fleet::new()?;
+    fleet.configure(LISTENER)?;
+    fleet.start_agent(1, &["--address=127.0.0.1:61500-61509"])?;
+    fleet.start_agent(2, &["--address=127.0.0.1:61510-61512"])?;
+    fleet.create_jobs(2, 4)?;
+    fleet.ctl("broker drain 1")?;
+    fleet.wait_for("health", |it| it.to_string().contains("replica cap"))?;
+    addresses(&fleet, 0).map(drop)
+}
+
+/// Sends a body to a path below the service `web`, and returns the response.
+fn put_web(fleet: &Fleet, path: &str, body: &Value) -> Result<String> {
+    let base = fleet.center.http_url();
+    let request = ureq::put(format!("{base}/v1/clusters/worker:main/services/web{path}"));
+    let request = request.config().http_status_as_error(false).build();
+    Ok(request.send_json(body)?.body_mut().read_to_string()?)
+}
+
+#[test]
+fn dns_has_only_the_healthy_instances_of_a_service() -> Result<()> {
+    let [dns, first, second] = ports::several()?;
+    let options = Options {
+        config: dns_settings(dns),
+        ..Options::default()
+    };
+    let fleet = Fleet::under(Server::start(harness::Kind::Center, options)?)?;
+    fleet.ctl("cluster create worker:main")?;
+    let set = put_web(
+        &fleet,
+        "",
+        &json!({"check": {"tcp": {}, "interval_ms": 2000, "timeout_ms": 500}}),
+    )?;
+    assert!(set.contains("revision"), "{set}");
+    for port in [first, second] {
+        put_web(
+            &fleet,
+            &format!("/instances/{port}"),
+            &json!({"address": format!("127.0.0.1:{port}")}),
+        )?;
+    }
+    for port in [first, second] {
+        let _instance = TcpListener::bind(("127.0.0.1", port))?;
+        resolves_to(dns, "web.service", RCODE::NoError, &[port])?;
+    }
+    resolves_to(dns, "web.service", RCODE::NoError, &[])
+}
+
+#[test]
+fn misspelled_check_is_explained() -> Result<()> {
+    let fleet = Fleet::new()?;
+    for (path, text) in [
+        ("", "expected an object"),
+        ("/instances/a", "on the service"),
+    ] {
+        let error = put_web(&fleet, path, &json!({"check": {"tcp": true}}))?;
+        assert!(error.contains(text), "{error}");
+    }
+    Ok(())
+}
+
+#[test]
+fn locate_names_its_limit_on_keys() -> Result<()> {
+    let fleet = Fleet::with_script(1, WORKER, "work")?;
+    fleet.create_jobs(1, 1)?;
+    fleet.ctl(&format!("locate jobs {}", "/".repeat(4096)))?;
+    let output = Command::new(harness::binary::placement_ctl()?)
+        .args(["--endpoint", &fleet.center.endpoint()])
+        .args(["--http-endpoint", &fleet.center.http_endpoint()])
+        .args(["locate", "jobs", &"k".repeat(70_000)])
+        .output()?;
+    let error = String::from_utf8(output.stderr)?;
+    assert!(error.contains("at most 4096"), "{error:.300}");
+    Ok(())
 }
 
 #[test]

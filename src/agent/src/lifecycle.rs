@@ -287,7 +287,10 @@ async fn register(
     published: &Published,
 ) -> Result<Broker, Error> {
     let has_replicas = held.iter().any(|it| it.record.is_replicated);
-    let registration = config.registration()?.directory(directory, has_replicas);
+    let mut registration = config.registration()?.directory(directory, has_replicas);
+    if let Some(ports) = &config.ports {
+        registration = registration.caps(ports.caps(config.max_replicas));
+    }
     let waiting = |reason: &placement_client::Error| {
         published.set_error(reason);
         log::warn!("not registered yet: {reason}");

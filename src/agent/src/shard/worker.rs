@@ -57,7 +57,8 @@ impl Driver<'_> {
         let (session, slot) = (self.session, self.slot);
         let starting = async {
             if let Some(ports) = &session.config.ports {
-                slot.port.replace(Some(ports.take(slot.port.take())?));
+                let port = ports.take(&session.config.cluster, &slot.name, slot.port.take())?;
+                slot.port.replace(Some(port));
             }
             let guard = guard::command(&session.config, command, &self.values(&Goal::Stop), false);
             Guarded::start(guard, Some(&session.lease))
