@@ -19,6 +19,7 @@ RUN apt-get update \
     && useradd --uid 10001 --user-group --no-create-home --home-dir /var/lib/placement-center placement-center \
     && install --directory --owner 10001 --group 10001 --mode 770 /var/lib/placement-center
 COPY --from=build /programs/bin/ /usr/local/bin/
+COPY packaging/container/entrypoint.sh /usr/local/bin/placement-entrypoint
 COPY packaging/container/member.sh /usr/local/bin/placement-member
 COPY packaging/container/prune.sh /usr/local/bin/placement-prune
 COPY packaging/container/backup.sh /usr/local/bin/placement-backup
@@ -35,4 +36,5 @@ VOLUME /var/lib/placement-center
 EXPOSE 8871 8872 8971 8973
 HEALTHCHECK --interval=5s --timeout=6s --start-period=1m \
     CMD ["curl", "--fail", "--silent", "--noproxy", "*", "http://127.0.0.1:8973/readyz"]
+ENTRYPOINT ["placement-entrypoint"]
 CMD ["placement-center"]

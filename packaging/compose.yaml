@@ -7,6 +7,8 @@ x-member: &member
   command: [placement-member, run]
   environment:
     MEMBER_COUNT: "3"
+    # With false, members with empty volumes wait for a restore.
+    MEMBER_BOOTSTRAP: ${MEMBER_BOOTSTRAP:-true}
     PLACEMENT_CENTER_CLUSTER_TOKEN: ${PLACEMENT_CENTER_CLUSTER_TOKEN:?generate one with openssl rand -hex 32}
     PLACEMENT_CENTER_INSECURE_LISTEN: "true"
   read_only: true

@@ -45,6 +45,13 @@ admin:
   # A Secret with that user's password under the key `password`.
   passwordSecret: ""
 
+auth:
+  # A new cluster has authentication enabled before it accepts a connection, with the role root for the user in `admin`.
+  # An existing or restored cluster keeps its own setting.
+  enableAtBootstrap: false
+  # Without admin.user: the common name in admin.tlsSecret.
+  certificateUser: root
+
 # Keys of docs/configuration.md, for example {raft: {election_ms: 2000}, storage: {quota_mib: 4GiB}}.
 config: {}
 
@@ -63,11 +70,19 @@ resources:
 
 # `required` or `preferred`: one member on each Kubernetes node. Different zones are always preferred.
 antiAffinity: required
+# For the members. A podAntiAffinity here replaces the one above.
+affinity: {}
+# For the members. A constraint without a labelSelector selects them.
+topologySpreadConstraints: []
+# How long a deleted pod keeps serving if the quorum depends on it. Otherwise it stops within seconds.
+terminationGracePeriodSeconds: 86400
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+# For every object and pod, but not the members' claims.
+commonLabels: {}
 # Set the three ids to null where the platform assigns them.
 podSecurityContext:
   runAsNonRoot: true
@@ -80,6 +95,23 @@ podSecurityContext:
 # For files that `config` names, such as JWT keys and revocation lists.
 extraVolumes: []
 extraVolumeMounts: []
+# For the members, as in a container's `env`.
+extraEnv: []
+
+# No pod mounts its token.
+serviceAccount:
+  create: false
+  # Default: the StatefulSet's name with `create`, and the namespace's default account without.
+  name: ""
+  annotations: {}
+
+# Only this release's pods reach the peer port. The two lists are as in an ingress rule's `from`.
+networkPolicy:
+  enabled: false
+  # Who reaches the client ports. Default: the pods of this namespace.
+  clients: []
+  # Who reaches the metrics port. Default: the pods of every namespace.
+  metrics: []
 
 service:
   type: ClusterIP
@@ -91,9 +123,18 @@ serviceMonitor:
   interval: 30s
   labels: {}
 
+# The alert rules. They cover every release, so enable them once for each Prometheus.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# With claimName or size, a CronJob saves backups.
 backup:
-  # An existing PersistentVolumeClaim. If set, a CronJob saves backups on it.
+  # An existing PersistentVolumeClaim.
   claimName: ""
+  # The size and class of a claim that the chart creates instead. Uninstalling keeps it.
+  size: ""
+  className: ""
   schedule: "17 * * * *"
-  # Older backups are deleted.
+  # Older backups of the running cluster are deleted. Those of another cluster id never are.
   keep: 48

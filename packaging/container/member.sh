@@ -7,11 +7,21 @@
 #   MEMBER_DOMAIN     appended to a name to get its DNS name (default: none)
 #   MEMBER_COUNT      how many members the set has
 #   MEMBER_BOOTSTRAP  true if SET-0 may bootstrap a cluster (default), or false
+#   MEMBER_GUARD      true if SIGTERM waits until the quorum can spare this member; a second one ends the wait
+#   MEMBER_ADMIN      if set, a cluster is bootstrapped with authentication enabled, and this user has the role root
+#   MEMBER_ADMIN_PASSWORD_FILE  that user's password (default: none, so it needs a certificate)
 #
 # Silence is never taken for an empty volume: a cluster is created only if every other member says that it has none.
 set -euo pipefail
 
 readonly GRPC_PORT=8871 PEER_PORT=8872 HTTP_PORT=8971 METRICS_PORT=8973
+# Open while this member has been told to stop.
+readonly NOTICE_PORT=8974
+# How long a reason to stop must last: for the others to notice each other, and for an election.
+readonly SETTLE_SECONDS=2 ELECTION_SECONDS=10
+# How long the server may take to stop, once the quorum can spare it.
+readonly SHUTDOWN_SECONDS=60
+readonly CURL_UNRESOLVED=6
 # The server's exit codes.
 readonly FAILED=1 WRONG_USAGE=2 NO_MEMBER=3
 
@@ -25,10 +35,12 @@ fail() {
 name=${MEMBER_NAME:-$HOSTNAME}
 count=${MEMBER_COUNT:-}
 may_bootstrap=${MEMBER_BOOTSTRAP:-true}
+is_guarded=${MEMBER_GUARD:-false}
 [[ $name =~ ^(.+)-([0-9])$ ]] || fail $WRONG_USAGE "the name \"$name\" does not end in -0 to -9; set MEMBER_NAME"
 set_name=${BASH_REMATCH[1]} ordinal=${BASH_REMATCH[2]}
 [[ $count =~ ^[1-9]$ ]] || fail $WRONG_USAGE "MEMBER_COUNT is \"$count\"; expected the number of members, 1 to 9"
 [[ $may_bootstrap =~ ^(true|false)$ ]] || fail $WRONG_USAGE "MEMBER_BOOTSTRAP is \"$may_bootstrap\"; expected true or false"
+[[ $is_guarded =~ ^(true|false)$ ]] || fail $WRONG_USAGE "MEMBER_GUARD is \"$is_guarded\"; expected true or false"
 
 host_of() { echo "$set_name-$1${MEMBER_DOMAIN:+.$MEMBER_DOMAIN}"; }
 
@@ -56,7 +68,7 @@ export PLACEMENT_CENTER_ADVERTISE_HTTP=${PLACEMENT_CENTER_ADVERTISE_HTTP:-$host:
 
 # Process ids, empty while the process does not run.
 server='' responder=''
-is_stopping=false
+stop_signals=0
 last_report=''
 
 has_identity() { [[ -e $data/identity ]]; }
@@ -70,8 +82,15 @@ report() {
   last_report=$*
 }
 
+get() { curl --silent --noproxy '*' --max-time 3 "http://$1"; }
+
+resolves() { timeout 3 getent ahosts "$1" >/dev/null; }
+
+# Whether the DNS of Kubernetes responds for the cluster domain in MEMBER_DOMAIN.
+domain_resolves() { resolves "kubernetes.default.svc.${host#*.svc.}"; }
+
 # The body of a member's /readyz, or nothing. It is "ok" if the member is a voter with a quorum.
-readiness_of() { curl --silent --noproxy '*' --max-time 3 "http://$1:$METRICS_PORT/readyz" || true; }
+readiness_of() { get "$1:$METRICS_PORT/readyz"; }
 
 # Names the member, because a cached DNS record may lead to another one.
 empty_notice() { echo "$1 has an empty volume"; }
@@ -80,15 +99,15 @@ empty_notice() { echo "$1 has an empty volume"; }
 respond() {
   local line
   while read -r -t 3 line && [[ $line != $'\r' ]]; do :; done
-  printf 'HTTP/1.0 503 Service Unavailable\r\nContent-Type: text/plain\r\n\r\n%s\n' "$(empty_notice "$host")"
+  printf 'HTTP/1.0 503 Service Unavailable\r\nContent-Type: text/plain\r\n\r\n%s\n' "${NOTICE:-}"
 }
 
-# The responder takes the server's metrics port, so the two can never run together.
+# start_responder PORT NOTICE
 start_responder() {
   local listen=TCP4-LISTEN
   [[ ${PLACEMENT_CENTER_ADDR:-} != *:* ]] || listen=TCP6-LISTEN
   [[ -z $responder ]] || return 0
-  socat -t 3 "$listen:$METRICS_PORT,reuseaddr,fork,max-children=16" "EXEC:$0 respond" &
+  NOTICE=$2 socat -t 3 "$listen:$1,reuseaddr,fork,max-children=16" "EXEC:$0 respond" &
   responder=$!
 }
 
@@ -99,12 +118,14 @@ stop_responder() {
   responder=''
 }
 
-# Asks the other members. Sets `ready` to one that serves, if any, and `undecided` to those that may have data.
+# Asks the other members. Sets `ready` to one that serves, if any, `undecided` to those that may have data, and
+# `unresolved` to those among them that are not in DNS.
 survey() {
-  local other
-  ready='' undecided=()
+  local other body
+  ready='' undecided=() unresolved=()
   for other in "${others[@]}"; do
-    case $(readiness_of "$other") in
+    body=$(readiness_of "$other") || (($? != CURL_UNRESOLVED)) || unresolved+=("$other")
+    case $body in
       "$(empty_notice "$other")") continue ;;
       ok) ready=${ready:-$other} ;;
     esac
@@ -145,13 +166,48 @@ prepare_join() {
   save_settings "$(new_id)" "$1"
 }
 
+# Creates the data directory with a server on loopback, so that no client ever finds the cluster open. The directory
+# moves into place last: an interrupted attempt leaves the volume empty.
+bootstrap_with_authentication() {
+  local work=$volume/bootstrapping password=--no-password flags=() flag pid
+  local ctl=(env --ignore-environment "PATH=$PATH" placement-ctl)
+  [[ -z ${MEMBER_ADMIN_PASSWORD_FILE:-} ]] || password=--new-password-file=$MEMBER_ADMIN_PASSWORD_FILE
+  for flag; do
+    [[ $flag == --tls-* ]] || flags+=("$flag")
+  done
+  rm -rf "$work"
+  (
+    # The certificates do not name the loopback address.
+    unset "${!PLACEMENT_CENTER_TLS_@}"
+    PLACEMENT_CENTER_ADDR=127.0.0.1 PLACEMENT_CENTER_DATA_PATH=$work exec placement-center --conf "$settings" "${flags[@]}"
+  ) &
+  pid=$!
+  until [[ $(readiness_of 127.0.0.1) == ok ]]; do
+    kill -0 $pid 2>/dev/null || fail $FAILED "the server exited before authentication was enabled"
+    sleep 1
+  done
+  "${ctl[@]}" user add "$MEMBER_ADMIN" "$password"
+  "${ctl[@]}" user grant "$MEMBER_ADMIN" root
+  # Authentication needs a user of this name.
+  if [[ $MEMBER_ADMIN != root ]]; then
+    "${ctl[@]}" user add root "$password"
+    "${ctl[@]}" user grant root root
+  fi
+  "${ctl[@]}" access restrict --yes
+  kill -TERM $pid
+  wait $pid
+  mv --no-target-directory "$work" "$data"
+  sync "$volume"
+}
+
 # Waits until the server can join a cluster, may bootstrap one, or has been given a restored data directory.
 # A rejected directory stays in place until a cluster serves without it.
 await_cluster() {
   local was_empty=false
   if is_empty; then
     was_empty=true
-    start_responder
+    # On a port of the server, so the two can never run together.
+    start_responder $METRICS_PORT "$(empty_notice "$host")"
   fi
   while true; do
     survey
@@ -162,6 +218,8 @@ await_cluster() {
     elif ((${#undecided[@]} == 0 && ordinal == 0)) && $may_bootstrap && is_empty; then
       say "bootstrapping a cluster: every member has an empty volume"
       save_settings "$(new_id)"
+      stop_responder
+      [[ -z ${MEMBER_ADMIN:-} ]] || bootstrap_with_authentication "$@"
     else
       report "waiting: $(obstacle)"
       sleep 1
@@ -173,8 +231,10 @@ await_cluster() {
 }
 
 obstacle() {
-  if ((${#undecided[@]} > 0)); then
-    echo "no member serves, and these may have data: ${undecided[*]}"
+  if ((${#unresolved[@]} > 0)) && ! resolves "$host"; then
+    echo "these names do not resolve: $host ${unresolved[*]}; if that lasts, check DNS and clusterDomain (MEMBER_DOMAIN)"
+  elif ((${#undecided[@]} > 0)); then
+    echo "no member serves, and these may have data: ${undecided[*]}${unresolved[*]:+; not in DNS: ${unresolved[*]}}"
   elif ! is_empty; then
     echo "no member serves, and the data on this volume was rejected or has no identity"
   elif $may_bootstrap; then
@@ -184,13 +244,70 @@ obstacle() {
   fi
 }
 
+# The voters' hosts, one on each line.
+list_voters() {
+  timeout 3 placement-ctl --endpoint "$host:$GRPC_PORT" --output json member list 2>/dev/null |
+    jq --exit-status --raw-output '.members[] | select(.role != "learner") | .peer_address | split(":")[0]'
+}
+
+# may_stop VOTER... Whether the others are a quorum, or the whole set is being stopped.
+may_stop() {
+  local quorum=$(($# / 2 + 1)) staying=0 stopping=1 later=0 voter
+  for voter; do
+    [[ $voter != "$host" && $(readiness_of "$voter") == ok ]] || continue
+    if [[ $(get "$voter:$NOTICE_PORT") == "$voter is stopping" ]]; then
+      ((stopping += 1))
+      # The highest ordinal goes first.
+      [[ $voter > $host ]] || ((later += 1))
+    else
+      ((staying += 1))
+    fi
+  done
+  if ((staying + later >= quorum || (staying == 0 && stopping >= quorum))); then
+    return 0
+  fi
+  # An uninstall deletes the names, so the members cannot ask each other. A DNS outage is not taken for that.
+  ((staying == 0)) && ! resolves "$host" && domain_resolves
+}
+
+# Keeps the server running while the quorum depends on it. The StatefulSet controller ignores the disruption budget,
+# and deletes a ready pod even if one with a lower ordinal is down.
+await_safe_stop() {
+  local voters=("$host" "${others[@]}") listed ready_at=$SECONDS safe_since=''
+  start_responder $NOTICE_PORT "$host is stopping"
+  while ((stop_signals == 1)) && kill -0 "$server" 2>/dev/null; do
+    if listed=$(list_voters); then
+      mapfile -t voters <<<"$listed"
+    fi
+    if may_stop "${voters[@]}"; then
+      ready_at=$SECONDS safe_since=${safe_since:-$SECONDS}
+      ((SECONDS - safe_since < SETTLE_SECONDS)) || break
+    elif [[ $(readiness_of 127.0.0.1) == ok ]]; then
+      ready_at=$SECONDS safe_since=''
+      report "not stopping until the other members are a quorum; a second SIGTERM overrides this"
+    else
+      safe_since=''
+      ((SECONDS - ready_at < ELECTION_SECONDS)) || break
+    fi
+    sleep 1
+  done
+}
+
+stop_server() {
+  if $is_guarded && ((stop_signals == 1)); then
+    await_safe_stop
+    # The pod's grace period is too long to end a server that hangs.
+    (sleep $SHUTDOWN_SECONDS && kill -KILL "$server") &
+  fi
+  kill -TERM "$server" 2>/dev/null || true
+}
+
 stop() {
-  is_stopping=true was_signalled=true
+  stop_signals=$((stop_signals + 1)) was_signalled=true
   if [[ -z $server ]]; then
     stop_responder
     exit 0
   fi
-  kill -TERM "$server" 2>/dev/null || true
 }
 
 # Runs the server and sets `status` to its exit code.
@@ -206,6 +323,7 @@ serve() {
   server=$! was_signalled=true
   # A signal ends the wait, not the server.
   while $was_signalled; do
+    ((stop_signals == 0)) || stop_server
     was_signalled=false status=0
     wait "$server" || status=$?
   done
@@ -218,19 +336,20 @@ serve() {
 
 run() {
   trap stop TERM INT
+  [[ $host != *.svc.* ]] || domain_resolves || say "names in ${host#*.svc.} do not resolve; check DNS and clusterDomain"
   if ! has_identity; then
     # Report a bad configuration now, not after the wait.
     placement-center --check-config "$@" >/dev/null
-    await_cluster
+    await_cluster "$@"
   fi
   while true; do
     serve "$@"
-    if $is_stopping; then
+    if ((stop_signals > 0)); then
       exit "$status"
     elif ((status == NO_MEMBER)) || { ((status == FAILED)) && ! has_identity; }; then
       # Rejected, or the join failed. The pause also makes the next id a new one.
       sleep 2
-      await_cluster
+      await_cluster "$@"
     else
       exit "$status"
     fi

@@ -3,7 +3,7 @@
 # Usage: placement-prune SET COUNT
 set -euo pipefail
 
-readonly METRICS_PORT=8973
+readonly METRICS_PORT=8973 NOTICE_PORT=8974
 # Enough for a pod's grace period and an election.
 readonly SECONDS_MAX=240
 
@@ -23,19 +23,23 @@ surplus() {
     | "\(.id) \($host)"'
 }
 
-# Fails if a surplus member is left.
+get() { curl --silent --noproxy '*' --max-time 3 "http://$1"; }
+
+# Fails if a surplus member is left. Tries all of them: one removal may be what makes another safe.
 prune() {
-  local members id host
+  local members id host status=0
   members=$(surplus) || return
   [[ -n $members ]] || return 0
   while read -r id host; do
-    # A member that is removed while it runs joins again.
-    if curl --silent --noproxy '*' --max-time 3 --output /dev/null "http://$host:$METRICS_PORT/livez"; then
+    # A member that is removed while it runs joins again, unless it has been told to stop.
+    if get "$host:$METRICS_PORT/livez" >/dev/null && [[ $(get "$host:$NOTICE_PORT") != "$host is stopping" ]]; then
       echo "placement-prune: waiting for ${host%%.*} to stop" >&2
-      return 1
+      status=1
+    else
+      placement-ctl member remove "$id" || status=1
     fi
-    placement-ctl member remove "$id" || return
   done <<<"$members"
+  return $status
 }
 
 until prune; do

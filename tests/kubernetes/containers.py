@@ -6,7 +6,6 @@ import os
 import shutil
 import signal
 import subprocess
-import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 from subprocess import PIPE
@@ -16,6 +15,7 @@ from support import PROGRAMS, ROOT, run, until
 BRIDGE = "pods"
 # Where a container finds the directory of the hosts file, which can then be replaced atomically.
 NAMES = "/run/names"
+INIT = ["timeout", "--foreground", "0"]
 _numbers = itertools.count(2)
 
 
@@ -25,13 +25,14 @@ class Image:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.env = {"PATH": "/usr/local/bin:/usr/bin:/bin"}
+        self.entrypoint: list[str] = []
         (root / "etc").mkdir(parents=True)
         (root / "etc/nsswitch.conf").write_text("hosts: files\n")
         stage = (ROOT / "packaging/Dockerfile").read_text().replace("\\\n", "").split("\nFROM ")[-1]
         for line in stage.splitlines():
             match line.split():
                 case ["COPY", "--from=build", _, target]:
-                    for program in ["placement-center", "placement-ctl"]:
+                    for program in ["placement-center", "placement-ctl", "placement-agent"]:
                         self._copy(PROGRAMS / program, target + program)
                 case ["COPY", source, target]:
                     self._copy(ROOT / source, target)
@@ -42,6 +43,8 @@ class Image:
                     self.user, self.group = map(int, ids.split(":"))
                 case ["HEALTHCHECK", *_]:
                     self.health_check: list[str] = json.loads(line.partition(" CMD ")[2])
+                case ["ENTRYPOINT", *_]:
+                    self.entrypoint = json.loads(line.removeprefix("ENTRYPOINT"))
                 case ["CMD", *_]:
                     self.command: list[str] = json.loads(line.removeprefix("CMD"))
 
@@ -112,6 +115,8 @@ class Spec:
     groups: list[int]
     env: dict[str, str] = field(default_factory=dict)
     mounts: list[Mount] = field(default_factory=list)
+    # Whether another process is process 1, and passes signals on.
+    has_init: bool = False
 
 
 class Container:
@@ -119,7 +124,6 @@ class Container:
 
     def __init__(self, image: Image, network: Network, interface: Interface, spec: Spec, log: Path) -> None:
         self._log = log
-        self._lock = threading.Lock()
         env = {**image.env, "HOSTNAME": spec.hostname, **spec.env}
         self._as_user = [
             *["setpriv", f"--reuid={spec.user}", f"--regid={spec.groups[0]}", "--no-new-privs", "--bounding-set=-all"],
@@ -142,7 +146,7 @@ class Container:
         sandbox += ["--symlink", f"{NAMES}/hosts", "/etc/hosts", "--proc", "/proc", "--dev", "/dev"]
         sandbox += ["--remount-ro", "/", "--chdir", "/"]
         with log.open("ab") as output:
-            command = [*interface.enter, *sandbox, *self._as_user, *spec.command]
+            command = [*interface.enter, *sandbox, *self._as_user, *(INIT if spec.has_init else []), *spec.command]
             self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
     def exit_code(self) -> int | None:
@@ -163,13 +167,12 @@ class Container:
 
     def stop(self, grace_seconds: float) -> int:
         """Sends SIGTERM, and SIGKILL after the grace period. Returns the exit code."""
-        with self._lock:
-            self._signal(signal.SIGTERM if grace_seconds else signal.SIGKILL)
-            try:
-                return self._process.wait(grace_seconds)
-            except subprocess.TimeoutExpired:
-                self._signal(signal.SIGKILL)
-                return self._process.wait()
+        self._signal(signal.SIGTERM if grace_seconds else signal.SIGKILL)
+        try:
+            return self._process.wait(grace_seconds)
+        except subprocess.TimeoutExpired:
+            self._signal(signal.SIGKILL)
+            return self._process.wait()
 
     def _signal(self, number: int) -> None:
         until("process 1", lambda: self.exit_code() is not None or self._init())

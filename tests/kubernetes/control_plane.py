@@ -11,7 +11,7 @@ from support import PROGRAMS, Json, run, until
 
 SERVER = "https://127.0.0.1:6443"
 TOKEN = "a-token-for-tests-only"
-CONTROLLERS = "statefulset,job,serviceaccount,garbagecollector,pvc-protection,disruption"
+CONTROLLERS = "statefulset,job,serviceaccount,garbagecollector,pvc-protection,disruption,ttl-after-finished"
 
 
 class ControlPlane:

@@ -21,4 +21,16 @@ extraVolumes: [{name: jwt, secret: {secretName: jwt}}]
 extraVolumeMounts: [{name: jwt, mountPath: /etc/jwt}]
 service: {type: NodePort, annotations: {team: storage}}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
-backup: {claimName: backups}
+prometheusRule: {enabled: true, labels: {release: prometheus}}
+backup: {size: 1Gi, className: slow}
+auth: {enableAtBootstrap: true}
+commonLabels: {team: platform, release: stable, owner: ann}
+extraEnv: [{name: TZ, value: UTC}]
+serviceAccount: {create: true, name: center, annotations: {team: storage}}
+networkPolicy: {enabled: true, clients: [{podSelector: {matchLabels: {app: worker}}}]}
+terminationGracePeriodSeconds: 1000000
+topologySpreadConstraints: [{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule}]
+affinity:
+  nodeAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution:
+      nodeSelectorTerms: [{matchExpressions: [{key: disk, operator: Exists}]}]

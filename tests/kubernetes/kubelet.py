@@ -1,9 +1,11 @@
 """Stands in for the scheduler, the kubelet and the cluster's DNS: runs the API server's pods and reports on them."""
 
 import http.client
+import os
 import threading
 import time
 import urllib.error
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import UTC, datetime
@@ -12,9 +14,26 @@ from pathlib import Path
 from containers import Container, Image, Interface, Network
 from control_plane import ControlPlane
 from pod_spec import PodSpec
-from support import POLL_SECONDS, Json
+from support import POLL_SECONDS, Json, until
 
 RESTART_DELAY_SECONDS = 2
+# CoreDNS caches for 5 s by default, and many clusters for 30.
+DNS_CACHE_SECONDS = int(os.environ.get("DNS_CACHE_SECONDS", "5"))
+
+
+class DnsCache:
+    """The worst case of a cache: each record, and each absence of one, was looked up just before it changed."""
+
+    def __init__(self) -> None:
+        self._pending: deque[tuple[float, dict[str, str]]] = deque()
+        self._served: dict[str, str] = {}
+
+    def serve(self, current: dict[str, str]) -> dict[str, str]:
+        now = time.monotonic()
+        self._pending.append((now + DNS_CACHE_SECONDS, current))
+        while self._pending and self._pending[0][0] <= now:
+            _, self._served = self._pending.popleft()
+        return self._served
 
 
 class Probe:
@@ -77,6 +96,8 @@ class Pod:
         self._call("/binding", "POST", {"metadata": {"name": self.name, "uid": self._uid}, "target": {"name": "node"}})
         self._directory.mkdir()
         self.interface = interface = Interface()
+        for spec in self.object["spec"].get("initContainers", []):
+            self._run_to_completion(spec, interface)
         while not self.is_deleted.is_set():
             self.exit_codes.append(self._run_container(interface))
             if self.object["spec"]["restartPolicy"] == "Never":
@@ -89,31 +110,38 @@ class Pod:
         self.is_deleted.wait()
         self._call("", "DELETE", {"gracePeriodSeconds": 0, "preconditions": {"uid": self._uid}})
 
+    def _start(self, spec: Json, interface: Interface) -> Container:
+        kubelet = self._kubelet
+        return Container(kubelet.image, kubelet.network, interface, self._spec.resolve(spec), self._directory / "log")
+
+    def _run_to_completion(self, spec: Json, interface: Interface) -> None:
+        container = self._start(spec, interface)
+        until(f"the success of {spec['name']}", lambda: container.exit_code() == 0)
+
     def _run_container(self, interface: Interface) -> int:
-        kubelet, spec = self._kubelet, self._spec.container
-        container = Container(kubelet.image, kubelet.network, interface, self._spec.resolve(), self._directory / "log")
-        self.container = container
-        self._report("Running", is_ready=False)
-        kinds = [kind for kind in ["startupProbe", "livenessProbe", "readinessProbe"] if kind in spec]
-        probes = [Probe(spec, kind, interface.address) for kind in kinds]
-        is_alive = self._prober(*probes) if probes else lambda: True
+        spec = self._spec.container
+        self.container = container = self._start(spec, interface)
+        self._report("Running", is_ready="readinessProbe" not in spec)
+        kinds = ["startupProbe", "livenessProbe", "readinessProbe"]
+        is_alive = self._prober(*(Probe(spec, kind, interface.address) if kind in spec else None for kind in kinds))
         while container.exit_code() is None and is_alive() and not self.is_deleted.wait(POLL_SECONDS):
             pass
         self.is_ready = False
         return container.stop(self.object["spec"]["terminationGracePeriodSeconds"])
 
-    def _prober(self, startup: Probe, liveness: Probe, readiness: Probe) -> Callable[[], bool]:
+    def _prober(self, startup: Probe | None, liveness: Probe | None, readiness: Probe | None) -> Callable[[], bool]:
         """A function that runs the probes that are due, and returns false if the container must be restarted."""
         has_started = False
 
         def is_alive() -> bool:
             nonlocal has_started
-            has_started = has_started or startup.poll()
+            has_started = has_started or not startup or startup.poll()
             if has_started:
-                liveness.poll()
-                if readiness.poll() != self.is_ready:
+                if liveness:
+                    liveness.poll()
+                if readiness and readiness.poll() != self.is_ready:
                     self._report("Running", is_ready=not self.is_ready)
-            return not startup.has_failed() and not liveness.has_failed()
+            return not any(probe.has_failed() for probe in [startup, liveness] if probe)
 
         return is_alive
 
@@ -142,6 +170,8 @@ class Kubelet:
         # Names of pods that stay pending.
         self.unschedulable: set[str] = set()
         self._pods: dict[str, Pod] = {}
+        self.is_dns_down = False
+        self._dns = DnsCache()
         self._stop = threading.Event()
         self._threads = ThreadPoolExecutor(64)
         self._tasks: list[Future[None]] = [self._threads.submit(self._follow)]
@@ -163,8 +193,15 @@ class Kubelet:
             for uid, pod in self._pods.items():
                 if uid not in listed or "deletionTimestamp" in listed[uid]["metadata"]:
                     pod.is_deleted.set()
-            services = self.api.request("services")["items"]
-            self.network.publish({name: at for service in services for name, at in self._records(service).items()})
+            self._publish_names()
+
+    def _publish_names(self) -> None:
+        """Only headless Services show the cache: the others have a constant address in a real cluster."""
+        headless: dict[str, str] = {}
+        proxied = {"kubernetes.default.svc.cluster.local": "127.0.0.1"}
+        for service in self.api.request("services")["items"]:
+            (headless if service["spec"]["clusterIP"] == "None" else proxied).update(self._records(service))
+        self.network.publish({} if self.is_dns_down else proxied | self._dns.serve(headless))
 
     def _records(self, service: Json) -> dict[str, str]:
         """A Service's name leads straight to one of its pods. A headless one also gives each pod a name."""
@@ -176,7 +213,8 @@ class Kubelet:
             is_selected = pod.namespace == namespace and spec.get("selector", {}).items() <= labels.items()
             interface = pod.interface
             if is_selected and interface and (pod.is_ready or spec.get("publishNotReadyAddresses")):
-                records[domain] = interface.address
+                # The short name stands in for the search path.
+                records[domain] = records[service["metadata"]["name"]] = interface.address
                 if spec["clusterIP"] == "None" and pod.object["spec"].get("subdomain") == service["metadata"]["name"]:
                     records[f"{pod.object['spec']['hostname']}.{domain}"] = interface.address
         return records
@@ -188,4 +226,6 @@ class Kubelet:
         finally:
             for pod in self._pods.values():
                 pod.is_deleted.set()
+                if pod.container:
+                    pod.container.stop(grace_seconds=0)
             self._threads.shutdown()

@@ -2,6 +2,7 @@
 
 import base64
 import os
+import re
 from pathlib import Path
 
 from containers import Mount, Spec
@@ -27,18 +28,20 @@ class PodSpec:
         sources = [volume.get("persistentVolumeClaim") for volume in self._pod["spec"]["volumes"]]
         return all(source["claimName"] in usable for source in sources if source)
 
-    def resolve(self) -> Spec:
-        """Reads the objects that the pod refers to, as at each start of its container."""
+    def resolve(self, container: Json) -> Spec:
+        """Reads the objects that the pod refers to, as at each start of a container."""
         volumes = {volume["name"]: self._volume(volume) for volume in self._pod["spec"]["volumes"]}
+        env = {entry["name"]: self._value(entry) for entry in container.get("env", [])}
         return Spec(
             hostname=self._pod["metadata"]["name"],
-            command=self.container["command"],
+            command=[re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], word) for word in container["command"]],
             user=self._security["runAsUser"],
             groups=[self._security["runAsGroup"], self._security["fsGroup"]],
-            env=self._service_links() | {entry["name"]: self._value(entry) for entry in self.container["env"]},
+            env=self._service_links() | env,
+            has_init=self._pod["spec"].get("shareProcessNamespace", False),
             mounts=[
                 Mount(volumes[mount["name"]], mount["mountPath"], mount.get("readOnly", False))
-                for mount in self.container["volumeMounts"]
+                for mount in container["volumeMounts"]
             ],
         )
 
@@ -48,6 +51,8 @@ class PodSpec:
                 return str(value)
             case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}:
                 return str(self._pod["metadata"]["name"])
+            case {"valueFrom": {"fieldRef": {"fieldPath": path}}} if path.startswith("metadata.labels"):
+                return str(self._pod["metadata"]["labels"][path.split("'")[1]])
             case {"valueFrom": {"configMapKeyRef": {"name": name, "key": key}}}:
                 return str(self._get(f"configmaps/{name}")["data"][key])
         raise NotImplementedError(entry)
@@ -73,6 +78,12 @@ class PodSpec:
                 return self._claim(name)
             case {"secret": {"secretName": name, "defaultMode": mode}}:
                 return self._files(volume["name"], self._contents({"secret": {"name": name}}), mode)
+            case {"configMap": {"name": name, "defaultMode": mode}}:
+                return self._files(volume["name"], self._contents({"configMap": {"name": name}}), mode)
+            case {"emptyDir": _}:
+                directory = self._files(volume["name"], {}, 0)
+                directory.chmod(0o777)
+                return directory
             case {"projected": {"sources": sources, "defaultMode": mode}}:
                 files = {path: data for source in sources for path, data in self._contents(source).items()}
                 return self._files(volume["name"], files, mode)

@@ -46,6 +46,15 @@ class Release:
         name = pod_name(ordinal)
         return until(f"the container of {name}", lambda: pod.container if (pod := self.pods().get(name)) else None)
 
+    def other_container(self, prefix: str) -> Container:
+        """Of a pod that is no member, by the start of its name."""
+
+        def find() -> Container | None:
+            pods = self._kubelet.pods(self.namespace)
+            return next((pod.container for name, pod in pods.items() if name.startswith(prefix)), None)
+
+        return until(f"the container of {prefix}", find)
+
     def ctl(self, *arguments: str, stdin: bytes = b"") -> str:
         return self.container(0).execute("placement-ctl", *arguments, stdin=stdin)
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs the tests of the chart and the Compose file in new network, mount and PID namespaces, which end with them.
 # Usage: tests/kubernetes/run.sh TOOLS PROGRAMS [UNITTEST ARGUMENT...]
-# TOOLS is the directory of install.sh, and PROGRAMS holds placement-center and placement-ctl.
+# TOOLS is the directory of install.sh, and PROGRAMS holds the three binaries.
 # IMAGE_USR names the /usr of the containers (default: this machine's).
 set -euo pipefail
 

@@ -1,8 +1,8 @@
 """The chart under Kubernetes' own API server and controllers, through the procedures of docs/kubernetes.md."""
 
+import base64
 import configparser
 import json
-import re
 import shutil
 import ssl
 import sys
@@ -12,7 +12,7 @@ import unittest
 from collections.abc import Callable
 from pathlib import Path
 
-from containers import Image, Network
+from containers import Container, Image, Network
 from control_plane import ControlPlane
 from kubelet import Kubelet
 from release import CHART, NAME, Release, pod_name
@@ -20,6 +20,7 @@ from support import DEADLINE_SECONDS, ROOT, CommandError, run, until
 from writer import Writer
 
 PLAIN = "--set=tokenSecret=placement-center-token,insecureListen=true"
+RELEASED = "c568056"
 BOOTSTRAPPING = "bootstrapping a cluster"
 BACKUP_CLAIM = {
     "apiVersion": "v1",
@@ -62,20 +63,37 @@ class Rendering(unittest.TestCase):
         version = product["product"]["version"]
         self.assertIn(f"version: {version}\nappVersion: {version}\n", (CHART / "Chart.yaml").read_text())
         self.assertIn(f"image: placement-center:{version}\n", (ROOT / "packaging/compose.yaml").read_text())
+        self.assertIn(f"image: placement-center:{version}\n", (ROOT / "packaging/agent-statefulset.yaml").read_text())
+
+    def test_alert_rules_are_the_products(self) -> None:
+        self.assertEqual((CHART / "alerts.yaml").read_text(), (ROOT / "config/monitoring/alerts.yaml").read_text())
 
     def test_api_server_accepts_every_option(self) -> None:
         Release(kubelet, "options")
         run("kubectl", "label", "namespace", "options", "pod-security.kubernetes.io/warn=restricted")
-        run("kubectl", "create", "--filename", Path(__file__).with_name("service_monitor_crd.yaml"))
-        run("kubectl", "wait", "--for=condition=Established", "crd/servicemonitors.monitoring.coreos.com")
+        run("kubectl", "create", "--filename", Path(__file__).with_name("monitoring_crds.yaml"))
+        run("kubectl", "wait", "--for=condition=Established", "crd", "--all")
         values = f"--values={Path(__file__).with_name('every_option.yaml')}"
         run("helm", "lint", "--strict", CHART, values)
         manifest = run("helm", "template", "a" * 53, CHART, values)
-        check = ["--dry-run=server", "--validate=strict", "--warnings-as-errors", "--output=name"]
+        check = ["--dry-run=server", "--validate=strict", "--warnings-as-errors", "--output=jsonpath={@}{'\\n'}"]
         created = run("kubectl", "create", *check, "--filename=-", stdin=manifest.encode())
-        kinds = sorted(re.split(r"[./]", line)[0] for line in created.splitlines())
-        expected = "configmap cronjob job poddisruptionbudget service service servicemonitor statefulset"
-        self.assertEqual(kinds, expected.split())
+        objects = [json.loads(line) for line in created.splitlines()]
+        specs = {it["kind"]: it.get("spec") for it in objects}
+        expected = "ConfigMap CronJob Job NetworkPolicy PersistentVolumeClaim PodDisruptionBudget PrometheusRule"
+        self.assertEqual(sorted(specs), f"{expected} Service ServiceAccount ServiceMonitor StatefulSet".split())
+        template, selector = specs["StatefulSet"]["template"], specs["StatefulSet"]["selector"]
+        self.assertEqual({it["metadata"]["labels"]["owner"] for it in [*objects, template]}, {"ann"})
+        pod = template["spec"]
+        self.assertEqual(pod["serviceAccountName"], "center")
+        self.assertEqual(sorted(pod["affinity"]), ["nodeAffinity", "podAntiAffinity"])
+        self.assertEqual(pod["topologySpreadConstraints"][0]["labelSelector"], selector)
+        self.assertIn({"name": "TZ", "value": "UTC"}, pod["containers"][0]["env"])
+        self.assertEqual(specs["NetworkPolicy"]["podSelector"], selector)
+        self.assertEqual(
+            specs["NetworkPolicy"]["ingress"][1]["from"][0]["podSelector"]["matchLabels"], {"app": "worker"}
+        )
+        self.assertEqual(specs["PrometheusRule"]["groups"][0]["rules"][0]["alert"], "PlacementCenterDown")
         self.assertIn('"--raft-snapshot-bytes-per-second=100000000"', manifest)
         self.assertIn('"--allowed-origins=https://a.example,https://b.example"', manifest)
 
@@ -86,6 +104,10 @@ class Rendering(unittest.TestCase):
             "tls.serverSecret=server": "admin.tlsSecret is required",
             "admin.user=root": "must be set together",
             "config.node_id=1": "config.node_id cannot be set",
+            "auth.enableAtBootstrap=true": "needs admin.user",
+            "backup.claimName=mine,backup.size=1Gi": "not both",
+            r"commonLabels.app\.kubernetes\.io/name=x": "commonLabels cannot set",
+            "extraEnv[0].name=MEMBER_COUNT": "extraEnv cannot set",
             "replicas=4": "replicas",
             "replica=3": "replica",
         }.items():
@@ -115,6 +137,129 @@ class Trial(unittest.TestCase):
         self.assertEqual(release.ctl("kv", "get", "color").strip(), "blue")
         with self.assertRaisesRegex(CommandError, "replicas cannot go down to 1"):
             release.upgrade("replicas=1")
+
+
+class Operations(unittest.TestCase):
+    """Routine operations at a bad time. Each test has a release of its own."""
+
+    def setUp(self) -> None:
+        self.release = Release(kubelet, self.id().split(".test_")[1].replace("_", "-"))
+        run("bash", "-e", "-c", documented("Install").splitlines()[0])
+        self.addCleanup(kubelet.unschedulable.clear)
+        self.addCleanup(run, "kubectl", "delete", "statefulset,job,service", "--all")
+
+    def install(self, *flags: str) -> None:
+        run("helm", "install", NAME, CHART, PLAIN, *flags)
+
+    def apply(self, values: str) -> None:
+        manifest = run("helm", "template", NAME, CHART, PLAIN, f"--set={values}")
+        run("kubectl", "apply", "--filename=-", stdin=manifest.encode())
+
+    def take_down_first_pod(self) -> None:
+        kubelet.unschedulable.add(pod_name(0))
+        self.release.delete_pods(0)
+
+    def assert_keeps_serving(self, container: Container) -> None:
+        until("its decision", lambda: container.exit_code() is not None or "not stopping until" in container.log())
+        self.assertIsNone(container.exit_code(), "a member stopped that the quorum needs")
+        self.put(container)
+
+    def put(self, container: Container) -> None:
+        until("a write", lambda: container.execute("placement-ctl", "--endpoint=127.0.0.1:8871", "kv", "put", "a", "b"))
+
+    def test_upgrade_waits_for_a_pod_that_is_down(self) -> None:
+        self.install()
+        ids = self.release.await_members(3)
+        last = self.release.container(2)
+        self.take_down_first_pod()
+        run("helm", "upgrade", NAME, CHART, "--reuse-values", "--no-hooks", "--set=config.raft.election_ms=1500")
+        self.assert_keeps_serving(last)
+        kubelet.unschedulable.clear()
+        self.release.await_rollout()
+        self.assertEqual(self.release.await_members(3), ids)
+
+    def test_dns_outage_does_not_end_the_wait_but_a_signal_does(self) -> None:
+        self.install()
+        self.release.await_members(3)
+        last = self.release.container(2)
+        self.take_down_first_pod()
+        kubelet.is_dns_down = True
+        self.addCleanup(setattr, kubelet, "is_dns_down", False)
+        run("kubectl", "delete", "pod", pod_name(2), "--wait=false")
+        self.assert_keeps_serving(last)
+        self.assertEqual(last.stop(grace_seconds=60), 0)
+
+    def test_scale_down_while_a_pod_is_down(self) -> None:
+        self.install("--set=replicas=5")
+        self.release.await_members(5)
+        self.take_down_first_pod()
+        run("helm", "upgrade", NAME, CHART, "--reuse-values", "--set=replicas=3", "--timeout=90s")
+        run("kubectl", "wait", "--for=delete", "pod", pod_name(3), pod_name(4))
+        self.put(self.release.container(1))
+
+    def test_smaller_installation_on_old_volumes(self) -> None:
+        self.install("--set=replicas=5")
+        self.release.await_members(5)
+        run("helm", "uninstall", NAME)
+        until("the end of all pods", lambda: not run("kubectl", "get", "pods", "--output=name"))
+        self.install()
+        listed = until("the members", lambda: self.release.ctl("--output=json", "member", "list"))
+        self.assertEqual(len(json.loads(listed)["members"]), 3)
+        run("helm", "uninstall", NAME)
+        with self.assertRaisesRegex(CommandError, "the volumes of a larger cluster exist"):
+            self.install("--set=replicas=1")
+
+    def test_applied_manifests_can_change(self) -> None:
+        self.apply("image.tag=one")
+        self.apply("image.tag=two")
+
+    def test_applied_manifests_shrink_to_one_member(self) -> None:
+        self.apply("replicas=3")
+        self.release.await_members(3)
+        self.put(self.release.container(0))
+        self.apply("replicas=1")
+        self.release.await_members(1)
+        self.assertEqual(self.release.ctl("kv", "get", "a").strip(), "b")
+
+    def test_wrong_cluster_domain_is_named(self) -> None:
+        self.install("--set=clusterDomain=wrong.example")
+        self.release.await_log(0, "waiting: ")
+        self.assertRegex(self.release.container(0).log(), "these names do not resolve: .*wrong.example.*clusterDomain")
+
+    def test_authentication_is_enabled_at_bootstrap(self) -> None:
+        run("kubectl", "create", "secret", "generic", "ann", "--from-literal=password=a-password-for-tests-only")
+        self.install("--set=replicas=1,auth.enableAtBootstrap=true,admin.user=ann,admin.passwordSecret=ann")
+        self.release.await_members(1)
+        self.release.ctl("kv", "put", "a", "b")
+        with self.assertRaisesRegex(CommandError, "--user"):
+            self.release.container(0).execute("env", "-i", "/usr/local/bin/placement-ctl", "kv", "get", "a")
+
+    def test_upgrade_from_the_released_chart(self) -> None:
+        run("git", "archive", f"--output={work}/released.tgz", f"{RELEASED}:packaging", "chart", cwd=ROOT)
+        run("helm", "install", NAME, work / "released.tgz", PLAIN)
+        ids = self.release.await_members(3)
+        ready = ["kubectl", "get", "statefulset", NAME, "--output=jsonpath={.status.readyReplicas}"]
+        self.take_down_first_pod()
+        until("two ready pods", lambda: run(*ready) == "2")
+        with self.assertRaisesRegex(CommandError, "only 2 of 3 pods are ready"):
+            self.release.upgrade()
+        kubelet.unschedulable.clear()
+        until("three ready pods", lambda: run(*ready) == "3")
+        with self.assertRaisesRegex(CommandError, "clusterDomain cannot change"):
+            self.release.upgrade("clusterDomain=wrong.example")
+        self.release.upgrade("commonLabels.team=storage", "serviceAccount.create=true", "backup.size=1Gi")
+        self.assertEqual(self.release.await_members(3), ids)
+
+    def test_agents_hand_over_their_shards(self) -> None:
+        self.install("--set=replicas=1")
+        self.release.await_members(1)
+        run("bash", "-e", "-c", documented("Brokers under the agent").partition("kubectl exec")[0], cwd=ROOT)
+        self.release.ctl("group", "create", "jobs", "--shards=4", "--mode=assignment")
+        first, second = (self.release.other_container(f"worker-{ordinal}") for ordinal in [1, 2])
+        until("work on both", lambda: "working on" in first.log() and "working on" in second.log())
+        run("kubectl", "scale", "statefulset/worker", "--replicas=1")
+        until("all shards on one", lambda: first.log().count("working on") >= 4)
+        until("a clean exit", lambda: second.exit_code() == 0)
 
 
 class LifeCycle(unittest.TestCase):
@@ -162,7 +307,7 @@ class LifeCycle(unittest.TestCase):
 
     def assert_waits(self, ordinal: int, *undecided: int) -> None:
         names = " ".join(map(pod_name, undecided))
-        waiting = f"waiting: no member serves, and these may have data: {names}\n"
+        waiting = f"waiting: no member serves, and these may have data: {names}[;\n]"
         self.release.await_log(ordinal, f"{waiting}|{BOOTSTRAPPING}")
         self.assertNotIn(BOOTSTRAPPING, self.release.container(ordinal).log())
 
@@ -179,14 +324,13 @@ class LifeCycle(unittest.TestCase):
         run("kubectl", "create", "--filename=-", stdin=json.dumps(BACKUP_CLAIM).encode())
         kubelet.unschedulable.add(pod_name(2))
         secrets = "tokenSecret={0}-token,tls.serverSecret={0}-server,tls.peerSecret={0}-peer,admin.tlsSecret={0}-admin"
-        run("helm", "install", NAME, CHART, f"--set={secrets.format(NAME)},backup.claimName=backups,backup.keep=2")
+        values = "backup.claimName=backups,backup.keep=2,auth.enableAtBootstrap=true"
+        run("helm", "install", NAME, CHART, f"--set={secrets.format(NAME)},{values}")
         self.assert_waits(0, 2)
         kubelet.unschedulable.clear()
         self.replicas = 3
         self.release.await_members(3)
-        self.release.ctl("user", "add", "root", "--no-password")
-        self.release.ctl("user", "grant", "root", "root")
-        self.release.ctl("access", "restrict", "--yes")
+        self.assertIn("access is restricted", self.release.ctl("access", "show"))
         budget = [
             "kubectl",
             "get",
@@ -275,10 +419,12 @@ class LifeCycle(unittest.TestCase):
             run("kubectl", "wait", "--for=condition=Complete", f"job/{job}", f"--timeout={DEADLINE_SECONDS}s")
         backups = sorted(kubelet.directory.glob("claims/*/*.snap"))
         self.assertEqual(len(backups), 2, "backup.keep")
-        backup = backups[-1].read_bytes()
 
-        *preparation, _ = documented("Back up and restore").splitlines()
-        run("bash", "-e", "-c", "\n".join(preparation), cwd=ROOT)
+        preparation = [line for line in documented("Back up and restore").splitlines() if "kubectl exec" not in line]
+        run("bash", "-e", "-c", "\n".join(preparation[:-1]), cwd=ROOT)
+        reader = self.release.other_container("reader")
+        newest = reader.execute("placement-backup", "list", "/backups").splitlines()[-1].split()[0]
+        backup = base64.b64decode(reader.execute("base64", newest))
         self.release.await_log(1, "every volume is empty, and bootstrapping is turned off")
         self.release.await_log(0, "every volume is empty, and bootstrapping is turned off")
         with self.assertRaisesRegex(CommandError, "backup"):

@@ -16,8 +16,8 @@ TOKEN = {"PLACEMENT_CENTER_CLUSTER_TOKEN": "a-token-for-tests-only"}
 VOLUME = "/var/lib/placement-center"
 
 
-def resolved_services() -> dict[str, Json]:
-    return dict(json.loads(run(*CONFIG, env={**os.environ, **TOKEN}))["services"])
+def resolved_services(**env: str) -> dict[str, Json]:
+    return dict(json.loads(run(*CONFIG, env={**os.environ, **TOKEN, **env}))["services"])
 
 
 class Compose(unittest.TestCase):
@@ -38,7 +38,7 @@ class Compose(unittest.TestCase):
         self.addCleanup(interface.close)
         self.addresses[name] = interface.address
         self.network.publish(self.addresses)
-        command = service.get("command", self.image.command)
+        command = self.image.entrypoint + service.get("command", self.image.command)
         spec = Spec(service["hostname"], command, self.image.user, [self.image.group], service["environment"], mounts)
         container = Container(self.image, self.network, interface, spec, self.work / f"{interface.address}.log")
         self.addCleanup(container.stop, 0)
@@ -120,3 +120,43 @@ class Compose(unittest.TestCase):
         with self.assertRaisesRegex(CommandError, "Read-only file system"):
             container.execute("touch", "/file")
         self.assertEqual(container.stop(grace_seconds=60), 0)
+
+    def start_alone(self, *command: str) -> Container:
+        volumes = [{"source": "data", "target": VOLUME}, {"source": "backups", "target": "/backups"}]
+        container = self.start(
+            "alone", {"hostname": "alone", "environment": {}, "volumes": volumes, "command": [*command]}
+        )
+        until("its start or exit", lambda: container.exit_code() or container.execute(*self.image.health_check))
+        self.assertIsNone(container.exit_code(), container.log())
+        return container
+
+    def test_flags_work_with_and_without_the_command(self) -> None:
+        for command in [["placement-center"], []]:
+            self.assertEqual(self.start_alone(*command, "--insecure-listen=true").stop(grace_seconds=60), 0)
+
+    def test_rotation_spares_the_backups_of_another_cluster(self) -> None:
+        def back_up(container: Container) -> str:
+            # Fails while the name of this second is taken.
+            until("a backup", lambda: container.execute("placement-backup", "/backups", "center", "2"))
+            return max((self.work / "backups").glob("*.snap")).name
+
+        kept = []
+        for cluster in ["real", "empty"]:
+            container = self.start_alone("placement-center", "--insecure-listen=true", f"--cluster-name={cluster}")
+            (self.work / "backups/center-20000101T000000Z.snap").write_text("unreadable")
+            kept += [back_up(container) for _ in range(3)][1:]
+            container.stop(grace_seconds=0)
+            shutil.rmtree(self.work / "data")
+        found = sorted(path.name for path in (self.work / "backups").glob("*.snap"))
+        self.assertEqual(found, ["center-20000101T000000Z.snap", *kept])
+
+    def test_backup_is_restored(self) -> None:
+        source = self.start_alone("placement-center", "--insecure-listen=true")
+        source.execute("placement-ctl", "kv", "put", "color", "blue")
+        source.execute("placement-ctl", "snapshot", "save", "/backups/one.snap")
+        services = resolved_services(MEMBER_BOOTSTRAP="false")
+        first, _, last = containers = [self.start(name, service) for name, service in services.items()]
+        until("its decision", lambda: "bootstrapping" in first.log())
+        first.execute("placement-member", "restore", stdin=(self.work / "backups/one.snap").read_bytes())
+        self.await_health(*containers)
+        self.assertEqual(last.execute("placement-ctl", "kv", "get", "color").strip(), "blue")

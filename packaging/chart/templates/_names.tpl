@@ -14,13 +14,30 @@
 {{ include "placement-center.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
-{{- define "placement-center.labels" -}}
+{{- define "placement-center.releaseLabels" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
 {{/* Selects the members, and not the pods of Jobs. */}}
 {{- define "placement-center.memberLabels" -}}
-{{ include "placement-center.labels" . }}
+{{ include "placement-center.releaseLabels" . }}
 app.kubernetes.io/component: member
+{{- end -}}
+
+{{/* For metadata only: a selector cannot change. */}}
+{{- define "placement-center.labels" -}}
+{{ include "placement-center.releaseLabels" . }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}
+
+{{/* Sections are read as (.Values.section).key where `helm upgrade --reuse-values` may leave them out. */}}
+{{- define "placement-center.serviceAccount" -}}
+{{- if (.Values.serviceAccount).name -}}
+{{ .Values.serviceAccount.name }}
+{{- else if (.Values.serviceAccount).create -}}
+{{ include "placement-center.name" . }}
+{{- end -}}
 {{- end -}}

@@ -3,15 +3,18 @@
 {{- define "placement-center.podMetadata" -}}
 {{- $root := .root -}}
 labels:
-  {{- include "placement-center.labels" $root | nindent 2 }}
+  {{- include "placement-center.releaseLabels" $root | nindent 2 }}
   app.kubernetes.io/component: {{ .component }}
-  {{- with $root.Values.podLabels }}
+  {{- with merge dict ($root.Values.podLabels | default dict) ($root.Values.commonLabels | default dict) }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
 annotations: {{- toYaml $root.Values.podAnnotations | nindent 2 }}
 {{- end -}}
 
 {{- define "placement-center.pod" -}}
+{{- with include "placement-center.serviceAccount" . -}}
+serviceAccountName: {{ . | quote }}
+{{ end -}}
 automountServiceAccountToken: false
 # The variables of a Service named placement-center would have the prefix of the server's settings.
 enableServiceLinks: false
@@ -33,14 +36,6 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
-{{- end -}}
-
-{{- define "placement-center.jobResources" -}}
-requests:
-  cpu: 50m
-  memory: 64Mi
-limits:
-  memory: 512Mi
 {{- end -}}
 
 {{- define "placement-center.adminEnv" -}}
@@ -79,4 +74,37 @@ limits:
           name: {{ . | quote }}
           items: [{key: password, path: password}]
       {{- end }}
+{{- end -}}
+
+{{/* The pod template of a Job. Takes root, component, command, and optionally a claim to mount at /backups. */}}
+{{- define "placement-center.jobPod" -}}
+metadata: {{- include "placement-center.podMetadata" . | nindent 2 }}
+spec:
+  {{- include "placement-center.pod" .root | nindent 2 }}
+  restartPolicy: Never
+  # As process 1, these commands ignore SIGTERM.
+  terminationGracePeriodSeconds: 1
+  containers:
+    - name: {{ .component }}
+      {{- include "placement-center.container" .root | nindent 6 }}
+      command: {{ toJson .command }}
+      env:
+        - name: MEMBER_COUNT
+          valueFrom:
+            configMapKeyRef: {name: {{ include "placement-center.name" .root }}, key: replicas}
+        {{- include "placement-center.adminEnv" .root | nindent 8 }}
+      resources:
+        requests: {cpu: 50m, memory: 64Mi}
+        limits: {memory: 512Mi}
+      volumeMounts:
+        {{- include "placement-center.adminMount" .root | nindent 8 }}
+        {{- if .claim }}
+        - {name: backups, mountPath: /backups}
+        {{- end }}
+  volumes:
+    {{- include "placement-center.adminVolume" .root | nindent 4 }}
+    {{- with .claim }}
+    - name: backups
+      persistentVolumeClaim: {claimName: {{ . | quote }}}
+    {{- end }}
 {{- end -}}

@@ -18,11 +18,62 @@
 {{- if ne (empty $admin.user) (empty $admin.passwordSecret) -}}
 {{- fail "admin.user and admin.passwordSecret must be set together" -}}
 {{- end -}}
-{{- if eq (int .Values.replicas) 1 -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "placement-center.name" .) -}}
-{{- if gt (int (dig "spec" "replicas" 0 $running)) 1 -}}
-{{- fail "replicas cannot go down to 1: the remaining member would have no quorum" -}}
+{{- if and (.Values.auth).enableAtBootstrap (not (or $admin.user $checksClients)) -}}
+{{- fail "auth.enableAtBootstrap needs admin.user and admin.passwordSecret, or client certificates" -}}
 {{- end -}}
+{{- if and .Values.backup.claimName .Values.backup.size -}}
+{{- fail "set backup.claimName for an existing claim or backup.size for a new one, not both" -}}
+{{- end -}}
+{{- range $key, $_ := include "placement-center.memberLabels" . | fromYaml -}}
+{{- if hasKey ($.Values.commonLabels | default dict) $key -}}
+{{- fail (printf "commonLabels cannot set %s: the chart selects pods by it" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- range .Values.extraEnv -}}
+{{- if regexMatch "^(MEMBER_.*|PLACEMENT_CENTER_(NODE_ID|NODES|JOIN|DATA_PATH|.*ADDR|.*_PORT))$" .name -}}
+{{- fail (printf "extraEnv cannot set %s: the chart decides it" .name) -}}
+{{- end -}}
+{{- end -}}
+{{- include "placement-center.validateChange" . -}}
+{{- end -}}
+
+{{/* Rejects values that do not fit what is installed. `helm template` sees none of that. */}}
+{{- define "placement-center.validateChange" -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "placement-center.name" .) -}}
+{{- $replicas := int (dig "spec" "replicas" 0 $running) -}}
+{{- $ready := int (dig "status" "readyReplicas" 0 $running) -}}
+{{- if eq (int .Values.replicas) 1 -}}
+{{- if gt $replicas 1 -}}
+{{- fail "replicas cannot go down to 1: one volume would hold the only copy" -}}
+{{- else if and (eq $replicas 0) (gt (int (include "placement-center.lastVolume" .)) 0) -}}
+{{- fail "replicas cannot go down to 1: the volumes of a larger cluster exist, and one member would have no quorum" -}}
+{{- end -}}
+{{- end -}}
+{{- if gt $ready 1 -}}
+{{- $env := dict -}}
+{{- range (first $running.spec.template.spec.containers).env -}}
+{{- $_ := set $env .name .value -}}
+{{- end -}}
+{{- if ne $env.MEMBER_DOMAIN (include "placement-center.domain" .) -}}
+{{- fail (printf "clusterDomain cannot change: the members know each other under %s" $env.MEMBER_DOMAIN) -}}
+{{- end -}}
+{{- $isBareQuorum := eq $ready (add1 (div $replicas 2)) -}}
+{{- if and (not $env.MEMBER_GUARD) (lt $ready $replicas) (or $isBareQuorum (lt (int .Values.replicas) $replicas)) -}}
+{{- fail (printf "only %d of %d pods are ready, and they would stop without regard to the quorum: repair the others first" $ready $replicas) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The highest ordinal that has a claim before the installation, or nothing. */}}
+{{- define "placement-center.lastVolume" -}}
+{{- if .Release.IsInstall -}}
+{{- $last := "" -}}
+{{- range until 5 -}}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "placement-center.name" $) .) -}}
+{{- $last = . -}}
+{{- end -}}
+{{- end -}}
+{{- $last -}}
 {{- end -}}
 {{- end -}}
 

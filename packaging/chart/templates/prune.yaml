@@ -1,28 +1,21 @@
-{{- /* Only a cluster of three can be the result of a scale-down. */ -}}
-{{- if eq (int .Values.replicas) 3 }}
+{{- if lt (int .Values.replicas) 5 }}
+{{- $name := include "placement-center.name" . }}
+{{- /* Each attempt reads the count anew, because a Job may outlive the change that created it. */}}
+{{- $command := list "placement-prune" $name "$(MEMBER_COUNT)" }}
+{{- $pod := include "placement-center.jobPod" (dict "root" . "component" "prune" "command" $command) }}
+{{- /* To `kubectl apply` this is an ordinary, immutable Job. So its name follows its content, and it deletes itself. */}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "placement-center.name" . }}-prune
+  name: {{ $name }}-prune-{{ print $pod .Values.replicas | sha256sum | trunc 8 }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "placement-center.labels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: post-upgrade,post-rollback
+    # Volumes that precede the installation may hold a larger cluster.
+    helm.sh/hook: post-upgrade,post-rollback{{ if include "placement-center.lastVolume" . }},post-install{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  # The command retries by itself.
-  backoffLimit: 0
-  template:
-    metadata: {{- include "placement-center.podMetadata" (dict "root" . "component" "prune") | nindent 6 }}
-    spec:
-      {{- include "placement-center.pod" . | nindent 6 }}
-      restartPolicy: Never
-      containers:
-        - name: prune
-          {{- include "placement-center.container" . | nindent 10 }}
-          command: [placement-prune, {{ include "placement-center.name" . }}, {{ .Values.replicas | quote }}]
-          env: {{- include "placement-center.adminEnv" . | nindent 12 }}
-          resources: {{- include "placement-center.jobResources" . | nindent 12 }}
-          volumeMounts: {{- include "placement-center.adminMount" . | nindent 12 }}
-      volumes: {{- include "placement-center.adminVolume" . | nindent 8 }}
+  backoffLimit: 6
+  ttlSecondsAfterFinished: 30
+  template: {{- $pod | nindent 4 }}
 {{- end }}

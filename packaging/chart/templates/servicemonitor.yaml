@@ -4,11 +4,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ include "placement-center.name" . }}
   namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "placement-center.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "placement-center.labels" . | fromYaml | merge dict (.Values.serviceMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   # The headless Service, which also lists the members that are not ready.
   selector:

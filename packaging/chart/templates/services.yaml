@@ -17,7 +17,9 @@ kind: Service
 metadata:
   name: {{ include "placement-center.name" . }}-members
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "placement-center.memberLabels" . | nindent 4 }}
+  labels:
+    {{- include "placement-center.labels" . | nindent 4 }}
+    app.kubernetes.io/component: member
 spec:
   clusterIP: None
   # A member is ready only with a quorum, and needs the others' names to form one.

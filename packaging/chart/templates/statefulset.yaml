@@ -5,11 +5,13 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "placement-center.memberLabels" . | nindent 4 }}
+  labels:
+    {{- include "placement-center.labels" . | nindent 4 }}
+    app.kubernetes.io/component: member
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-members
-  # No pod becomes ready alone. Updates still replace one pod at a time.
+  # No pod becomes ready alone. Updates still replace one pod at a time, and MEMBER_GUARD covers a pod that is down.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "placement-center.memberLabels" . | nindent 6 }}
@@ -17,8 +19,19 @@ spec:
     metadata: {{- include "placement-center.podMetadata" (dict "root" . "component" "member") | nindent 6 }}
     spec:
       {{- include "placement-center.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 86400 | int }}
+      {{- with .Values.topologySpreadConstraints }}
+      {{- $members := dict "matchLabels" (include "placement-center.memberLabels" $ | fromYaml) }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $members) | toJson }}
+        {{- end }}
+      {{- end }}
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -34,6 +47,7 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "placement-center.memberLabels" $ | nindent 20 }}
             {{- end }}
+        {{- end }}
       containers:
         - name: member
           {{- include "placement-center.container" . | nindent 10 }}
@@ -55,6 +69,16 @@ spec:
             - name: MEMBER_BOOTSTRAP
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}, key: bootstrap}
+            - name: MEMBER_GUARD
+              value: "true"
+            {{- if (.Values.auth).enableAtBootstrap }}
+            - name: MEMBER_ADMIN
+              value: {{ coalesce .Values.admin.user .Values.auth.certificateUser "root" | quote }}
+            {{- if .Values.admin.user }}
+            - name: MEMBER_ADMIN_PASSWORD_FILE
+              value: /etc/placement-ctl/password
+            {{- end }}
+            {{- end }}
             - name: PLACEMENT_CENTER_ADDR
               value: {{ .Values.listenAddress | quote }}
             - name: PLACEMENT_CENTER_INSECURE_LISTEN
@@ -83,11 +107,15 @@ spec:
               value: node-{id}.{{ include "placement-center.domain" . }}
             {{- end }}
             {{- include "placement-center.adminEnv" . | nindent 12 }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: grpc, containerPort: 8871}
             - {name: peer, containerPort: 8872}
             - {name: http, containerPort: 8971}
             - {name: metrics, containerPort: 8973}
+            - {name: notice, containerPort: 8974}
           # The metrics port needs neither a certificate nor a login. A pod may wait an hour for its cluster.
           startupProbe:
             httpGet: {path: /livez, port: metrics}

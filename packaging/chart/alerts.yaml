@@ -1,0 +1,207 @@
+# Prometheus alerting rules for placement centers. In prometheus.yml:
+#   rule_files: ["/etc/prometheus/placement-center.yaml"]
+# The job name must contain "placement", which distinguishes the members from a real etcd.
+# `severity: page` needs attention now; `ticket` can wait until morning.
+# docs/troubleshooting.md says more about each.
+
+groups:
+  - name: placement-center
+    rules:
+      - alert: PlacementCenterDown
+        expr: up{job=~".*placement.*"} == 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} is down"
+          description: "Start it. The cluster stays available while a majority of the members runs."
+
+      - alert: PlacementNoLeader
+        expr: etcd_server_has_leader{job=~".*placement.*"} == 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} has no leader"
+          description: "It cannot serve writes or linearizable reads. A majority of the members must run and reach each other's peer ports."
+
+      - alert: PlacementLeaderChanges
+        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*placement.*"}[15m])) > 3
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The leader changes often"
+          description: "The network between members or a disk is slow. Check the log sync latency, then raft.election_ms."
+
+      - alert: PlacementMemberSilent
+        expr: placement_peer_silent_seconds > 30
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "Member {{ $labels.peer }} has been unresponsive for {{ $value | humanizeDuration }}"
+          description: "It is down or partitioned. With three members, the next failure stops all writes."
+
+      - alert: PlacementMemberLags
+        expr: min_over_time(placement_peer_lag_entries[10m]) > 10000
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Member {{ $labels.peer }} lags by {{ $value }} entries and is not catching up"
+          description: "Its disk or its network cannot keep up with the write rate."
+
+      - alert: PlacementMembershipChangePending
+        expr: min_over_time(placement_membership_change_pending[10m]) == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "A membership change has been pending for 10 minutes"
+          description: "A majority of the old or of the new voters is missing: start them."
+
+      - alert: PlacementSnapshotsFail
+        expr: >-
+          increase(placement_snapshots_failed_total[30m]) > 3
+          and increase(placement_snapshots_installed_total[30m]) == 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: snapshots are failing ({{ $labels.direction }})"
+          description: "A member cannot catch up. See the logs of the sender and the receiver."
+
+      - alert: PlacementDiskSlow
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le)
+          (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*placement.*"}[5m]))) > 0.025
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: p99 log sync latency is {{ $value | humanizeDuration }}"
+          description: "Every write waits for it. Put data_path on a dedicated local SSD."
+
+      - alert: PlacementAlarm
+        expr: placement_alarm{job=~".*placement.*"} == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests: alarm {{ $labels.alarm }}"
+          description: "`placement-ctl doctor` names the cause. Replace a corrupt member; free space for NOSPACE."
+
+      - alert: PlacementSpaceLow
+        expr: >-
+          etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*placement.*"}
+          / etcd_server_quota_backend_bytes{job=~".*placement.*"} > 0.8
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the quota is used"
+          description: "Above the quota, writes that grow the store are refused. Compact, delete, or raise storage.quota_mib."
+
+      - alert: PlacementWritesFail
+        expr: rate(etcd_server_proposals_failed_total{job=~".*placement.*"}[5m]) > 1
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanize }} writes fail per second"
+          description: "See the leader's log for the cause, and slow.log for slow operations."
+
+      - alert: PlacementFileDescriptorsLow
+        expr: process_open_fds{job=~".*placement.*"} / process_max_fds{job=~".*placement.*"} > 0.8
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the file descriptors are open"
+          description: "Connections are about to be refused. Raise LimitNOFILE, or find the client that opens so many."
+
+      - alert: PlacementCertificateExpires
+        expr: >-
+          placement_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          or placement_tls_ca_expiry_timestamp_seconds - time() < 30 * 86400
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate expires in {{ $value | humanizeDuration }}"
+          description: "Replace the file; it is reloaded within ten seconds, without a restart."
+
+      - alert: PlacementPanics
+        expr: increase(placement_grpc_panics_total[1h]) + increase(placement_http_panics_total[1h]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: a request handler panicked"
+          description: "That is a bug: please report it, with server.log."
+
+      - alert: PlacementShardsUnavailable
+        expr: max by (job) (placement_shards{state="unavailable"}) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $value }} shards have no live leader"
+          description: "`placement-ctl shard list --only unavailable` names them, `shard explain` says what is missing."
+
+      - alert: PlacementShardsUnderMinIsr
+        expr: max by (job) (placement_shards{state=~"under_min_isr|stalled"}) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $value }} shards refuse writes: too few live replicas are in sync"
+          description: "`placement-ctl cluster health` names the brokers that are down. Start them, or drain them."
+
+      - alert: PlacementBrokersFrozen
+        expr: max by (job) (placement_brokers_frozen) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $value }} brokers are unresponsive and not fenced"
+          description: "Too many were fenced recently, so the center's network is as likely to be at fault. Check it first."
+
+      - alert: PlacementBrokerOverloaded
+        expr: max by (job, kind, cluster, node, resource) (placement_broker_utilization_ratio{resource!="disk"}) > 0.9
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Broker {{ $labels.node }} of {{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its {{ $labels.resource }}"
+          description: "See `placement-ctl load show`. If the lower bound is as high, no move can help: add capacity."
+
+      - alert: PlacementShardsTooHot
+        expr: max by (job, kind, cluster) (placement_shards_too_hot) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.cluster }} exceed the capacity of every broker"
+          description: "`placement-ctl load show` names them. Split or throttle them."
+
+      - alert: PlacementBrokerDiskFull
+        expr: max by (job, kind, cluster) (placement_brokers_above_watermark{watermark="high"}) > 0
+        for: 30m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.cluster }} stay above the high disk watermark"
+          description: "`placement-ctl cluster health` says what blocks their relief. Add brokers, or free space."
+
+      - alert: PlacementLoadReportsMissing
+        expr: max by (job, kind, cluster) (placement_brokers_without_load) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.cluster }} have no fresh load reports"
+          description: "Load balancing waits for them. `placement-ctl load show` names them; their logs say whether reports are rejected."
+
+      - alert: PlacementRulesViolated
+        expr: max by (job, kind, cluster) (placement_rule_violations) > 0
+        for: 30m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.cluster }} violate the rules of their group"
+          description: "`placement-ctl cluster health` says what blocks the repair. Add brokers with the labels, or change the rules."
