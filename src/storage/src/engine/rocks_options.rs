@@ -2,6 +2,7 @@
 //! state (never synced, replayed from the log).
 
 use crate::Family;
+use crate::log_store::LOG_FAMILY;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel,
     Options,
@@ -57,8 +58,8 @@ const BUFFER_BLOOM_RATIO: f64 = 0.01;
 const SCANNED_DELETES_MAX: usize = 10_000;
 /// For the same reason, a table file is compacted early if half the entries in a window of this size are tombstones.
 const DELETES_WINDOW: usize = SCANNED_DELETES_MAX;
-/// A table file that deletes this many large values is compacted early, to free their space.
-const LARGE_DELETES_MAX: usize = 64;
+/// Size of the first level below 0, and of the files that a compaction writes, where keys are written in order.
+const ASCENDING_LEVEL_BYTES: u64 = 8 << 20;
 
 /// The block cache. Both databases share it, so that one setting bounds its memory.
 pub(crate) fn block_cache(bytes: usize) -> Cache {
@@ -115,8 +116,9 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
     table.set_pin_top_level_index_and_filter(true);
 
     let mut options = match profile {
+        Profile::Log if family == LOG_FAMILY => ascending_options(),
         Profile::Log => Options::default(),
-        Profile::State { .. } if family == Family::LARGE_VALUES => large_value_options(),
+        Profile::State { .. } if family == Family::LARGE_VALUES => ascending_options(),
         Profile::State { .. } => state_options(),
     };
     options.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
@@ -158,10 +160,13 @@ fn state_options() -> Options {
     options
 }
 
-/// Options for values that are written in key order. RocksDB moves their files between levels without rewriting them,
-/// so only a compaction for the sake of the deletes frees their space.
-fn large_value_options() -> Options {
+/// Options for keys that are written in order and deleted much later. RocksDB moves their files between levels without
+/// rewriting them, until a flush holds both old deletes and new keys: its compaction rewrites everything in between on
+/// the next level. So that level is small, and no files wait above it. Further down, the two have separate files.
+fn ascending_options() -> Options {
     let mut options = Options::default();
-    options.add_compact_on_deletion_collector_factory(DELETES_WINDOW, LARGE_DELETES_MAX, 0.0);
+    options.set_level_zero_file_num_compaction_trigger(1);
+    options.set_max_bytes_for_level_base(ASCENDING_LEVEL_BYTES);
+    options.set_target_file_size_base(ASCENDING_LEVEL_BYTES);
     options
 }
