@@ -66,7 +66,7 @@ async fn compaction_frees_the_space_of_large_values() -> Result<()> {
     cluster.stop(1)?;
     cluster.restart(1)?;
     wait::until("the space to be freed", DEADLINE, || {
-        table_bytes().filter(|bytes| *bytes < 1_000_000)
+        table_bytes().filter(|bytes| *bytes < 5_000_000)
     })?;
     Ok(())
 }

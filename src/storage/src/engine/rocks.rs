@@ -1,6 +1,8 @@
 //! The RocksDB engine: one database, its column families, and the translation of batches and errors. Settings are in
 //! `rocks_options`.
 
+mod compaction;
+
 use super::rocks_options::{
     LOG_WRITE_BUFFER_BYTES, Profile, RECYCLED_LOG_FILES, database_options, family_options,
 };
@@ -11,8 +13,8 @@ use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED, NUM_IMMUTABLE_MEM_TABLE};
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBRawIterator, ErrorKind,
-    FlushOptions, ReadOptions, ReadTier, Snapshot, WriteBatch, WriteOptions,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, ErrorKind, FlushOptions,
+    ReadOptions, ReadTier, Snapshot, WriteBatch, WriteOptions,
 };
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -258,36 +260,14 @@ impl RocksEngine {
         let handles: Vec<&&ColumnFamily> = handles.iter().collect();
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        Ok(self.db.flush_cfs_opt(&handles, &options)?)
+        self.db.flush_cfs_opt(&handles, &options)?;
+        self.merge_small_files()
     }
 
     pub(crate) fn release(&self, family: Family, from: &[u8], to: &[u8]) -> EngineResult<()> {
         Ok(self
             .db
             .delete_file_in_range_cf(self.family(family), from, to)?)
-    }
-
-    /// Compacts one table file's range at a time, so that each step is short and progress survives an interruption.
-    pub(crate) fn reclaim(&self, keep_going: &dyn Fn() -> bool) -> EngineResult<()> {
-        let mut options = CompactOptions::default();
-        // Let automatic compactions continue, or writes could stall.
-        options.set_exclusive_manual_compaction(false);
-        let mut files = self.db.live_files()?;
-        files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
-        for file in files {
-            let family = self
-                .families
-                .iter()
-                .find(|known| known.0 == file.column_family_name);
-            let Some(family) = family else { continue };
-            if !keep_going() {
-                return Ok(());
-            }
-            let (from, to) = (file.start_key, file.end_key);
-            self.db
-                .compact_range_cf_opt(self.family(*family), from, to, &options);
-        }
-        Ok(())
     }
 
     pub(crate) fn checkpoint(&self, directory: &Path) -> EngineResult<()> {

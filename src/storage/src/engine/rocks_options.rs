@@ -82,8 +82,6 @@ pub(crate) fn database_options(profile: &Profile) -> Options {
     // Each database has one writer thread, so spinning is pointless.
     options.set_enable_write_thread_adaptive_yield(false);
     options.set_allow_concurrent_memtable_write(false);
-    // Opening must not read every table.
-    options.set_skip_stats_update_on_db_open(true);
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     options.set_log_level(LogLevel::Warn);
@@ -146,13 +144,11 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
 /// Options that keep scans fast despite many tombstones, and that start each memtable insert from the last key with the
 /// same first byte. Batches are sorted, and the shards of a failover have adjacent keys.
 fn state_options() -> Options {
-    // There are no setters for these.
     let named = format!(
         "memtable_op_scan_flush_trigger={SCANNED_DELETES_MAX};\
          memtable_insert_with_hint_prefix_extractor=capped:1"
     );
-    let options = Options::default().get_options_from_string(named);
-    let mut options = options.expect("the options exist in the RocksDB that is built in");
+    let mut options = named_options(&named);
     options.set_memtable_whole_key_filtering(true);
     options.set_memtable_prefix_bloom_ratio(BUFFER_BLOOM_RATIO);
     // The share of deletes in the whole file does not matter.
@@ -164,9 +160,17 @@ fn state_options() -> Options {
 /// rewriting them, until a flush holds both old deletes and new keys: its compaction rewrites everything in between on
 /// the next level. So that level is small, and no files wait above it. Further down, the two have separate files.
 fn ascending_options() -> Options {
-    let mut options = Options::default();
+    // RocksDB rewrites each file that was moved to the last level, to clear its sequence numbers. Most are deleted
+    // within an hour.
+    let mut options = named_options("bottommost_file_compaction_delay=3600");
     options.set_level_zero_file_num_compaction_trigger(1);
     options.set_max_bytes_for_level_base(ASCENDING_LEVEL_BYTES);
     options.set_target_file_size_base(ASCENDING_LEVEL_BYTES);
     options
+}
+
+/// The defaults, with options that have no setter.
+fn named_options(named: &str) -> Options {
+    let options = Options::default().get_options_from_string(named);
+    options.expect("the options exist in the RocksDB that is built in")
 }

@@ -96,3 +96,21 @@ fn large_writes_complete_during_write_slowdown() {
     let sent = writing.expect("the writer does not panic");
     sent.expect("the receiver is alive");
 }
+
+#[test]
+fn flushes_of_ascending_keys_do_not_pile_up_files() {
+    let dir = tempfile::tempdir().expect("the temporary directory is writable");
+    let engine = open(dir.path());
+    for number in 0..80_u8 {
+        let change = Change::Put {
+            family: KEYS,
+            key: Cow::Owned(vec![number]),
+            value: Cow::Borrowed(b"value"),
+        };
+        engine.write(&vec![change], Durability::Flushed).unwrap();
+        engine.flush().unwrap();
+    }
+    let files = engine.db.live_files().unwrap();
+    assert_eq!(files.iter().map(|file| file.num_entries).sum::<u64>(), 80);
+    assert!(files.len() <= 32, "{} files", files.len());
+}
