@@ -21,6 +21,8 @@ readonly NOTICE_PORT=8974
 readonly SETTLE_SECONDS=2 ELECTION_SECONDS=10
 # How long the server may take to stop, once the quorum can spare it.
 readonly SHUTDOWN_SECONDS=60
+# How long a restore waits for the other members to start, and for DNS caches to expire.
+readonly DISCOVERY_SECONDS=90
 readonly CURL_UNRESOLVED=6
 # The server's exit codes.
 readonly FAILED=1 WRONG_USAGE=2 NO_MEMBER=3
@@ -263,11 +265,14 @@ may_stop() {
       ((staying += 1))
     fi
   done
-  if ((staying + later >= quorum || (staying == 0 && stopping >= quorum))); then
+  (($# > 1 && staying + later < quorum)) || return 0
+  ((staying == 0)) || return 1
+  # Every ready member is stopping. That is meant, unless the set shrinks to one, which the chart announces in DNS.
+  if ((stopping >= quorum)) && ! resolves "$set_name-single.${host#*.*.}"; then
     return 0
   fi
   # An uninstall deletes the names, so the members cannot ask each other. A DNS outage is not taken for that.
-  ((staying == 0)) && ! resolves "$host" && domain_resolves
+  ! resolves "$host" && domain_resolves
 }
 
 # Keeps the server running while the quorum depends on it. The StatefulSet controller ignores the disruption budget,
@@ -361,7 +366,10 @@ restore() {
   local work=$volume/restoring id
   ! $may_bootstrap || fail $FAILED "turn bootstrapping off first, or an empty cluster may start during the restore"
   is_empty || fail $FAILED "$name has data; a restore needs an empty volume"
-  survey
+  while survey && [[ -z $ready ]] && ((${#undecided[@]} > 0 && SECONDS < DISCOVERY_SECONDS)); do
+    report "waiting: $(obstacle)"
+    sleep 1
+  done
   ((${#undecided[@]} == 0)) || fail $FAILED "a restore needs all volumes empty, and these may have data: ${undecided[*]}"
   rm -rf "$work"
   mkdir "$work"

@@ -129,6 +129,8 @@ class Container:
             *["setpriv", f"--reuid={spec.user}", f"--regid={spec.groups[0]}", "--no-new-privs", "--bounding-set=-all"],
             *["--inh-caps=-all", "--groups=" + ",".join(map(str, spec.groups))],
             *["env", "--ignore-environment", *(f"{name}={value}" for name, value in env.items())],
+            # Keeps env from taking a command with "=" for a variable.
+            *["nice", "--adjustment=0", "--"],
         ]
         mounts = [
             Mount(Path(os.environ.get("IMAGE_USR", "/usr")), "/usr", True),

@@ -198,7 +198,7 @@ class Kubelet:
     def _publish_names(self) -> None:
         """Only headless Services show the cache: the others have a constant address in a real cluster."""
         headless: dict[str, str] = {}
-        proxied = {"kubernetes.default.svc.cluster.local": "127.0.0.1"}
+        proxied: dict[str, str] = {}
         for service in self.api.request("services")["items"]:
             (headless if service["spec"]["clusterIP"] == "None" else proxied).update(self._records(service))
         self.network.publish({} if self.is_dns_down else proxied | self._dns.serve(headless))
@@ -207,10 +207,12 @@ class Kubelet:
         """A Service's name leads straight to one of its pods. A headless one also gives each pod a name."""
         spec, namespace = service["spec"], service["metadata"]["namespace"]
         domain = f"{service['metadata']['name']}.{namespace}.svc.cluster.local"
+        if "selector" not in spec:
+            return {domain: "127.0.0.1"}
         records = {}
         for pod in self._pods.values():
             labels = pod.object["metadata"]["labels"]
-            is_selected = pod.namespace == namespace and spec.get("selector", {}).items() <= labels.items()
+            is_selected = pod.namespace == namespace and spec["selector"].items() <= labels.items()
             interface = pod.interface
             if is_selected and interface and (pod.is_ready or spec.get("publishNotReadyAddresses")):
                 # The short name stands in for the search path.

@@ -221,6 +221,18 @@ class Operations(unittest.TestCase):
         self.release.await_members(1)
         self.assertEqual(self.release.ctl("kv", "get", "a").strip(), "b")
 
+    def test_shrinking_to_a_pod_that_is_down_waits_for_it(self) -> None:
+        self.apply("replicas=3")
+        self.release.await_members(3)
+        surplus = [self.release.container(ordinal) for ordinal in [1, 2]]
+        self.take_down_first_pod()
+        self.apply("replicas=1")
+        for container in surplus:
+            self.assert_keeps_serving(container)
+        kubelet.unschedulable.clear()
+        self.release.await_members(1)
+        self.assertEqual(self.release.ctl("kv", "get", "a").strip(), "b")
+
     def test_wrong_cluster_domain_is_named(self) -> None:
         self.install("--set=clusterDomain=wrong.example")
         self.release.await_log(0, "waiting: ")
@@ -425,8 +437,7 @@ class LifeCycle(unittest.TestCase):
         reader = self.release.other_container("reader")
         newest = reader.execute("placement-backup", "list", "/backups").splitlines()[-1].split()[0]
         backup = base64.b64decode(reader.execute("base64", newest))
-        self.release.await_log(1, "every volume is empty, and bootstrapping is turned off")
-        self.release.await_log(0, "every volume is empty, and bootstrapping is turned off")
+        self.release.await_log(0, "waiting: ")
         with self.assertRaisesRegex(CommandError, "backup"):
             self.release.container(0).execute("placement-member", "restore", stdin=backup[:-100])
         self.release.container(0).execute("placement-member", "restore", stdin=backup)

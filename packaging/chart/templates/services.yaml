@@ -30,3 +30,16 @@ spec:
     - {name: http, port: 8971, targetPort: http, appProtocol: tcp}
     - {name: peer, port: 8872, targetPort: peer, appProtocol: tcp}
     - {name: metrics, port: 8973, targetPort: metrics}
+{{- if eq (int .Values.replicas) 1 }}
+---
+# Only its name matters. It tells the stopping members of a larger cluster to serve until they are removed: DNS is
+# the one thing that still changes for a terminating pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "placement-center.name" . }}-single
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "placement-center.labels" . | nindent 4 }}
+spec:
+  ports: [{name: unused, port: 8974}]
+{{- end }}
