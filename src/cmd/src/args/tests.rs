@@ -164,6 +164,7 @@ fn other_value(key: &Key) -> (String, String) {
         Kind::Text { .. } | Kind::Path { .. } | Kind::File { .. } => ("\"other\"", "other"),
         Kind::Address { .. } => ("\"0.0.0.0\"", "0.0.0.0"),
         Kind::Level { .. } => ("\"trace\"", "trace"),
+        Kind::Switch { field } if *field(&mut Settings::default()) => ("false", "false"),
         Kind::Switch { .. } => ("true", "true"),
         Kind::Members { .. } => ("{ 1 = \"a:1\", 7 = \"b:2\" }", "1=a:1,7=b:2"),
         Kind::Addresses { .. } => ("[\"a:1\", \"b:2\"]", "a:1, b:2"),
