@@ -13,9 +13,10 @@ use crate::http::Client;
 use crate::status::all::{Cluster, MemberReport, age, lags};
 use placement_center::clock;
 
-/// Digests are comparable only at the same applied index, which under load takes several attempts.
-const DIGEST_ATTEMPTS: usize = 20;
-const DIGEST_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Digests are comparable only at the same applied index, which under load takes several attempts. A member that has
+/// just started also needs a moment to publish its addresses.
+const STATUS_ATTEMPTS: usize = 20;
+const STATUS_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// More skew confuses logs and certificate validity. The server reports whole seconds.
 const CLOCK_SECONDS_MAX: u64 = 2;
@@ -42,12 +43,15 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         Err(error) => return vec![without_status(&error)],
     };
     let mut digests = digests(&cluster);
-    for _ in 1..DIGEST_ATTEMPTS {
+    for _ in 1..STATUS_ATTEMPTS {
         let all_respond = cluster.members.iter().all(|it| it.status.is_some());
-        if digests.outcome != CheckResult::Unknown || !all_respond || client.is_late() {
+        let has_address = |it: &MemberReport| !it.member.http_url.is_empty();
+        let is_complete =
+            digests.outcome != CheckResult::Unknown && cluster.members.iter().all(has_address);
+        if is_complete || !all_respond || client.is_late() {
             break;
         }
-        sleep(DIGEST_RETRY_DELAY).await;
+        sleep(STATUS_RETRY_DELAY).await;
         if let Ok(newer) = client.get("/v1/status?all=true") {
             cluster = newer;
             digests = self::digests(&cluster);
@@ -64,9 +68,13 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         ]
         .map(|finding| confirmed(&cluster, finding)),
     );
-    if let Ok(status) = client.get("/v1/status") {
-        findings.push(quota(&status));
-        findings.extend(compaction(&status));
+    match client.get("/v1/status") {
+        Ok(status) => findings.extend([quota(&status)].into_iter().chain(compaction(&status))),
+        Err(error) => findings.push(Finding::new(
+            "space",
+            CheckResult::Unknown,
+            error.printable(),
+        )),
     }
     for entry in &cluster.members {
         findings.extend(check_member(client, entry));
@@ -335,7 +343,10 @@ fn check_member(client: &Client, entry: &MemberReport) -> Vec<Finding> {
                 ),
             ]
         }
-        None => Vec::new(),
+        None => {
+            let found = format!("{} has published no HTTP address", member.alias);
+            vec![Finding::new("clock and disk", CheckResult::Unknown, found)]
+        }
     }
 }
 
@@ -494,6 +505,15 @@ mod tests {
             check_member(&client, &it.members[0])[0].outcome,
             CheckResult::Unknown
         );
+    }
+
+    #[test]
+    fn member_without_an_address_is_reported_as_unchecked() {
+        let url = "http://127.0.0.1:1".parse().unwrap();
+        let client = Client::new(url, None, Duration::from_millis(200), None).unwrap();
+        let findings = check_member(&client, &cluster(|_, _| {}).members[0]);
+        let outcomes: Vec<_> = findings.iter().map(|it| it.outcome).collect();
+        assert_eq!(outcomes, [CheckResult::Unknown]);
     }
 
     #[test]
