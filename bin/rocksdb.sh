@@ -23,6 +23,8 @@ set_flags() {
   flags=(-O2 -std=c++20 -fPIC -ffunction-sections -fdata-sections -w -DLZ4 -DNDEBUG -DHAVE_ALIGNED_NEW
     -DHAVE_UINT128_EXTENSION -DOS_LINUX)
   flags+=(-DROCKSDB_{PLATFORM_POSIX,LIB_IO_POSIX,{SCHED_GETCPU,AUXV_GETAUXVAL,FALLOCATE,RANGESYNC}_PRESENT})
+  # With -fPIC alone, GCC inlines no exported function, not even the small ones that an iterator calls for every row.
+  flags+=(-fno-semantic-interposition)
   if [[ $machine == x86_64-* && $rust_flags =~ target-cpu=([A-Za-z0-9_.-]+) ]]; then
     flags+=("-march=${BASH_REMATCH[1]}")
   fi

@@ -225,6 +225,8 @@ pub(super) fn selected<R: Read>(
     Ok(selection)
 }
 
+// Out of line, every row of a range is copied once more, out of the `Result`.
+#[inline(always)]
 fn key_value<R: Read>(
     reader: &R,
     key: &[u8],
