@@ -81,7 +81,7 @@ demo: build examples ## start three members and six example brokers in three rac
 demo-stop: ## stop the demo
 	@bin/demo.sh stop
 
-demo-redis: build ## start three members and three Redis servers under placement-agent; installs Redis
+demo-redis: build ## start three members and three Redis servers under the agent, and show a failover; installs Redis
 	@bin/setup.sh redis
 	@bin/python.sh true
 	@example/redis/demo.sh start
