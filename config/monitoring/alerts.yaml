@@ -195,7 +195,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $value }} brokers of {{ $labels.cluster }} have no fresh load reports"
-          description: "Load balancing waits for them. `placement-ctl load show` names them; their logs say whether reports are rejected."
+          description: "Load balancing leaves them out. `placement-ctl load show` names them; their logs say whether reports are rejected."
 
       - alert: PlacementRulesViolated
         expr: max by (job, kind, cluster) (placement_rule_violations) > 0

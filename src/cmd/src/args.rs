@@ -18,6 +18,7 @@ use placement_center::config::settings::{KEYS, Key, Layers, Settings, etcd};
 #[command(
     after_help = "Example:\n  placement-center --conf config/placement-center.toml --log-level debug\n\n\
     Exit codes: 0 stopped on request, 1 runtime failure, 2 invalid configuration, \
+    3 the data directory cannot serve again (replace the member), \
     130 or 143 stopped immediately by a second signal."
 )]
 pub struct ServerFlags {
