@@ -35,7 +35,7 @@ CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
 NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
-SCRIPTS += $(wildcard example/*/*.sh tests/agent/*.sh tests/release/*.sh)
+SCRIPTS += $(wildcard example/*/*.sh tests/agent/*.sh tests/redis/*.sh tests/release/*.sh)
 PYTHON := $(wildcard example/*/*.py tests/*/*.py src/python/*.py src/python/*/*.py)
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
@@ -167,6 +167,7 @@ chart-test: test-programs ## run the Helm chart and the Compose file in namespac
 redis-test: test-programs ## test failover, drain and replacement of Redis under the agent; installs Redis
 	@bin/setup.sh redis
 	@$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS)
+	@$(if $(ARGS),,tests/redis/demo.sh "$(TEST_BINARIES)")
 
 postgres-test: test-programs ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
 	@bin/setup.sh postgres

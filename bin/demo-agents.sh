@@ -32,6 +32,8 @@ start_agent() {
     nohup "$agent" --conf "example/$name/agent.toml" --node "$node" --rack "$rack" \
         --address "$(address "$node")" --data "$demo/$name$node" >>"$demo/$name$node.out" 2>&1 </dev/null &
     echo $! >"$demo/$name$node.pid"
+    # Or the shell would report its kill.
+    disown
     echo "instance $node in rack $rack: $(address "$node"), agent's pid $!, output in $demo/$name$node.out"
 }
 
