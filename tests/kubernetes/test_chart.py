@@ -84,6 +84,10 @@ class Rendering(unittest.TestCase):
         self.assertEqual(sorted(specs), f"{expected} Service ServiceAccount ServiceMonitor StatefulSet".split())
         template, selector = specs["StatefulSet"]["template"], specs["StatefulSet"]["selector"]
         self.assertEqual({it["metadata"]["labels"]["owner"] for it in [*objects, template]}, {"ann"})
+        # A Job whose image cannot be pulled ends no other way.
+        for job in objects:
+            if job["kind"] in ("Job", "CronJob"):
+                self.assertIn("activeDeadlineSeconds", job["spec"].get("jobTemplate", job)["spec"])
         pod = template["spec"]
         self.assertEqual(pod["serviceAccountName"], "center")
         self.assertEqual(sorted(pod["affinity"]), ["nodeAffinity", "podAntiAffinity"])
@@ -107,6 +111,7 @@ class Rendering(unittest.TestCase):
             "auth.enableAtBootstrap=true": "needs admin.user",
             "backup.claimName=mine,backup.size=1Gi": "not both",
             r"commonLabels.app\.kubernetes\.io/name=x": "commonLabels cannot set",
+            r"podLabels.app\.kubernetes\.io/component=x": "podLabels cannot change",
             "extraEnv[0].name=MEMBER_COUNT": "extraEnv cannot set",
             "replicas=4": "replicas",
             "replica=3": "replica",

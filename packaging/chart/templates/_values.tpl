@@ -24,7 +24,10 @@
 {{- if and .Values.backup.claimName .Values.backup.size -}}
 {{- fail "set backup.claimName for an existing claim or backup.size for a new one, not both" -}}
 {{- end -}}
-{{- range $key, $_ := include "placement-center.memberLabels" . | fromYaml -}}
+{{- range $key, $value := include "placement-center.memberLabels" . | fromYaml -}}
+{{- if ne (dig $key $value ($.Values.podLabels | default dict) | toString) (toString $value) -}}
+{{- fail (printf "podLabels cannot change %s: the chart selects pods by it" $key) -}}
+{{- end -}}
 {{- if hasKey ($.Values.commonLabels | default dict) $key -}}
 {{- fail (printf "commonLabels cannot set %s: the chart selects pods by it" $key) -}}
 {{- end -}}

@@ -33,6 +33,7 @@ spec:
   jobTemplate:
     spec:
       ttlSecondsAfterFinished: 0
+      activeDeadlineSeconds: 7200
       template: {{- include "placement-center.jobPod" (set $job "command" (list "sleep" "2h")) | nindent 8 }}
 {{- if .Values.backup.size }}
 ---
@@ -64,6 +65,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "placement-center.labels" . | nindent 4 }}
 spec:
+  activeDeadlineSeconds: 3600
   template: {{- $pod | nindent 4 }}
 {{- end }}
 {{- end }}

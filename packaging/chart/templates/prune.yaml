@@ -16,6 +16,8 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 6
+  # Longer than all attempts. It ends a Job whose pod cannot start, as after an upgrade to a wrong image.
+  activeDeadlineSeconds: 3600
   ttlSecondsAfterFinished: 30
   template: {{- $pod | nindent 4 }}
 {{- end }}
