@@ -42,7 +42,8 @@ fn run_schemathesis(tester: &Path, center: &Cluster, more: &[&str]) -> Result<()
         .args([
             "run",
             "--no-color",
-            "--workers=2",
+            // The tester parses Python source, which is not thread-safe in some versions of Python 3.11.
+            "--workers=1",
             "--max-examples",
             EXAMPLES,
         ])
