@@ -52,7 +52,7 @@ auth:
   # Without admin.user: the common name in admin.tlsSecret.
   certificateUser: root
 
-# Keys of docs/configuration.md, for example {raft: {election_ms: 2000}, storage: {quota_mib: 4GiB}}.
+# Keys of docs/configuration.md, for example {storage: {quota_mib: 4GiB}}.
 config: {}
 
 storage:
