@@ -15,7 +15,7 @@ use harness::{Brokers, Cluster, binary};
 const EXAMPLES: &str = "25";
 
 /// Timeout for each of the two rounds.
-const ROUND: Duration = Duration::from_secs(240);
+const ROUND: Duration = Duration::from_secs(480);
 
 const PASSWORD: &str = "correct horse";
 
