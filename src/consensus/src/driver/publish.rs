@@ -20,15 +20,10 @@ impl<R: Send + 'static> Driver<R> {
     /// Publishes role, leader and indexes to the handles.
     pub(super) fn publish(&mut self) {
         let (role, leader) = (self.core.role(), self.core.leader());
-        if leader != self.leader {
-            if leader.is_some() {
-                self.shared
-                    .counters
-                    .leader_changes
-                    .fetch_add(1, Ordering::Relaxed);
-            }
-            self.inbox.leader_tx.send_replace(leader.unwrap_or(0));
-            self.controls.leader_changed(leader, self.core.node_id());
+        let has_changed = leader != self.leader;
+        if has_changed && leader.is_some() {
+            let changes = &self.shared.counters.leader_changes;
+            changes.fetch_add(1, Ordering::Relaxed);
         }
         (self.role, self.leader) = (role, leader);
         let stamp_ms = self.core.time_ms();
@@ -49,6 +44,11 @@ impl<R: Send + 'static> Driver<R> {
         };
         if **self.shared.status.load() != status {
             self.shared.status.store(Arc::new(status));
+        }
+        // Last, because the tasks that this wakes read the status.
+        if has_changed {
+            self.inbox.leader_tx.send_replace(leader.unwrap_or(0));
+            self.controls.leader_changed(leader, self.core.node_id());
         }
     }
 }

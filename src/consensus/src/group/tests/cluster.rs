@@ -6,6 +6,8 @@ use crate::core::{ChangeRefused, MemberChange};
 use crate::status::Role;
 use crate::{ChangeError, ProposeError, TransferError};
 use bytes::Bytes;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 #[tokio::test]
@@ -133,6 +135,36 @@ async fn leadership_transfers_on_request() {
     );
     let non_member = cluster.nodes[&target].handle.transfer_leader(Some(9)).await;
     assert_eq!(non_member, Err(TransferError::CannotLead(9)));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn status_is_current_when_a_leader_change_wakes_a_task() {
+    /// Reads the status at the earliest moment at which a woken task could run.
+    struct Reader<R>(crate::Handle<R>, OnceLock<Option<u64>>);
+    impl<R: Send + 'static> Wake for Reader<R> {
+        fn wake(self: Arc<Self>) {
+            self.1.get_or_init(|| self.0.status().leader);
+        }
+    }
+
+    let slow_elections = crate::Config {
+        election: Duration::from_secs(1),
+        ..config()
+    };
+    let cluster = Cluster::start_with(&[1, 2, 3], slow_elections).await;
+    let old = cluster.leader().await;
+    let handle = cluster.nodes[&old].handle.clone();
+    // The driver has then finished announcing this leader.
+    handle.read_barrier().await.expect("it leads");
+    let reader = Arc::new(Reader(handle.clone(), OnceLock::new()));
+    let waker = Waker::from(Arc::clone(&reader));
+    let mut changed = Box::pin(handle.leader_changed());
+    let polled = changed.as_mut().poll(&mut Context::from_waker(&waker));
+    assert!(polled.is_pending());
+    cluster.cut(old);
+    until(|| reader.1.get().is_some()).await;
+    assert_eq!(reader.1.get(), Some(&None));
     cluster.stop().await;
 }
 
