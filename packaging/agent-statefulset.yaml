@@ -5,7 +5,13 @@ metadata:
   name: worker
 data:
   agent.toml: |
-    center = ["placement-center:8871"]
+    # The members' names let heartbeats avoid one that hangs. The Service works while DNS has their old addresses.
+    center = [
+      "placement-center:8871",
+      "placement-center-0.placement-center-members:8871",
+      "placement-center-1.placement-center-members:8871",
+      "placement-center-2.placement-center-members:8871",
+    ]
     cluster = "worker:main"
     data = "/data/agent"
 
@@ -64,6 +70,9 @@ spec:
             - name: ORDINAL
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+          # Without a CPU request, a busy Kubernetes node starves the agent until its lease ends.
+          resources:
+            requests: {cpu: 250m, memory: 64Mi}
           ports:
             - {name: health, containerPort: 8975}
           # Ready while the broker has its lease, so an update waits for each one.
