@@ -275,6 +275,18 @@ may_stop() {
   ! resolves "$host" && domain_resolves
 }
 
+# prune_surplus VOTER... Removes those that a scale-down left behind. The chart's Job does that too, but `helm --wait`
+# and Argo CD start it only after the update that this member is holding up.
+prune_surplus() {
+  local last
+  last=$(timeout 3 getent ahosts "$set_name-last.${host#*.*.}") || return 0
+  [[ $last =~ \ "$set_name"-([0-8])\. ]] || return 0
+  last=${BASH_REMATCH[1]}
+  [[ $* =~ "$set_name"-[$((last + 1))-9]\. ]] || return 0
+  # The Service leads nowhere if every ready pod is terminating.
+  timeout $ELECTION_SECONDS placement-prune "$set_name" $((last + 1)) --endpoint "$host:$GRPC_PORT" || true
+}
+
 # Keeps the server running while the quorum depends on it. The StatefulSet controller ignores the disruption budget,
 # and deletes a ready pod even if one with a lower ordinal is down.
 await_safe_stop() {
@@ -288,8 +300,9 @@ await_safe_stop() {
       ready_at=$SECONDS safe_since=${safe_since:-$SECONDS}
       ((SECONDS - safe_since < SETTLE_SECONDS)) || break
     elif [[ $(readiness_of 127.0.0.1) == ok ]]; then
-      ready_at=$SECONDS safe_since=''
       report "not stopping until the other members are a quorum; a second SIGTERM overrides this"
+      prune_surplus "${voters[@]}"
+      ready_at=$SECONDS safe_since=''
     else
       safe_since=''
       ((SECONDS - ready_at < ELECTION_SECONDS)) || break

@@ -1,21 +1,21 @@
 #!/bin/bash
 # After a scale-down, removes the members SET-COUNT and above from the cluster. Changes nothing if there are none.
-# Usage: placement-prune SET COUNT
+# Usage: placement-prune SET COUNT [PLACEMENT-CTL FLAG...]
 set -euo pipefail
 
 readonly METRICS_PORT=8973 NOTICE_PORT=8974
 # Enough for a pod's grace period and an election.
 readonly SECONDS_MAX=240
 
-if [[ $# -ne 2 || ! $2 =~ ^[1-9]$ ]]; then
+if [[ $# -lt 2 || ! $2 =~ ^[1-9]$ ]]; then
   sed -n 's/^# Usage: /usage: /p' "$0" >&2
   exit 2
 fi
-set_name=$1 count=$2
+set_name=$1 count=$2 ctl=(placement-ctl "${@:3}")
 
 # Prints the id and the host of each member beyond the count.
 surplus() {
-  placement-ctl --output json member list | jq --raw-output --arg prefix "$set_name-" --argjson count "$count" '
+  "${ctl[@]}" --output json member list | jq --raw-output --arg prefix "$set_name-" --argjson count "$count" '
     .members[]
     | (.peer_address | split(":")[0]) as $host
     | select($host | startswith($prefix))
@@ -36,7 +36,7 @@ prune() {
       echo "placement-prune: waiting for ${host%%.*} to stop" >&2
       status=1
     else
-      placement-ctl member remove "$id" || status=1
+      "${ctl[@]}" member remove "$id" || status=1
     fi
   done <<<"$members"
   return $status

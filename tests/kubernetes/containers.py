@@ -66,9 +66,11 @@ class Network:
         run("ip", "address", "add", "10.244.0.1/16", "dev", BRIDGE)
 
     def publish(self, names: dict[str, str]) -> None:
-        """Replaces all records."""
+        """Replaces all records. Each holds an address, or another name as a CNAME record does."""
         records = {"localhost": "127.0.0.1", **names}
-        (self.directory / "next").write_text("".join(f"{address} {name}\n" for name, address in records.items()))
+        # The first name on a line is the canonical one. The resolver skips a line without an address.
+        lines = [f"{records.get(target, '')} {target} {name}\n" for name, target in records.items()]
+        (self.directory / "next").write_text("".join(lines))
         (self.directory / "next").replace(self.directory / "hosts")
 
     def close(self) -> None:

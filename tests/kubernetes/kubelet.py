@@ -196,11 +196,12 @@ class Kubelet:
             self._publish_names()
 
     def _publish_names(self) -> None:
-        """Only headless Services show the cache: the others have a constant address in a real cluster."""
+        """Only headless and ExternalName Services show the cache: the others have a constant address in a real cluster."""
         headless: dict[str, str] = {}
         proxied: dict[str, str] = {}
         for service in self.api.request("services")["items"]:
-            (headless if service["spec"]["clusterIP"] == "None" else proxied).update(self._records(service))
+            has_address = service["spec"].get("clusterIP", "None") != "None"
+            (proxied if has_address else headless).update(self._records(service))
         self.network.publish({} if self.is_dns_down else proxied | self._dns.serve(headless))
 
     def _records(self, service: Json) -> dict[str, str]:
@@ -208,7 +209,7 @@ class Kubelet:
         spec, namespace = service["spec"], service["metadata"]["namespace"]
         domain = f"{service['metadata']['name']}.{namespace}.svc.cluster.local"
         if "selector" not in spec:
-            return {domain: "127.0.0.1"}
+            return {domain: spec.get("externalName", "127.0.0.1")}
         records = {}
         for pod in self._pods.values():
             labels = pod.object["metadata"]["labels"]
@@ -218,7 +219,8 @@ class Kubelet:
                 # The short name stands in for the search path.
                 records[domain] = records[service["metadata"]["name"]] = interface.address
                 if spec["clusterIP"] == "None" and pod.object["spec"].get("subdomain") == service["metadata"]["name"]:
-                    records[f"{pod.object['spec']['hostname']}.{domain}"] = interface.address
+                    for suffix in [domain, service["metadata"]["name"]]:
+                        records[f"{pod.object['spec']['hostname']}.{suffix}"] = interface.address
         return records
 
     def close(self) -> None:

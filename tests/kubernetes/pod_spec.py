@@ -61,7 +61,8 @@ class PodSpec:
         """Set even though the chart turns them off: they must do no harm in a manifest that does not."""
         env = {}
         for service in self._get("services")["items"]:
-            prefix, address = service["metadata"]["name"].upper().replace("-", "_"), service["spec"]["clusterIP"]
+            prefix = service["metadata"]["name"].upper().replace("-", "_")
+            address = service["spec"].get("clusterIP", "None")
             if address != "None":
                 env[f"{prefix}_SERVICE_HOST"] = address
                 for port in service["spec"]["ports"]:

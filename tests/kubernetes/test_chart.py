@@ -113,6 +113,8 @@ class Rendering(unittest.TestCase):
             r"commonLabels.app\.kubernetes\.io/name=x": "commonLabels cannot set",
             r"podLabels.app\.kubernetes\.io/component=x": "podLabels cannot change",
             "extraEnv[0].name=MEMBER_COUNT": "extraEnv cannot set",
+            "storage.size=20GB": "storage.size",
+            "backup.size=1gb": "backup.size",
             "replicas=4": "replicas",
             "replica=3": "replica",
         }.items():
@@ -155,6 +157,10 @@ class Operations(unittest.TestCase):
 
     def install(self, *flags: str) -> None:
         run("helm", "install", NAME, CHART, PLAIN, *flags)
+
+    def install_released(self, *flags: str) -> None:
+        run("git", "archive", f"--output={work}/released.tgz", f"{RELEASED}:packaging", "chart", cwd=ROOT)
+        run("helm", "install", NAME, work / "released.tgz", PLAIN, *flags)
 
     def apply(self, values: str) -> None:
         manifest = run("helm", "template", NAME, CHART, PLAIN, f"--set={values}")
@@ -201,6 +207,34 @@ class Operations(unittest.TestCase):
         run("helm", "upgrade", NAME, CHART, "--reuse-values", "--set=replicas=3", "--timeout=90s")
         run("kubectl", "wait", "--for=delete", "pod", pod_name(3), pod_name(4))
         self.put(self.release.container(1))
+
+    def test_waiting_for_an_update_that_also_scales_down(self) -> None:
+        """With --wait, Helm runs the prune Job after the update, and three of five voters cannot spare one."""
+        wait = ["--wait", f"--timeout={DEADLINE_SECONDS}s"]
+        self.install()
+        ids = self.release.await_members(3)
+        upgrade = ["upgrade", NAME, str(CHART), "--reuse-values", "--set=replicas=3,config.raft.election_ms=1500"]
+        for command in [upgrade, ["rollback", NAME, "1"]]:
+            self.release.upgrade("replicas=5")
+            self.release.await_members(5)
+            run("helm", *command, *wait)
+            self.assertEqual(self.release.await_members(3), ids)
+
+    def test_update_keeps_members_that_are_only_down(self) -> None:
+        self.install("--set=replicas=5")
+        ids = self.release.await_members(5)
+        container = self.release.container(2)
+        kubelet.unschedulable.update([pod_name(1), pod_name(3)])
+        self.release.delete_pods(1, 3)
+        run("kubectl", "delete", "pod", pod_name(2), "--wait=false")
+        self.assert_keeps_serving(container)
+        kubelet.unschedulable.clear()
+        self.assertEqual(self.release.await_members(5), ids)
+
+    def test_released_chart_is_upgraded_before_it_shrinks(self) -> None:
+        self.install_released("--set=replicas=5", "--wait")
+        with self.assertRaisesRegex(CommandError, "upgrade with replicas=5 first"):
+            self.release.upgrade("replicas=3")
 
     def test_smaller_installation_on_old_volumes(self) -> None:
         self.install("--set=replicas=5")
@@ -252,8 +286,7 @@ class Operations(unittest.TestCase):
             self.release.container(0).execute("env", "-i", "/usr/local/bin/placement-ctl", "kv", "get", "a")
 
     def test_upgrade_from_the_released_chart(self) -> None:
-        run("git", "archive", f"--output={work}/released.tgz", f"{RELEASED}:packaging", "chart", cwd=ROOT)
-        run("helm", "install", NAME, work / "released.tgz", PLAIN)
+        self.install_released()
         ids = self.release.await_members(3)
         ready = ["kubectl", "get", "statefulset", NAME, "--output=jsonpath={.status.readyReplicas}"]
         self.take_down_first_pod()
@@ -267,13 +300,26 @@ class Operations(unittest.TestCase):
         self.release.upgrade("commonLabels.team=storage", "serviceAccount.create=true", "backup.size=1Gi")
         self.assertEqual(self.release.await_members(3), ids)
 
-    def test_agents_hand_over_their_shards(self) -> None:
-        self.install("--set=replicas=1")
-        self.release.await_members(1)
+    def start_agents(self, replicas: int) -> tuple[Container, Container]:
+        self.install(f"--set=replicas={replicas}")
+        self.release.await_members(replicas)
         run("bash", "-e", "-c", documented("Brokers under the agent").partition("kubectl exec")[0], cwd=ROOT)
         self.release.ctl("group", "create", "jobs", "--shards=4", "--mode=assignment")
         first, second = (self.release.other_container(f"worker-{ordinal}") for ordinal in [1, 2])
         until("work on both", lambda: "working on" in first.log() and "working on" in second.log())
+        return first, second
+
+    def test_agents_outlast_a_member_that_is_cut_off(self) -> None:
+        agents = self.start_agents(replicas=3)
+        # The Service leads to this one.
+        pod = list(self.release.pods().values())[-1]
+        until("its interface", lambda: pod.interface).set_connected(False)
+        until("its probes to fail, which takes longer than a lease", lambda: not pod.is_ready)
+        for agent in agents:
+            self.assertNotIn("stopped", agent.log())
+
+    def test_agents_hand_over_their_shards(self) -> None:
+        first, second = self.start_agents(replicas=1)
         run("kubectl", "scale", "statefulset/worker", "--replicas=1")
         until("all shards on one", lambda: first.log().count("working on") >= 4)
         until("a clean exit", lambda: second.exit_code() == 0)

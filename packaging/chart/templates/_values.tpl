@@ -32,6 +32,11 @@
 {{- fail (printf "commonLabels cannot set %s: the chart selects pods by it" $key) -}}
 {{- end -}}
 {{- end -}}
+{{- range $key, $size := dict "storage.size" .Values.storage.size "backup.size" .Values.backup.size -}}
+{{- if and $size (not (regexMatch "^[+]?[0-9.]+([KMGTPE]i|[mkMGTPE]|[eE][+]?[0-9]+)?$" $size)) -}}
+{{- fail (printf "%s is %q; expected a Kubernetes quantity, such as 20Gi" $key $size) -}}
+{{- end -}}
+{{- end -}}
 {{- range .Values.extraEnv -}}
 {{- if regexMatch "^(MEMBER_.*|PLACEMENT_CENTER_(NODE_ID|NODES|JOIN|DATA_PATH|.*ADDR|.*_PORT))$" .name -}}
 {{- fail (printf "extraEnv cannot set %s: the chart decides it" .name) -}}
@@ -61,7 +66,10 @@
 {{- fail (printf "clusterDomain cannot change: the members know each other under %s" $env.MEMBER_DOMAIN) -}}
 {{- end -}}
 {{- $isBareQuorum := eq $ready (add1 (div $replicas 2)) -}}
-{{- if and (not $env.MEMBER_GUARD) (lt $ready $replicas) (or $isBareQuorum (lt (int .Values.replicas) $replicas)) -}}
+{{- if and (not $env.MEMBER_GUARD) (lt (int .Values.replicas) $replicas) -}}
+{{- fail (printf "these pods would stop without regard to the quorum: upgrade with replicas=%d first, then scale down" $replicas) -}}
+{{- end -}}
+{{- if and (not $env.MEMBER_GUARD) (lt $ready $replicas) $isBareQuorum -}}
 {{- fail (printf "only %d of %d pods are ready, and they would stop without regard to the quorum: repair the others first" $ready $replicas) -}}
 {{- end -}}
 {{- end -}}

@@ -30,10 +30,21 @@ spec:
     - {name: http, port: 8971, targetPort: http, appProtocol: tcp}
     - {name: peer, port: 8872, targetPort: peer, appProtocol: tcp}
     - {name: metrics, port: 8973, targetPort: metrics}
+---
+# Tells a stopping member which voters are surplus: DNS is the one thing that still changes for a terminating pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "placement-center.name" . }}-last
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "placement-center.labels" . | nindent 4 }}
+spec:
+  type: ExternalName
+  externalName: {{ include "placement-center.name" . }}-{{ sub .Values.replicas 1 }}.{{ include "placement-center.domain" . }}
 {{- if eq (int .Values.replicas) 1 }}
 ---
-# Only its name matters. It tells the stopping members of a larger cluster to serve until they are removed: DNS is
-# the one thing that still changes for a terminating pod.
+# Only its name matters. It tells the stopping members of a larger cluster to serve until they are removed, and it
+# resolves even while the remaining pod is down.
 apiVersion: v1
 kind: Service
 metadata:
