@@ -196,7 +196,7 @@ class Kubelet:
             self._publish_names()
 
     def _publish_names(self) -> None:
-        """Only headless and ExternalName Services show the cache: the others have a constant address in a real cluster."""
+        """Only Services without a cluster IP show the cache: in a real cluster, that address is constant."""
         headless: dict[str, str] = {}
         proxied: dict[str, str] = {}
         for service in self.api.request("services")["items"]:
