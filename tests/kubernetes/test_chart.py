@@ -248,6 +248,14 @@ class Operations(unittest.TestCase):
         with self.assertRaisesRegex(CommandError, "the volumes of a larger cluster exist"):
             self.install("--set=replicas=1")
 
+    def test_upgrade_replaces_the_bind_job(self) -> None:
+        self.install("--set=replicas=1,backup.size=1Gi")
+        (job,) = run("kubectl", "get", "jobs", "--output=name").split()
+        run("helm", "upgrade", NAME, CHART, "--reuse-values", "--no-hooks")
+        (successor,) = run("kubectl", "get", "jobs", "--output=name").split()
+        self.assertNotEqual(successor, job, "a Job that has failed would block every later --wait")
+        run("kubectl", "wait", "--for=condition=Complete", successor, f"--timeout={DEADLINE_SECONDS}s")
+
     def test_applied_manifests_can_change(self) -> None:
         self.apply("image.tag=one")
         self.apply("image.tag=two")

@@ -57,11 +57,12 @@ spec:
       storage: {{ .Values.backup.size | quote }}
 ---
 {{- $pod := include "placement-center.jobPod" (set $job "command" (list "test" "-w" "/backups")) }}
-# Most classes bind a claim when a pod first uses it, and `helm --wait` waits for that.
+# Most classes bind a claim when a pod first uses it, and `helm --wait` waits for that. Each upgrade gets a new Job,
+# because a failed one never runs again.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-bind-{{ sha256sum $pod | trunc 8 }}
+  name: {{ $name }}-bind-{{ print $pod .Values.backup .Release.Revision | sha256sum | trunc 8 }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "placement-center.labels" . | nindent 4 }}
 spec:
