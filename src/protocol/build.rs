@@ -77,6 +77,8 @@ impl ServiceGenerator for Servers {
 /// the output must match, and the complete public set must be generated after the internal one.
 fn builder() -> tonic_prost_build::Builder {
     tonic_prost_build::configure()
+        // protoc 3.12 to 3.14 refuse `optional` without it, and later versions ignore it.
+        .protoc_arg("--experimental_allow_proto3_optional")
         .bytes(".")
         .extern_path(".etcdserverpb.WatchResponse", "crate::WatchResponse")
         .skip_debug(SECRET)
