@@ -27,6 +27,10 @@ RELEASES := 3e66a85 c568056
 PUBLIC_CRATES := placement-client protocol consensus storage replica
 TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center/tools
 export PATH := $(PATH):$(TOOLS)/bin
+PROGRAMS := placement-center placement-ctl placement-agent
+PREFIX ?= $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
+# Not every shell expands the tilde in PREFIX=~/opt.
+BINDIR = $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX)/bin)
 CONF ?= config/placement-center.toml
 FUZZ_SECONDS ?= 60
 # Rustdoc output is for contributors: it includes private items and may link to them.
@@ -43,7 +47,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
-	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test
+	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -52,15 +56,32 @@ setup: ## install missing build dependencies (Debian) and compile RocksDB once
 	@bin/setup.sh
 	@bin/rocksdb.sh
 
+# What one target needs beyond the build. List it first, so that anything missing is named before compiling.
+needs-%:
+	@bin/setup.sh $*
+
+needs-conda:
+	@bin/conda.sh
+
 build: setup ## build the binaries into target/release
 	@$(CARGO) build $(FLAGS) --bins
+
+# The directory is checked first: under sudo, the build would run again with root's toolchain and cache.
+install: ## build the three programs and install them into PREFIX/bin; PREFIX is ~/.local, and /usr/local for root
+	@mkdir -p "$(BINDIR)" 2>/dev/null && [[ -w "$(BINDIR)" ]] || \
+	    { echo "install: cannot write to $(BINDIR): choose another PREFIX, or see docs/install.md" >&2; exit 1; }
+	@$(MAKE) build
+	@install -m 755 $(foreach program,$(PROGRAMS),"$(TARGET_DIR)/release/$(program)") "$(BINDIR)"
+	@echo "installed $(PROGRAMS) into $(BINDIR)"
+
+uninstall: ## remove the three programs from PREFIX/bin
+	@rm -fv $(foreach program,$(PROGRAMS),"$(BINDIR)/$(program)")
 
 examples: setup ## build the example programs into target/release/examples
 	@$(CARGO) build $(FLAGS) --examples
 
-dist: build ## build a tar.gz, a Debian package and the Python wheel into target/dist
+dist: needs-python build ## build a tar.gz, a Debian package and the Python wheel into target/dist
 	@bin/dist.sh
-	@bin/setup.sh python
 	@bin/dist.sh wheel
 
 server: setup
@@ -81,24 +102,21 @@ demo: build examples ## start three members and six example brokers in three rac
 demo-stop: ## stop the demo
 	@bin/demo.sh stop
 
-demo-redis: build ## start three members and three Redis servers under the agent, and show a failover; installs Redis
-	@bin/setup.sh redis
+demo-redis: needs-redis build ## start three members and three Redis servers under the agent, and show a failover; installs Redis
 	@bin/python.sh true
 	@example/redis/demo.sh start
 
 demo-redis-stop: ## stop the Redis demo
 	@example/redis/demo.sh stop
 
-demo-mqtt: build ## start three members and three agents with one Mosquitto per shard; installs Mosquitto
-	@bin/setup.sh mqtt
+demo-mqtt: needs-mqtt build ## start three members and three agents with one Mosquitto per shard; installs Mosquitto
 	@example/mqtt/demo.sh start
 
 demo-mqtt-stop: ## stop the MQTT demo
 	@example/mqtt/demo.sh stop
 
 # The programs that the system tests start. With the test binaries, so that both have the same features.
-test-programs: setup
-	@bin/setup.sh test
+test-programs: needs-test setup
 	@$(CARGO) build $(TEST_FLAGS) --bins --examples --tests
 
 # A full run starts the optimized server of `make run`, which needs less CPU. For a selection, the unoptimized one is
@@ -124,12 +142,10 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
 
-console-test: test-programs ## test the console in a headless browser; screenshots go to target/console-screenshots
-	@bin/setup.sh browser
+console-test: needs-browser test-programs ## test the console in a headless browser; screenshots go to target/console-screenshots
 	@$(CARGO_TEST) --test system -- --include-ignored --nocapture $(or $(ARGS),console::)
 
-installation-test: test-programs ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
-	@bin/setup.sh installation
+installation-test: needs-installation test-programs ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
 	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
 	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/installation.py)
 
@@ -154,27 +170,23 @@ api-test: test-programs ## test every HTTP route with generated requests (schema
 	@$(CARGO_TEST) --test system -- --include-ignored --nocapture api::
 
 compat-test: COMPAT_DIR ?= $(TARGET_DIR)/compat
-compat-test: test-programs ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
+compat-test: needs-conda test-programs ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
 	@tests/compat/install.sh "$(abspath $(COMPAT_DIR))"
 	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
 
 chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
-chart-test: test-programs ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
-	@bin/setup.sh chart
+chart-test: needs-conda needs-chart test-programs ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
 	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
 	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
 
-redis-test: test-programs ## test failover, drain and replacement of Redis under the agent; installs Redis
-	@bin/setup.sh redis
+redis-test: needs-redis test-programs ## test failover, drain and replacement of Redis under the agent; installs Redis
 	@$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS)
 	@$(if $(ARGS),,tests/redis/demo.sh "$(TEST_BINARIES)")
 
-postgres-test: test-programs ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
-	@bin/setup.sh postgres
+postgres-test: needs-postgres test-programs ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
 	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
 
-lookup-test: test-programs ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
-	@for group in redis postgres mqtt lookup; do bin/setup.sh $$group; done
+lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
 	@$(EXAMPLE_TESTS) tests/lookup/clients.py $(ARGS)
 
 agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas and on a busy machine
@@ -193,11 +205,10 @@ fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects 
 	        -- -max_total_time=$(FUZZ_SECONDS) -timeout=10 -rss_limit_mb=2048; \
 	done
 
-check: setup ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
+check: needs-lint setup ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy $(TEST_FLAGS) --all-targets -- -D warnings
 	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(TEST_FLAGS) --no-deps --document-private-items --quiet
-	@bin/setup.sh lint
 	@shellcheck $(SCRIPTS)
 	@bin/check-console.sh
 	@bin/python.sh ruff format --check --quiet $(PYTHON)
@@ -219,8 +230,7 @@ bench-control: setup ## benchmark placement: failover, heartbeats, planner, load
 	@$(CARGO) bench --profile release --locked --workspace --bench planner -- --large --rounds 1
 	@$(CARGO) bench --profile release --locked --workspace --bench load
 
-bench-redis: test-programs ## compare the failover of Redis under the agent and under Sentinel; takes minutes
-	@bin/setup.sh redis
+bench-redis: needs-redis test-programs ## compare the failover of Redis under the agent and under Sentinel; takes minutes
 	@$(EXAMPLE_TESTS) tests/redis/compare.py $(ARGS)
 
 deny: ## check the licenses and sources of the dependencies

@@ -29,7 +29,8 @@ set_flags() {
     flags+=("-march=${BASH_REMATCH[1]}")
   fi
   read -r -a own <<<"${CXXFLAGS:-}"
-  flags+=("${own[@]}")
+  # Before bash 4.4, an empty array counts as unset.
+  flags+=(${own[@]+"${own[@]}"})
 }
 
 # Everything that the library depends on. The compiler's predefined macros tell what `native` means on this CPU.
@@ -41,7 +42,7 @@ cache_key() {
     echo "$machine ${flags[*]}"
     grep -o -E 'target-(cpu|feature)=[A-Za-z0-9_.,+-]+' <<<"${CARGO_ENCODED_RUSTFLAGS:-${RUSTFLAGS:-}}" || true
     "${cxx[@]}" "${flags[@]}" -dM -E -x c++ /dev/null | LC_ALL=C sort
-  } | sha256sum | cut -c 1-16
+  } | if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi | cut -c 1-16
 }
 
 # The machine's available memory, or the lowest limit of this process's cgroup and its parents.

@@ -1,21 +1,71 @@
 #!/bin/bash
 # Installs missing build dependencies: a C and C++ compiler (RocksDB), libclang (its bindings), and protoc with the
-# well-known types (the .proto files). Returns quickly if all are present. `test` adds the dependencies of
-# `make test`, and `browser` those of the console tests.
+# well-known types (our .proto files and those of raft-rs). Names those that it cannot install or that are too old.
+# A GROUP adds what one make target needs. Runs under the bash 3.2 of macOS.
+# Usage: bin/setup.sh [GROUP]
 set -euo pipefail
 
 wanted=${1:-}
+# A compiler may come with a wrapper, as in CXX="ccache g++".
+read -r -a cc <<<"${CC:-cc}"
+read -r -a cxx <<<"${CXX:-c++}"
 
 say() { echo "setup: $*" >&2; }
 
+fail() {
+  say "$@"
+  exit 1
+}
+
+# require_version NAME MINIMUM TEXT REMEDY: fails unless the first version number in TEXT is at least MINIMUM.
+require_version() {
+  local pattern='([0-9]+)\.([0-9]+)' major=${2%%.*} minor=${2#*.}
+  [[ $3 =~ $pattern ]] || fail "$1 does not report its version: $4"
+  ((BASH_REMATCH[1] > major || (BASH_REMATCH[1] == major && BASH_REMATCH[2] >= ${minor%%.*}))) ||
+    fail "$1 ${BASH_REMATCH[0]} is too old, $2 or later is needed: $4"
+}
+
+# The directories in which bindgen looks for libclang, as patterns.
+libclang_directories() {
+  local prefix
+  if prefix=$("${LLVM_CONFIG_PATH:-llvm-config}" --prefix 2>/dev/null); then
+    echo "$prefix/lib*"
+  fi
+  if prefix=$(xcode-select --print-path 2>/dev/null); then
+    printf '%s\n' "$prefix/usr/lib" "$prefix/Toolchains/XcodeDefault.xctoolchain/usr/lib"
+  fi
+  tr : '\n' <<<"${LD_LIBRARY_PATH:-}"
+  printf '%s\n' /usr{,/local}/'lib*'{,'/*','/*/*'} '/usr/local/llvm*/lib*'
+}
+
+# holds_libclang DIRECTORY. libclang-cpp is another library.
+holds_libclang() {
+  compgen -G "$1/libclang.so*" || compgen -G "$1/libclang-[0-9]*.so*" || compgen -G "$1/libclang.dylib"
+} >/dev/null
+
 has_libclang() {
   [ -n "${LIBCLANG_PATH:-}" ] && return 0
-  local found
-  found=$(compgen -G '/usr/lib/llvm-*/lib/libclang*.so*' || compgen -G '/usr/lib/*/libclang*.so*' || true)
-  [ -n "$found" ] || return 1
-  # libclang needs its own stddef.h and similar headers, which Debian packages separately.
-  compgen -G '/usr/lib/llvm-*/lib/clang/*/include/stddef.h' >/dev/null ||
-    compgen -G '/usr/lib/clang/*/include/stddef.h' >/dev/null
+  local directory has_library=false has_headers=false
+  while read -r directory; do
+    holds_libclang "$directory" && has_library=true
+    # libclang needs its own stddef.h and similar headers, which Debian and Fedora package separately.
+    compgen -G "$directory/clang/*/include/stddef.h" >/dev/null && has_headers=true
+    $has_library && $has_headers && return 0
+  done <<<"$(libclang_directories)"
+  return 1
+}
+
+# native_name MANAGER PACKAGE: what that package manager calls a build dependency.
+native_name() {
+  case $1:$2 in
+    dnf:build-essential) echo gcc-c++ ;;
+    dnf:libclang-dev) echo clang-devel ;;
+    dnf:protobuf-compiler) echo protobuf-compiler ;;
+    dnf:libprotobuf-dev) echo protobuf-devel ;;
+    pacman:build-essential) echo base-devel ;;
+    pacman:libclang-dev) echo clang ;;
+    pacman:*protobuf* | brew:*protobuf*) echo protobuf ;;
+  esac
 }
 
 # protoc usually ships with the well-known types (google/protobuf/*.proto); Debian packages them separately.
@@ -25,7 +75,7 @@ has_well_known_types() {
 }
 
 missing_packages() {
-  if ! command -v "${CXX:-c++}" >/dev/null || ! command -v "${CC:-cc}" >/dev/null; then
+  if ! command -v "${cxx[0]}" >/dev/null || ! command -v "${cc[0]}" >/dev/null; then
     echo build-essential
   fi
   if ! command -v "${PROTOC:-protoc}" >/dev/null; then
@@ -60,7 +110,7 @@ missing_packages() {
     command -v shellcheck >/dev/null || echo shellcheck
     command -v npm >/dev/null || echo npm
   elif [ -n "$wanted" ] && [ "$wanted" != python ]; then
-    compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || [ -d /usr/lib/faketime ] ||
+    compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || compgen -G '/usr/lib*/faketime' >/dev/null ||
       [ -d /usr/local/lib/faketime ] || echo libfaketime
     command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
     command -v openssl >/dev/null || echo openssl
@@ -98,46 +148,71 @@ missing_packages() {
   fi
 }
 
-if ! command -v cargo >/dev/null; then
-  say "cargo is not on the PATH: install the Rust toolchain (https://rustup.rs), then try again"
-  exit 1
-fi
+# name_missing PACKAGE...: for a system without apt.
+name_missing() {
+  local installer package names
+  say "missing packages: $* (Debian names)"
+  for installer in "dnf install" "pacman -S" "brew install"; do
+    command -v "${installer% *}" >/dev/null || continue
+    names=$(for package in "$@"; do native_name "${installer% *}" "$package"; done | sort -u | xargs)
+    [ -z "$names" ] || say "for those of the build, run: $installer $names"
+  done
+  fail "install them with this system's package manager, then try again"
+}
 
-mapfile -t packages < <(missing_packages)
-if [ "${#packages[@]}" -eq 0 ]; then
-  exit 0
-fi
-
-if ! command -v apt-get >/dev/null; then
-  say "missing packages: ${packages[*]} (Debian names)"
-  say "install them with this system's package manager, then try again"
-  exit 1
-fi
-
-as_root=()
-if [ "$(id -u)" -ne 0 ]; then
-  if ! command -v sudo >/dev/null; then
-    say "missing packages: ${packages[*]}"
-    say "run as root: apt-get install --yes ${packages[*]}"
-    exit 1
+install_packages() {
+  local service missing as_root=(env)
+  command -v apt-get >/dev/null || name_missing "$@"
+  if [ "$(id -u)" -ne 0 ]; then
+    command -v sudo >/dev/null || fail "packages are missing; run as root: apt-get install --yes $*"
+    as_root=(sudo)
   fi
-  as_root=(sudo)
+
+  say "installing $*"
+  "${as_root[@]}" apt-get update --quiet --quiet
+  "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
+    apt-get install --yes --quiet --quiet --no-install-recommends "$@"
+
+  # These packages start a server. The tests need only the binaries.
+  for service in nginx etcd haproxy mosquitto postgresql prometheus redis-server redis-sentinel; do
+    if [[ " $* " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
+      "${as_root[@]}" systemctl disable --now "$service"
+    fi
+  done
+
+  missing=$(missing_packages | xargs)
+  [ -z "$missing" ] || fail "still missing after the installation: $missing"
+}
+
+command -v cargo >/dev/null ||
+  fail "cargo is not on the PATH: install the Rust toolchain (https://rustup.rs), then try again"
+require_version Rust "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$(dirname "$0")/../Cargo.toml")" \
+  "$("${RUSTC:-rustc}" --version)" "run rustup update, or see https://rustup.rs"
+if [ -n "${LIBCLANG_PATH:-}" ] && [ ! -f "$LIBCLANG_PATH" ] && ! holds_libclang "$LIBCLANG_PATH"; then
+  fail "LIBCLANG_PATH is $LIBCLANG_PATH, which has no libclang"
 fi
-
-say "installing ${packages[*]}"
-"${as_root[@]}" apt-get update --quiet --quiet
-"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
-  apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
-
-# These packages start a server. The tests need only the binaries.
-for service in nginx etcd haproxy mosquitto postgresql prometheus redis-server redis-sentinel; do
-  if [[ " ${packages[*]} " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
-    "${as_root[@]}" systemctl disable --now "$service"
-  fi
+for variable in CC CXX PROTOC; do
+  program=${!variable:-}
+  [ -z "$program" ] || command -v "$program" >/dev/null || command -v "${program%% *}" >/dev/null ||
+    fail "$variable is $program, which is not a program"
 done
+if [ "$wanted" = test ] && [ "$(uname -s)" != Linux ]; then
+  fail "the tests need Linux"
+fi
 
-mapfile -t packages < <(missing_packages)
-if [ "${#packages[@]}" -ne 0 ]; then
-  say "still missing after the installation: ${packages[*]}"
-  exit 1
+read -r -a packages <<<"$(missing_packages | xargs)"
+[ -z "${packages[*]:-}" ] || install_packages "${packages[@]}"
+
+require_version protoc 3.12 "$("${PROTOC:-protoc}" --version)" "name a newer one in PROTOC"
+if [ -z "${ROCKSDB_LIB_DIR:-}" ]; then
+  "${cxx[@]}" -std=c++20 -fsyntax-only -x c++ - <<<'static_assert(__cplusplus >= 202002L);' 2>/dev/null ||
+    fail "${cxx[*]} does not compile C++20, which RocksDB needs: name GCC 11, Clang 10 or a later one in CXX"
+fi
+if [ -n "$wanted" ]; then
+  require_version Python 3.11 "$(python3 --version)" "put a newer python3 on the PATH"
+fi
+if [ "$wanted" = test ]; then
+  require_version etcd 3.4 "$(ETCDCTL_API=3 etcdctl version)" "put a newer etcd and etcdctl on the PATH"
+elif [ "$wanted" = lint ]; then
+  { cargo fmt --version && cargo clippy --version; } >/dev/null || fail "run: rustup component add rustfmt clippy"
 fi

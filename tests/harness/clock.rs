@@ -7,10 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 /// Install locations of the Debian package and of a source build.
-const LIBRARY_DIRS: [&str; 4] = [
+const LIBRARY_DIRS: [&str; 5] = [
     "/usr/lib/x86_64-linux-gnu/faketime",
     "/usr/lib/aarch64-linux-gnu/faketime",
     "/usr/lib/faketime",
+    "/usr/lib64/faketime",
     "/usr/local/lib/faketime",
 ];
 
