@@ -47,6 +47,7 @@ async fn responses_and_errors_match_etcd() -> Result<()> {
         reference: MaintenanceClient::new(client::connect(&etcd.url()).await?),
         subject: MaintenanceClient::new(client::connect(&center.url()).await?),
         random: Random::new(Random::seed_from("HASH_SEED")),
+        compactions: Vec::new(),
     };
 
     let mut generator = Generator::new(Random::new(Random::seed_from("DIFFERENTIAL_SEED")));
@@ -69,6 +70,7 @@ async fn responses_and_errors_match_etcd() -> Result<()> {
             Outcome::Compact(_) => {
                 if let Operation::Compact(request) = &operation {
                     watches.compacted = request.revision;
+                    hashes.compactions.push(request.revision);
                 }
             }
             other => {
@@ -96,6 +98,8 @@ struct HashComparer {
     reference: MaintenanceClient<Channel>,
     subject: MaintenanceClient<Channel>,
     random: Random,
+    /// The revisions of all compactions so far.
+    compactions: Vec<i64>,
 }
 
 /// A `HashKV` result: hash, compacted revision and revision, or the error.
@@ -106,8 +110,12 @@ impl HashComparer {
     async fn compare(&mut self, newest: i64) -> Result<()> {
         let (_, compacted, _) = self.equal(0).await?.map_err(anyhow::Error::msg)?;
         let older = self.random.below(newest.unsigned_abs() + 2) as i64;
-        // etcd 3.4 rejects the compacted revision itself; later versions accept it.
-        if older != compacted && older > 0 {
+        if self.compactions.contains(&older) && older > 0 {
+            // etcd 3.4 rejects even the last of these. Until it restarts, 3.5 repeats the hashes that it computed while
+            // compacting; afterwards it responds as we must.
+            let found = hash_kv(&mut self.subject, older).await;
+            ensure!(found.is_ok() == (older == compacted), "{older}: {found:?}");
+        } else if older > 0 {
             // Errors are compared too.
             let _: HashResult = self.equal(older).await?;
         }

@@ -28,6 +28,7 @@ const TXN_DEPTH: u64 = 2;
 struct Gateway {
     agent: ureq::Agent,
     url: String,
+    kind: Kind,
 }
 
 impl Gateway {
@@ -38,6 +39,7 @@ impl Gateway {
         Gateway {
             agent: config.build().into(),
             url: server.url(),
+            kind: server.kind(),
         }
     }
 
@@ -64,6 +66,10 @@ impl Gateway {
         let mut json: Value = serde_json::from_str(&text)
             .with_context(|| format!("POST {path} {body:?} gave {text:?}"))?;
         strip(&mut json);
+        // Debian's build of etcd 3.5 omits this copy of the message.
+        if self.kind == Kind::Etcd && status != 200 && json["error"].is_null() {
+            json["error"] = json["message"].clone();
+        }
         Ok((status, json))
     }
 }
@@ -181,12 +187,27 @@ const BODIES: [(&str, &str); 41] = [
     ("/v3/kv/range", r#"{"key":"Zm9v","limit":"-1"}"#),
 ];
 
+/// Bodies that the parser in Debian's build of etcd 3.5 refuses, each with the body that means the same to it.
+const STRICT_FORMS: [(&str, &str); 2] = [
+    ("null", "{}"),
+    (
+        r#"{"key":"Zm9v","count_only":true,"count_only":false}"#,
+        r#"{"key":"Zm9v"}"#,
+    ),
+];
+
 #[test]
 fn responses_match_etcd() -> Result<()> {
     let (etcd, center) = pair()?;
     let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
     for (path, body) in BODIES {
-        let expected = etcd.post_normalized(path, body)?;
+        let mut expected = etcd.post_normalized(path, body)?;
+        let message = expected.1["message"].as_str().unwrap_or_default();
+        if message.starts_with("proto:")
+            && let Some((_, strict)) = STRICT_FORMS.iter().find(|(lenient, _)| *lenient == body)
+        {
+            expected = etcd.post_normalized(path, strict)?;
+        }
         let found = center.post_normalized(path, body)?;
         ensure!(
             expected == found,
@@ -251,6 +272,8 @@ fn invalid_bodies_and_paths_get_same_status_as_etcd() -> Result<()> {
         "/nothing",
     ] {
         let (expected, found) = (etcd.get(path)?.0, center.get(path)?.0);
+        // Debian's build of etcd 3.5 calls a wrong method "not implemented".
+        let expected = if expected == 501 { 405 } else { expected };
         ensure!(expected == found, "GET {path}: etcd {expected}, we {found}");
     }
     let health: Value = serde_json::from_str(&center.get("/health")?.1)?;

@@ -220,7 +220,7 @@ fn rejected_client_certificate_is_explained_on_both_sides() -> Result<()> {
     let pki = new_pki()?;
     pki.self_signed("unlisted", P256, "")?;
     pki.issue("foreign", P256, "unlisted", "")?;
-    pki.issue("expired", P256, "ca -days -1", "")?;
+    pki.issue_expired("expired", "")?;
     pki.issue("serving", P256, "ca", "extendedKeyUsage=serverAuth")?;
     pki.issue("sha1", P256, "ca -sha1", "")?;
     pki.issue("revoked", P256, "ca", "")?;
@@ -262,7 +262,7 @@ fn lenient_verification_skips_no_check() -> Result<()> {
     let other = new_pki()?;
     other.issue("lookalike", P256, "ca", "")?;
     // Expiry and key usage still apply to certificates in the CA file.
-    pki.issue("expired", P256, "ca -days -1", NOT_A_CA)?;
+    pki.issue_expired("expired", NOT_A_CA)?;
     pki.self_signed("serving", P256, "extendedKeyUsage=serverAuth")?;
     pki.bundle("clients", &["ca", "expired", "serving"])?;
     let server = serve(&pki, "server", "")?;

@@ -70,6 +70,17 @@ impl Pki {
         .map(drop)
     }
 
+    /// Issues a certificate that expired in 2020, from the CA named `ca`. Only `openssl ca` takes past dates in every
+    /// version.
+    pub fn issue_expired(&self, name: &str, extension: &str) -> Result<()> {
+        self.issue(name, P256, "ca", extension)?;
+        let ca = self.ca_command()?;
+        let dates = "-startdate 200101000000Z -enddate 200102000000Z";
+        let files = format!("-in request -extfile extensions -outdir . -out {name}.crt");
+        self.openssl(&format!("{ca} -batch -notext {dates} {files}"))
+            .map(drop)
+    }
+
     /// Writes the certificates of several names into `NAME.crt`.
     pub fn bundle(&self, name: &str, parts: &[&str]) -> Result<()> {
         let parts = parts.iter().map(|part| self.read(&format!("{part}.crt")));
@@ -80,14 +91,19 @@ impl Pki {
         )?)
     }
 
-    /// Writes `ca.crl`, in which the CA named `ca` revokes these certificates.
-    pub fn revoke(&self, names: &[&str]) -> Result<()> {
-        let config =
-            "[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n";
+    /// Gives the CA named `ca` an empty database, and returns the start of an `openssl ca` command for it.
+    fn ca_command(&self) -> Result<&'static str> {
+        let config = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n\
+                      serial=number\npolicy=names\n[names]\ncommonName=supplied\n";
         for (file, text) in [("ca.cnf", config), ("index", ""), ("number", "01")] {
             fs::write(self.path(file), text)?;
         }
-        let ca = "ca -config ca.cnf -cert ca.crt -keyfile ca.key";
+        Ok("ca -config ca.cnf -cert ca.crt -keyfile ca.key")
+    }
+
+    /// Writes `ca.crl`, in which the CA named `ca` revokes these certificates.
+    pub fn revoke(&self, names: &[&str]) -> Result<()> {
+        let ca = self.ca_command()?;
         for name in names {
             self.openssl(&format!("{ca} -revoke {name}.crt"))?;
         }
