@@ -8,6 +8,9 @@ permissions:
   contents: read
 
 jobs:
+  compatibility:
+    uses: ./.github/workflows/compatibility.yml
+
   packages:
     strategy:
       matrix:
@@ -34,7 +37,7 @@ jobs:
           if-no-files-found: error
 
   draft:
-    needs: packages
+    needs: [compatibility, packages]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
