@@ -23,7 +23,7 @@ TEST_BINARIES := $(TARGET_DIR)/test/release
 endif
 SERVER := $(TARGET_DIR)/release/placement-center
 # The commits of the releases, oldest first.
-RELEASES := 3e66a85 c568056
+RELEASES := 3e66a85 c568056 2cd13bd
 PUBLIC_CRATES := placement-client protocol consensus storage replica
 TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center/tools
 export PATH := $(PATH):$(TOOLS)/bin
@@ -36,7 +36,11 @@ FUZZ_SECONDS ?= 60
 # Rustdoc output is for contributors: it includes private items and may link to them.
 RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
 CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
-NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS)
+NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS) --status-level pass --color never
+# grpc would log each certificate that a test has refused as "Corruption detected".
+UNITTEST = GRPC_VERBOSITY=NONE PLACEMENT_BINARIES="$(TEST_BINARIES)" \
+    bin/python.sh python -m unittest discover --verbose -s tests/python
+quote = '$(subst ','\'',$(1))'
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
 SCRIPTS += $(wildcard example/*/*.sh tests/agent/*.sh tests/redis/*.sh tests/release/*.sh)
@@ -102,7 +106,8 @@ demo: build examples ## start three members and six example brokers in three rac
 demo-stop: ## stop the demo
 	@bin/demo.sh stop
 
-demo-redis: needs-redis build ## start three members and three Redis servers under the agent, and show a failover; installs Redis
+demo-redis: ## start three members and three Redis servers under the agent, and show a failover; installs Redis
+demo-redis: needs-redis build
 	@bin/python.sh true
 	@example/redis/demo.sh start
 
@@ -124,13 +129,11 @@ test-programs: needs-test setup
 test: test-programs $(if $(ARGS),,server) ## run the unit and system tests; ARGS=name selects by name
 	@bin/python.sh true
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
-	@skips=$$(tests/privileges.sh); status=0; \
-	$(CARGO_TEST) --doc --quiet $(ARGS) || status=$$?; \
-	$(if $(ARGS),,PLACEMENT_SERVER_BIN="$(SERVER)") \
-	$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips || status=$$?; \
-	$(if $(ARGS),,PLACEMENT_SERVER_BIN="$(SERVER)" PLACEMENT_BINARIES="$(TEST_BINARIES)" \
-	    bin/python.sh python -m unittest discover -s tests/python || status=$$?;) \
-	exit $$status
+	@skips=$$(tests/privileges.sh) && export skips $(if $(ARGS),,PLACEMENT_SERVER_BIN="$(SERVER)") && \
+	python3 tests/python/suites.py \
+	    documentation $(call quote,$(CARGO_TEST) --doc --quiet $(ARGS)) \
+	    Rust $(call quote,$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips) \
+	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
 
 test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
@@ -142,21 +145,30 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
 
-console-test: needs-browser test-programs ## test the console in a headless browser; screenshots go to target/console-screenshots
+console-test: ## test the console in a headless browser; screenshots go to target/console-screenshots
+console-test: needs-browser test-programs
 	@$(CARGO_TEST) --test system -- --include-ignored --nocapture $(or $(ARGS),console::)
 
-installation-test: needs-installation test-programs ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
+installation-test: ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
+installation-test: needs-installation test-programs
 	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
 	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/installation.py)
 
-# Only the first release lacks the flag, and has features to wait for.
-upgrade-test: test-programs ## upgrade from each release under load, and roll back; OLD="path ..." names its binaries
+# The flags of a release tell which tests apply to it.
+upgrade-test: test-programs ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
+	@$(if $(ARGS),,bin/setup.sh redis; bin/setup.sh mqtt)
 	@for release in $(or $(OLD),$(RELEASES)); do \
 	    old=$$(tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
+	    [[ $$("$$old" --help) != *--storage-large-values-raise-format* ]] || skip+=" --skip ::format_1_"; \
 	    "$$old" --version; \
 	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
 	        $(or $(ARGS),upgrade::); \
+	done
+	@for commit in $(if $(ARGS),,$(RELEASES)); do \
+	    git cat-file -e $$commit || { echo "skipping the samples of $$commit, which need the git history"; continue; }; \
+	    tests/release/examples.sh $$commit $(TEST_FLAGS); \
+	    bin/python.sh tests/release/samples.sh $$commit "$(TEST_BINARIES)"; \
 	done
 
 # As a minor release: between versions 0.x the tool would allow every break.
@@ -170,12 +182,14 @@ api-test: test-programs ## test every HTTP route with generated requests (schema
 	@$(CARGO_TEST) --test system -- --include-ignored --nocapture api::
 
 compat-test: COMPAT_DIR ?= $(TARGET_DIR)/compat
-compat-test: needs-conda test-programs ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
+compat-test: ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
+compat-test: needs-conda test-programs
 	@tests/compat/install.sh "$(abspath $(COMPAT_DIR))"
 	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
 
 chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
-chart-test: needs-conda needs-chart test-programs ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
+chart-test: ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
+chart-test: needs-conda needs-chart test-programs
 	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
 	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
 
@@ -183,10 +197,12 @@ redis-test: needs-redis test-programs ## test failover, drain and replacement of
 	@$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS)
 	@$(if $(ARGS),,tests/redis/demo.sh "$(TEST_BINARIES)")
 
-postgres-test: needs-postgres test-programs ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
+postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
+postgres-test: needs-postgres test-programs
 	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
 
-lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
+lookup-test: ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
+lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs
 	@$(EXAMPLE_TESTS) tests/lookup/clients.py $(ARGS)
 
 agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas and on a busy machine
@@ -205,7 +221,8 @@ fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects 
 	        -- -max_total_time=$(FUZZ_SECONDS) -timeout=10 -rss_limit_mb=2048; \
 	done
 
-check: needs-lint setup ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
+check: ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
+check: needs-lint setup
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy $(TEST_FLAGS) --all-targets -- -D warnings
 	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(TEST_FLAGS) --no-deps --document-private-items --quiet
@@ -230,7 +247,8 @@ bench-control: setup ## benchmark placement: failover, heartbeats, planner, load
 	@$(CARGO) bench --profile release --locked --workspace --bench planner -- --large --rounds 1
 	@$(CARGO) bench --profile release --locked --workspace --bench load
 
-bench-redis: needs-redis test-programs ## compare the failover of Redis under the agent and under Sentinel; takes minutes
+bench-redis: ## compare the failover of Redis under the agent and under Sentinel; takes minutes
+bench-redis: needs-redis test-programs
 	@$(EXAMPLE_TESTS) tests/redis/compare.py $(ARGS)
 
 deny: ## check the licenses and sources of the dependencies

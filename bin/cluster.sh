@@ -100,11 +100,11 @@ END
 }
 
 stop() {
-    "$ctl" local stop --folder "$run_dir" "${only[@]}"
+    "$ctl" local stop --folder "$run_dir" ${only[@]+"${only[@]}"}
 }
 
 status() {
-    "$ctl" local status --folder "$run_dir" "${only[@]}"
+    "$ctl" local status --folder "$run_dir" ${only[@]+"${only[@]}"}
     echo
     "$ctl" --endpoint "$(addresses grpc_port)" --http-endpoint "$(addresses http_port)" status --all
 }

@@ -71,7 +71,7 @@ native_name() {
 # protoc usually ships with the well-known types (google/protobuf/*.proto); Debian packages them separately.
 has_well_known_types() {
   echo 'syntax = "proto3"; import "google/protobuf/descriptor.proto";' |
-    "${PROTOC:-protoc}" --proto_path=/dev --descriptor_set_out=/dev/null /dev/stdin 2>/dev/null
+    "${PROTOC:-protoc}" --proto_path=/dev --descriptor_set_out=/dev/null /dev/stdin >/dev/null 2>&1
 }
 
 missing_packages() {
@@ -88,7 +88,7 @@ missing_packages() {
   fi
   # For bin/python.sh. `python` adds only this.
   if [ -n "$wanted" ]; then
-    python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv
+    python3 -c 'import ensurepip' >/dev/null 2>&1 || echo python3-venv
   fi
   # These add only what one example or make target needs.
   if [ "$wanted" = redis ]; then

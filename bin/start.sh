@@ -33,7 +33,7 @@ done
 mkdir -p "$run_dir"
 # Truncate first, so that an earlier run's output is not mistaken for this one's.
 : >"$out"
-nohup "$bin" "${conf[@]}" "$@" >"$out" 2>&1 </dev/null &
+nohup "$bin" ${conf[@]+"${conf[@]}"} "$@" >"$out" 2>&1 </dev/null &
 pid=$!
 echo "$pid" >"$pid_file"
 
