@@ -2,20 +2,37 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
-use harness::{Cluster, Server, wait};
+use harness::process::Process;
+use harness::{Cluster, Server, binary, wait};
 use serde_json::{Value, json};
 
 use crate::pinned::{DEADLINE, run};
 use crate::requests::{ctl, http, put, read_at};
+
+/// The time in which an idle server acts on a cause to raise the format.
+pub const RAISE_TIME: Duration = Duration::from_secs(1);
+/// The same after a refusal, which it repeats at intervals.
+pub const RETRY_TIME: Duration = Duration::from_secs(8);
 
 /// The number in the FORMAT file, which is all that an older release looks at.
 pub fn directory_format(data: &Path) -> Result<u8> {
     let text = fs::read_to_string(data.join("FORMAT"))?;
     let number = text.strip_prefix("placement-center data format ");
     Ok(number.context("the line of FORMAT")?.trim_end().parse()?)
+}
+
+/// Checks that a directory has `format` throughout `time`.
+pub fn keeps_format(data: &Path, format: u8, time: Duration) -> Result<()> {
+    let changed = wait::until("another format", time, || {
+        Some(directory_format(data).ok()).filter(|now| *now != Some(format))
+    });
+    ensure!(changed.is_err(), "the format has changed from {format}");
+    Ok(())
 }
 
 pub fn raise(server: &Server, format: u8) -> Result<Value> {
@@ -51,7 +68,12 @@ fn format_is_raised_on_all_members_or_on_none() -> Result<()> {
 
     cluster.restart(absent)?;
     let server = cluster.member(follower)?;
-    wait::until("the raise", DEADLINE, || raise(server, 2).ok())?;
+    wait::until("all members to respond", DEADLINE, || {
+        match raise(server, 2) {
+            Err(error) if error.to_string().starts_with("member ") => None,
+            outcome => Some(outcome),
+        }
+    })??;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     assert_eq!(formats(&cluster)?, [2, 2, 2]);
     let shown = run(ctl(server)?
@@ -129,4 +151,57 @@ fn lowered_format_file_is_corrected_at_the_next_start() -> Result<()> {
     server.restart()?;
     assert_eq!(directory_format(&server.data())?, 2);
     Ok(())
+}
+
+#[test]
+fn slow_stop_from_before_the_start_of_a_member_raises_no_format() -> Result<()> {
+    let mut cluster = Cluster::three()?;
+    let leader = cluster.leader(DEADLINE)?;
+    let absent = cluster.others(leader)[0];
+    let server = cluster.member(leader)?;
+    let directory = server.dir().to_owned();
+    let script = "[ $PLACEMENT_NUMBER != 0 ] || trap 'sleep 6; touch slow; sleep 600' TERM
+        touch runs-$PLACEMENT_NUMBER-on-$PLACEMENT_NODE; sleep 600 & wait";
+    let configuration = format!(
+        "center = [{:?}]\ncluster = 'worker:main'\ntiming.stop_ms = 600000\n\
+         program = {{ command = ['sh', '-c', {script:?}], per_shard = true }}",
+        server.endpoint()
+    );
+    fs::write(directory.join("placement-agent.toml"), configuration)?;
+    let start_agent = |id: u32| {
+        let mut command = Command::new(binary::placement_agent()?);
+        command.args([format!("--node={id}"), format!("--data=agent{id}")]);
+        command.current_dir(&directory);
+        Process::spawn("agent", command, &directory.join(format!("agent{id}.out")))
+    };
+    let endpoint = server.http_endpoint();
+    let administer = |line: &str| {
+        let mut command = Command::new(binary::placement_ctl()?);
+        command
+            .args(["--http-endpoint", &endpoint])
+            .args(line.split(' '));
+        wait::until(line, DEADLINE, || run(&mut command).ok())
+    };
+    let wait_for_file =
+        |name: &str| wait::until(name, DEADLINE, || directory.join(name).metadata().ok());
+    let _old_owner = start_agent(1)?;
+    administer("group create jobs --shards 2 --mode assignment")?;
+    administer("cluster balance manual")?;
+    wait_for_file("runs-0-on-1")?;
+    let _new_owner = start_agent(2)?;
+    wait::until("broker 2", DEADLINE, || {
+        let broker = cluster
+            .get_json(leader, "/v1/clusters/worker:main/nodes/2")
+            .ok()?;
+        (broker["state"] == "serving").then_some(())
+    })?;
+    cluster.kill(absent)?;
+    administer("shard transfer jobs/0 --to 2")?;
+    administer("shard transfer jobs/1 --to 2")?;
+    wait_for_file("slow")?;
+
+    cluster.restart(absent)?;
+    keeps_format(&cluster.member(leader)?.data(), 1, RETRY_TIME)?;
+    raise(cluster.member(leader)?, 2)?;
+    wait_for_file("runs-1-on-2").map(drop)
 }

@@ -9,7 +9,7 @@ use harness::random::Random;
 use harness::{Cluster, Server, client, wait};
 use protocol::etcdserverpb::CompactionRequest;
 
-use crate::format::{directory_format, raise, short_log};
+use crate::format::{RETRY_TIME, directory_format, keeps_format, raise, short_log};
 use crate::pinned::DEADLINE;
 use crate::requests::{put, read_at};
 
@@ -40,6 +40,25 @@ fn large_value_raises_the_format_unless_that_is_turned_off() -> Result<()> {
     }
     assert_eq!(directory_format(&pinned.data())?, 1);
     Ok(())
+}
+
+#[test]
+fn large_values_from_before_the_start_of_a_member_raise_no_format() -> Result<()> {
+    let mut cluster = Cluster::three()?;
+    let leader = cluster.leader(DEADLINE)?;
+    let absent = cluster.others(leader)[0];
+    let data = cluster.member(leader)?.data();
+    let value = "v".repeat(LARGE_VALUE_BYTES);
+    cluster.kill(absent)?;
+    for key in ["first", "during the refusal"] {
+        put(cluster.member(leader)?, key, &value)?;
+    }
+    cluster.restart(absent)?;
+    keeps_format(&data, 1, RETRY_TIME)?;
+    wait::until("a new value to raise the format", DEADLINE, || {
+        put(cluster.member(leader).ok()?, "k", &value).ok()?;
+        (directory_format(&data).ok()? == 2).then_some(())
+    })
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! Keeps commands out of the log until every member can apply them.
 
 use super::service::MembersService;
+use super::view::MemberStats;
 use crate::audit::audit_change;
 use crate::error::ServiceError;
 use crate::error::admin::AdminError;
@@ -11,6 +12,8 @@ use state::machine;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The time for one attempt to raise the format for large values, and the least time between two.
@@ -26,11 +29,26 @@ impl MembersService {
         feature: &str,
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
+        self.require_feature_since(feature, None, deadline).await
+    }
+
+    async fn require_feature_since(
+        &self,
+        feature: &str,
+        since: Option<Instant>,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        let is_newer = |stats: MemberStats| {
+            since.is_some_and(|since| Duration::from_millis(stats.uptime_ms) < since.elapsed())
+        };
         // The member list must be current.
         self.raft.read_barrier(deadline).await?;
         for (member, status) in self.admin.status_all().await.map_err(ServiceError::Admin)? {
             let problem = match status {
-                Ok(status) if status.features.iter().any(|it| it == feature) => continue,
+                Ok(status) if status.figures.is_some_and(is_newer) => {
+                    "has started since".to_owned()
+                }
+                Ok(status) if status.features.iter().any(|name| name == feature) => continue,
                 Ok(_) => "runs an older version".to_owned(),
                 Err(reason) => format!("does not report its version: {reason}"),
             };
@@ -43,17 +61,21 @@ impl MembersService {
     /// Checks that a command of data format `format` may be proposed: the cluster has that format already, or every
     /// member reads it.
     ///
+    /// `since` is the time of the cause, if the center can do without the command. Every member must have been running
+    /// since then, so that upgrading the last one raises no format for something that happened before.
+    ///
     /// # Errors
     /// As [`MembersService::require_feature`].
     pub(crate) async fn require_format(
         &self,
         format: u8,
+        since: Option<Instant>,
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
         if self.raft.state.format().map_err(ServiceError::internal)? >= format {
             return Ok(());
         }
-        self.require_feature(&machine::format_feature(format), deadline)
+        self.require_feature_since(&machine::format_feature(format), since, deadline)
             .await
     }
 
@@ -71,9 +93,15 @@ impl MembersService {
                 return Err(AdminError::Refused(text).into());
             }
             if format > current {
-                self.require_format(format, deadline).await?;
+                self.require_format(format, None, deadline).await?;
                 let command = machine::encode_raise_format(format);
-                self.raft.write(command, deadline).await?;
+                // The leader tells a follower no outcome of this command, but the state does.
+                if let Err(error) = self.raft.write(command, deadline).await {
+                    let is_current = self.raft.read_barrier(deadline).await.is_ok();
+                    if !is_current || self.raft.state.format().ok() < Some(format) {
+                        return Err(error);
+                    }
+                }
             }
             Ok(())
         };
@@ -86,25 +114,44 @@ impl MembersService {
         self: Arc<Self>,
         stop: CancellationToken,
     ) -> Result<(), Infallible> {
-        let inlined = &self.raft.published.kv.large_value_inlined;
-        let attempt = || async {
-            inlined.notified().await;
-            let is_raised = (self.raft.state.format()).is_ok_and(|it| it >= LARGE_VALUE_FORMAT);
-            if is_raised || self.raft.handle.status().role != Role::Leader {
-                return;
-            }
-            let deadline = Deadline::after(RAISE_INTERVAL);
-            // Checked first, so that a rolling upgrade does not fill the audit log with refusals.
-            let raised = match self.require_format(LARGE_VALUE_FORMAT, deadline).await {
-                Ok(()) => self.raise_format(LARGE_VALUE_FORMAT, deadline).await,
-                refused => refused,
-            };
-            if let Err(error) = raised {
-                log::debug!("large values stay in data format 1: {error}");
-                tokio::time::sleep_until(deadline.at()).await;
+        let mut inlined = self.raft.published.kv.large_value_inlined.subscribe();
+        inlined.mark_changed();
+        let (written_tx, mut written_rx) = watch::channel(Instant::now());
+        let noticing = async {
+            while inlined.changed().await.is_ok() {
+                let status = self.raft.handle.status();
+                // A value of an earlier term comes from the log, where an older version may have left it.
+                if status.role == Role::Leader && status.term == *inlined.borrow_and_update() {
+                    written_tx.send_replace(Instant::now());
+                }
             }
         };
-        while stop.run_until_cancelled(attempt()).await.is_some() {}
+        let raising = async {
+            while written_rx.changed().await.is_ok() {
+                let written = *written_rx.borrow_and_update();
+                let deadline = Deadline::after(RAISE_INTERVAL);
+                if let Err(error) = self.raise_format_for_value(written, deadline).await {
+                    log::debug!("large values stay in data format 1: {error}");
+                    tokio::time::sleep_until(deadline.at()).await;
+                }
+            }
+        };
+        stop.run_until_cancelled(futures::future::join(noticing, raising))
+            .await;
         Ok(())
+    }
+
+    async fn raise_format_for_value(
+        &self,
+        written: Instant,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        if self.raft.state.format().map_err(ServiceError::internal)? >= LARGE_VALUE_FORMAT {
+            return Ok(());
+        }
+        // These refusals stay out of the audit log, which a rolling upgrade would fill.
+        self.require_format(LARGE_VALUE_FORMAT, Some(written), deadline)
+            .await?;
+        self.raise_format(LARGE_VALUE_FORMAT, deadline).await
     }
 }

@@ -10,7 +10,7 @@ use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnRespons
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use storage::Read;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 /// Counters of the latest committed state. Each is exact, but two separate reads may see different commits.
 ///
@@ -26,8 +26,9 @@ pub struct KvReader {
     swept: watch::Sender<i64>,
     skipped: watch::Sender<Skipped>,
     resident: ArcSwap<Resident>,
-    /// Notified when a large value is stored inline, because the data format is too old to store it separately.
-    pub large_value_inlined: Notify,
+    /// The Raft term of the last large value that was stored inline, because the data format is too old to store it
+    /// separately.
+    pub large_value_inlined: watch::Sender<u64>,
     /// Puts that this member has applied since its start.
     pub puts: AtomicU64,
     /// Auto-compactions initiated by this member.
@@ -47,7 +48,7 @@ impl KvReader {
             swept: watch::Sender::new(meta.swept),
             skipped: watch::Sender::default(),
             resident: ArcSwap::new(Arc::clone(resident)),
-            large_value_inlined: Notify::new(),
+            large_value_inlined: watch::Sender::new(0),
             puts: AtomicU64::new(0),
             auto_compactions: AtomicU64::new(0),
             auto_compaction_failures: AtomicU64::new(0),

@@ -36,8 +36,10 @@ pub struct Store {
     pub(super) scratch: Scratch,
     /// Puts applied since the last publication.
     pub(super) puts: u64,
-    /// Whether the data format made one of them store a large value inline.
-    pub(super) has_inlined: bool,
+    /// The Raft term of the request that is being applied.
+    pub(crate) term: u64,
+    /// The term of the last put since the last publication that stored a large value inline.
+    pub(super) inlined_term: Option<u64>,
 }
 
 /// A response, or the reason the request was rejected without effect.
@@ -66,7 +68,8 @@ impl Store {
             resident: Arc::new(Resident::new(meta.revision, create_delete_log::BYTES_MAX)),
             scratch: Scratch::default(),
             puts: 0,
-            has_inlined: false,
+            term: 0,
+            inlined_term: None,
         };
         if store.counts.total() != Some(store.meta.keys) {
             return Err(Corruption {
@@ -89,8 +92,8 @@ impl Store {
         published
             .puts
             .fetch_add(puts, std::sync::atomic::Ordering::Relaxed);
-        if std::mem::take(&mut self.has_inlined) {
-            published.large_value_inlined.notify_one();
+        if let Some(term) = self.inlined_term.take() {
+            published.large_value_inlined.send_replace(term);
         }
         published.publish(&self.meta, &self.skipped, &self.resident);
     }

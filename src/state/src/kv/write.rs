@@ -171,7 +171,9 @@ impl<'w, 'b> Writer<'w, 'b> {
             self.batch.put_shared(LARGE, &position, value.clone());
             return Ok(Value::Separate { bytes });
         }
-        self.store.has_inlined |= value.len() >= large::BYTES_MIN;
+        if value.len() >= large::BYTES_MIN {
+            self.store.inlined_term = Some(self.store.term);
+        }
         Ok(Value::Inline(value))
     }
 

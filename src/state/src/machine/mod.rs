@@ -157,6 +157,7 @@ impl StateMachine for Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply, MachineError> {
         self.kv.keep_changes(self.published.recent.is_watched());
+        self.kv.term = context.term;
         if bump::moves_revisions(&command) {
             return self.move_revisions(&command, context.index, batch);
         }

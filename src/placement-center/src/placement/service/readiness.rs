@@ -9,6 +9,8 @@ use crate::placement::controller::BrokerRequest;
 use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::entity::ShardId;
 use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The data format of [`Command::FinishHandoversOf`] and [`Command::PublishAddresses`].
 const FORMAT: u8 = 2;
@@ -66,7 +68,10 @@ impl ShardReports<'_> {
             })
             .await?;
         for addresses in addresses.chunks(BATCH_MAX).map(<[_]>::to_vec) {
-            store.members.require_format(FORMAT, store.deadline).await?;
+            store
+                .members
+                .require_format(FORMAT, None, store.deadline)
+                .await?;
             store
                 .change(Command::PublishAddresses {
                     session,
@@ -83,11 +88,6 @@ impl ShardReports<'_> {
         let (Some(statuses), revision) = (&report.shards, report.revision) else {
             return Ok(());
         };
-        let slowest = statuses
-            .values()
-            .map(|it| it.stopping_ms)
-            .max()
-            .unwrap_or(0);
         // Version 0.2.0 supports stops of up to a lease, so these must not end the way back to it.
         let format = self
             .store
@@ -95,9 +95,18 @@ impl ShardReports<'_> {
             .state
             .format()
             .map_err(ServiceError::internal)?;
-        if slowest == 0 || format < FORMAT && slowest <= self.leader.lease_times().lease.into() {
+        let quick_ms = if format < FORMAT {
+            self.leader.lease_times().lease.into()
+        } else {
+            0
+        };
+        let stops = statuses.values().map(|status| status.stopping_ms);
+        let newest_slow = stops.filter(|stop_ms| *stop_ms > quick_ms).min();
+        let Some(began) = newest_slow
+            .and_then(|stop_ms| Instant::now().checked_sub(Duration::from_millis(stop_ms)))
+        else {
             return Ok(());
-        }
+        };
         let stopped: Vec<ShardId> = self.store.local().read(|state| {
             let pending = state.handovers_from(from, revision);
             pending
@@ -107,7 +116,7 @@ impl ShardReports<'_> {
         for shards in stopped.chunks(BATCH_MAX).map(<[_]>::to_vec) {
             self.store
                 .members
-                .require_format(FORMAT, self.store.deadline)
+                .require_format(FORMAT, Some(began), self.store.deadline)
                 .await?;
             self.store
                 .change(Command::FinishHandoversOf {
