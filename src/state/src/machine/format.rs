@@ -25,7 +25,8 @@ pub fn encode_raise_format(format: u8) -> Bytes {
     with_format(format, &encode(no_op))
 }
 
-/// Variants of the placement and of the registry command in format 1. Those appended since are of format 2.
+/// Variants of the placement and of the registry command in format 1. The later ones are of format 2, which is
+/// closed: a further variant needs the next format.
 const PLACEMENT_VARIANTS_V1: u8 = 49;
 const REGISTRY_VARIANTS_V1: u8 = 13;
 
@@ -58,9 +59,31 @@ mod tests {
     use super::*;
     use consensus::StateMachine;
 
+    /// The number of variants of an enum.
+    fn variants<T: serde::de::DeserializeOwned>() -> Option<u8> {
+        let unknown = Some(postcard::Error::SerdeDeCustom);
+        (0..u8::MAX).find(|index| postcard::from_bytes::<T>(&[*index]).err() == unknown)
+    }
+
+    #[test]
+    fn format_2_gets_no_further_commands() {
+        const PLACEMENT_VARIANTS_V2: u8 = 51;
+        let placement = PLACEMENT_VARIANTS_V2..variants::<scheduler::Command>().unwrap();
+        let registry = REGISTRY_VARIANTS_V1..variants::<registry::Command>().unwrap();
+        assert!(placement.start <= placement.end && registry.start <= registry.end);
+        let placement = placement.map(variant).map(command::Command::Placement);
+        let registry = registry.map(variant).map(command::Command::Registry);
+        for added in placement.chain(registry) {
+            assert!(of_kind(&added) > 2, "version 0.3.0 cannot apply {added:?}");
+        }
+    }
+
+    fn variant(index: u8) -> Bytes {
+        Bytes::from(vec![1, index])
+    }
+
     #[test]
     fn only_commands_unknown_to_format_1_raise_the_format() {
-        let variant = |index: u8| Bytes::from(vec![1, index]);
         for (command, format) in [
             (encode(command::Command::Placement(variant(48))), 1),
             (encode(command::Command::Placement(variant(49))), 2),
