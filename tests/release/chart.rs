@@ -20,10 +20,12 @@ fn paths(prefix: &str, schema: &Value) -> BTreeSet<String> {
 
 #[test]
 fn released_chart_values_still_exist() -> Result<()> {
-    let released = V0_2.decompressed("chart-values.schema.json.gz")?;
     let current = std::fs::read(binary::workspace().join("packaging/chart/values.schema.json"))?;
-    pinned::all_kept(
-        &paths("", &serde_json::from_slice(&released)?),
-        &paths("", &serde_json::from_slice(&current)?),
-    )
+    pinned::each_from(V0_2, |release| {
+        let released = release.decompressed("chart-values.schema.json.gz")?;
+        pinned::all_kept(
+            &paths("", &serde_json::from_slice(&released)?),
+            &paths("", &serde_json::from_slice(&current)?),
+        )
+    })
 }

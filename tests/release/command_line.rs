@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -49,8 +50,12 @@ fn released_server_flags_and_variables_still_exist() -> Result<()> {
 
 #[test]
 fn released_agent_flags_and_keys_still_exist() -> Result<()> {
+    pinned::each_from(V0_2, keeps_agent_flags_and_keys)
+}
+
+fn keeps_agent_flags_and_keys(release: Release) -> Result<()> {
     let current = declared(&mut Command::new(binary::placement_agent()?))?;
-    let released = V0_2.lines("agent-flags.txt")?.into_iter().collect();
+    let released = release.lines("agent-flags.txt")?.into_iter().collect();
     pinned::all_kept(&released, &current)?;
     let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
     let in_directory = |program| {
@@ -63,7 +68,10 @@ fn released_agent_flags_and_keys_still_exist() -> Result<()> {
     }
     let file = |name| directory.path().join(name);
     fs::write(file("password"), "secret")?;
-    fs::copy(V0_2.path("agent.toml"), file("placement-agent.toml"))?;
+    // Only root may name another user.
+    let user = directory.path().metadata()?.uid().to_string();
+    let keys = fs::read_to_string(release.path("agent.toml"))?;
+    fs::write(file("placement-agent.toml"), keys.replace("root", &user))?;
     run(in_directory(binary::placement_agent()?).arg("--check-config")).map(drop)
 }
 

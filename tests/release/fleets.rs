@@ -6,21 +6,29 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
 use harness::{binary, ports, wait};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, GRPC, HTTP};
-use crate::pinned::{DEADLINE, V0_2, agent, run};
+use crate::format::directory_format;
+use crate::pinned::{DEADLINE, Release, V0_2, V0_3, agent, run};
 
-/// The released center with the data directories of one of its fleets. The killed brokers' leases end soon.
-fn center_with(archive: &str) -> Result<Fixture> {
-    let mut fixture = Fixture::unpack(V0_2, "killed.tar.gz")?;
-    V0_2.unpack(archive, fixture.directory.path())?;
-    fixture.start("--placement-lease-ms 5000 --placement-fence-percent 100")?;
+/// Ends the leases of killed brokers soon.
+const SHORT_LEASES: &str = "--placement-lease-ms 5000 --placement-fence-percent 100";
+
+/// The released center with the data directories of one of its fleets.
+fn center_with(release: Release, archive: &str) -> Result<Fixture> {
+    let mut fixture = Fixture::unpack(release, "killed.tar.gz")?;
+    release.unpack(archive, fixture.directory.path())?;
+    fixture.start(SHORT_LEASES)?;
     Ok(fixture)
 }
 
 fn broker(cluster: &str, id: u32) -> Option<Value> {
-    let url = format!("{HTTP}/v1/clusters/{cluster}/nodes/{id}");
+    get(&format!("{cluster}/nodes/{id}"))
+}
+
+pub fn get(path: &str) -> Option<Value> {
+    let url = format!("{HTTP}/v1/clusters/{path}");
     agent().get(url).call().ok()?.body_mut().read_json().ok()
 }
 
@@ -30,7 +38,11 @@ fn resume(fixture: &Fixture, cluster: &str, id: u32, mut command: Command) -> Re
     ensure!(before["directory"].is_string(), "{before}");
     let directory = fixture.directory.path();
     command.current_dir(directory);
-    let process = Process::spawn("broker", command, &directory.join(format!("{id}.out")))?;
+    let process = Process::spawn(
+        "broker",
+        command,
+        &directory.join(format!("{cluster}-{id}.out")),
+    )?;
     let serves = |now: &Value| now["state"] == "serving" && now["epoch"] != before["epoch"];
     let now = wait::until("the broker to serve", DEADLINE, || {
         broker(cluster, id).filter(serves)
@@ -42,7 +54,7 @@ fn resume(fixture: &Fixture, cluster: &str, id: u32, mut command: Command) -> Re
 
 #[test]
 fn agents_stop_their_released_shards_and_serve_again() -> Result<()> {
-    let fixture = center_with("agents.tar.gz")?;
+    let fixture = center_with(V0_2, "agents.tar.gz")?;
     let directory = fixture.directory.path();
     let hook = r#"["sh", "-c", "echo $PLACEMENT_HOOK $PLACEMENT_SHARD >>$PLACEMENT_DATA/calls"]"#;
     let configuration = format!(
@@ -62,12 +74,13 @@ fn agents_stop_their_released_shards_and_serve_again() -> Result<()> {
             shards.iter().all(stopped).then_some(())
         })?;
     }
+    assert_eq!(directory_format(&directory.join("data"))?, 1);
     Ok(())
 }
 
 #[test]
 fn example_brokers_serve_their_released_records() -> Result<()> {
-    let fixture = center_with("brokers.tar.gz")?;
+    let fixture = center_with(V0_2, "brokers.tar.gz")?;
     let example = |name: &str| {
         let mut command = Command::new(binary::example("broker")?);
         command.args([name, "--center", GRPC]);
@@ -86,5 +99,62 @@ fn example_brokers_serve_their_released_records() -> Result<()> {
         .current_dir(&fixture.directory))?;
     let printed = String::from_utf8(printed)?;
     ensure!(printed.contains("1719"), "{printed}");
+    assert_eq!(directory_format(&fixture.directory.path().join("data"))?, 1);
     Ok(())
+}
+
+/// Resumes the agents 1 to `count` of a cluster, with the configuration and hooks from their archive.
+fn resume_agents(fixture: &Fixture, cluster: &str, count: u32) -> Result<Vec<Process>> {
+    let (kind, _) = cluster.split_once(':').context("KIND:NAME")?;
+    let resume_agent = |id| {
+        let mut command = Command::new(binary::placement_agent()?);
+        let flags = format!("--conf {kind}.toml --node {id} --rack r{id} --data {kind}{id}");
+        command.args(flags.split(' '));
+        command.args((kind == "store").then(|| format!("--address=127.0.0.1:2100{id}")));
+        resume(fixture, cluster, id, command)
+    };
+    (1..=count).map(resume_agent).collect()
+}
+
+/// Waits until a field of a response has a value.
+pub fn wait_for(path: &str, pointer: &str, expected: Value) -> Result<()> {
+    let waited = wait::until(&format!("{pointer} to be {expected}"), DEADLINE, || {
+        (*get(path)?.pointer(pointer)? == expected).then_some(())
+    });
+    waited.with_context(|| format!("{path}: {}", get(path).unwrap_or_default()))
+}
+
+#[test]
+fn agents_keep_their_released_addresses_and_adopted_records() -> Result<()> {
+    let fixture = center_with(V0_3, "agents.tar.gz")?;
+    let records = |id| fs::read(fixture.directory.path().join(format!("store{id}/records")));
+    let released = [records(1)?, records(2)?, records(3)?];
+    let _workers = resume_agents(&fixture, "worker:main", 2)?;
+    let _stores = resume_agents(&fixture, "store:main", 3)?;
+    wait_for("worker:main/health", "/healthy", json!(true))?;
+    wait_for(
+        "worker:main/shards",
+        "/shards/0/address",
+        json!("127.0.0.1:20061"),
+    )?;
+    wait_for("store:main/shards", "/shards/0/isr", json!([1, 2]))?;
+    wait_for("store:main/shards", "/shards/1/leader", json!(3))?;
+    // The `follow` hook rewrites its file.
+    wait::until("the released records", DEADLINE, || {
+        (1..)
+            .zip(&released)
+            .all(|(id, before)| records(id).is_ok_and(|now| now == *before))
+            .then_some(())
+    })
+}
+
+/// The restart of its target cancels the stored move.
+#[test]
+fn agents_that_were_killed_during_a_move_relieve_the_full_disk() -> Result<()> {
+    let mut fixture = Fixture::unpack(V0_3, "moving.tar.gz")?;
+    fs::remove_file(fixture.directory.path().join("stalled"))?;
+    fixture.start(SHORT_LEASES)?;
+    let _agents = resume_agents(&fixture, "store:load", 2)?;
+    wait_for("store:load/shards", "/shards/0/replicas", json!([2]))?;
+    wait_for("store:load/load", "/nodes/0/watermark", json!("low"))
 }

@@ -12,7 +12,7 @@ use tonic::client::Grpc;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use crate::pinned::{self, Release, V0_2};
+use crate::pinned::{self, NEWEST, Release};
 
 /// Served RPCs whose definitions come from libraries.
 const STANDARD: [&str; 4] = [
@@ -35,6 +35,8 @@ fn current() -> Result<DescriptorPool> {
 fn compile(root: &Path) -> Result<DescriptorPool> {
     let mut protoc = Command::new(std::env::var_os("PROTOC").unwrap_or("protoc".into()));
     let output = tempfile::NamedTempFile::new()?;
+    // protoc 3.12 to 3.14 refuse `optional` without this flag.
+    protoc.arg("--experimental_allow_proto3_optional");
     protoc.args(["--include_imports", "--include_source_info", "-I"]);
     protoc.arg(root);
     protoc.arg("-o").arg(output.path());
@@ -135,37 +137,29 @@ fn released_messages_keep_their_fields_and_numbers() -> Result<()> {
     pinned::each(|release| pinned::all_kept(&facts(&released(release)?), &current))
 }
 
-/// Fails if a public definition of `frozen` has grown, or if a new one does not say that it may.
+/// Fails if a public definition of `frozen` has grown. Only an extensible service may: its trait has default methods.
 fn only_extensible_additions(frozen: &DescriptorPool, current: &DescriptorPool) -> Result<()> {
     let frozen = definitions(frozen);
     for (name, definition) in definitions(current) {
         if name.starts_with("placement.internal.") || name.starts_with("placement.peer.") {
             continue;
         }
-        match frozen.get(&name) {
-            Some(released) => {
-                let added: Vec<_> = definition.members.difference(&released.members).collect();
-                ensure!(
-                    added.is_empty(),
-                    "{name} is frozen; put these into a new definition: {added:#?}"
-                );
-            }
-            // protoc makes a message for each map field.
-            None if current
-                .get_message_by_name(&name)
-                .is_some_and(|message| message.is_map_entry()) => {}
-            None => ensure!(
-                definition.comment.contains("Extensible."),
-                "the comment of the new {name} must say \"Extensible.\""
-            ),
+        let may_grow = current.get_service_by_name(&name).is_some()
+            && definition.comment.contains("Extensible.");
+        if let Some(released) = frozen.get(&name).filter(|_| !may_grow) {
+            let added: Vec<_> = definition.members.difference(&released.members).collect();
+            ensure!(
+                added.is_empty(),
+                "{name} is frozen; put these into a new definition: {added:#?}"
+            );
         }
     }
     Ok(())
 }
 
 #[test]
-fn public_definitions_of_version_0_2_do_not_grow() -> Result<()> {
-    only_extensible_additions(&released(V0_2)?, &current()?)
+fn released_public_definitions_do_not_grow() -> Result<()> {
+    only_extensible_additions(&released(NEWEST)?, &current()?)
 }
 
 #[test]
@@ -183,9 +177,17 @@ fn additions_that_break_rust_programs_are_detected() -> Result<()> {
         ("/*field*/", "bool b = 1;", false),
         ("/*value*/", "B = 1;", false),
         ("/*method*/", "rpc R(M) returns (M);", false),
-        ("/*new*/", "message N {}", false),
-        ("/*new*/", "service T {}", false),
-        ("/*new*/", "\n// Extensible.\nmessage N {}", true),
+        (
+            "message M {",
+            "// Extensible.\nmessage M { bool b = 1;",
+            false,
+        ),
+        (
+            "service S {",
+            "\n// Extensible.\nservice S { rpc R(M) returns (M);",
+            true,
+        ),
+        ("/*new*/", "message N {} service T {}", true),
     ] {
         let verdict =
             only_extensible_additions(&frozen, &pool(&original.replace(place, addition))?);
@@ -200,7 +202,7 @@ async fn every_released_rpc_is_served() -> Result<()> {
     let mut grpc = Grpc::new(client::connect(&server.url()).await?);
     let mut paths = BTreeSet::from(STANDARD.map(str::to_owned));
     // The newest release has every earlier RPC. The peer service has a port of its own.
-    let pool = released(V0_2)?;
+    let pool = released(NEWEST)?;
     for service in pool.services().filter(|service| service.name() != "Peer") {
         let name = service.full_name();
         paths.extend(

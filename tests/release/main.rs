@@ -12,6 +12,7 @@ mod grpc;
 mod http;
 mod import;
 mod large_values;
+mod moves;
 mod pinned;
 mod requests;
 mod stored;

@@ -12,16 +12,28 @@ use harness::binary;
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A release, by the commit that names the directory of its files.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Release(&'static str);
 
 pub const V0_1: Release = Release("3e66a85");
 pub const V0_2: Release = Release("c568056");
+pub const V0_3: Release = Release("2cd13bd");
+
+/// All releases, oldest first.
+const RELEASES: &[Release] = &[V0_1, V0_2, V0_3];
+pub const NEWEST: Release = RELEASES[RELEASES.len() - 1];
 
 /// Runs a check for every release.
-pub fn each(mut check: impl FnMut(Release) -> Result<()>) -> Result<()> {
-    [V0_1, V0_2]
-        .into_iter()
+pub fn each(check: impl FnMut(Release) -> Result<()>) -> Result<()> {
+    each_from(V0_1, check)
+}
+
+/// Runs a check for `first` and every later release.
+pub fn each_from(first: Release, mut check: impl FnMut(Release) -> Result<()>) -> Result<()> {
+    RELEASES
+        .iter()
+        .copied()
+        .skip_while(|release| *release != first)
         .try_for_each(|release| check(release).with_context(|| format!("{release:?}")))
 }
 

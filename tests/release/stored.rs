@@ -5,16 +5,19 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use harness::etcdctl::Etcdctl;
 use harness::wait;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::fixture::{Fixture, GRPC, HTTP};
-use crate::format::directory_format;
+use crate::format::{RAISE_TIME, directory_format, keeps_format};
 use crate::pinned::{self, DEADLINE, Release, V0_2, agent};
 
 /// Sends the requests of a pinned file in order and compares the responses.
-fn replay(release: Release, answers: &str) -> Result<()> {
+pub fn replay(release: Release, answers: &str) -> Result<()> {
     for line in release.lines(answers)? {
         let (request, expected) = line
             .split_once(" => ")
@@ -35,7 +38,31 @@ fn replay(release: Release, answers: &str) -> Result<()> {
     Ok(())
 }
 
+/// The SHA-256 of all values in a response of etcdctl, joined in their order.
+fn hash_values(response: &Value) -> Result<String> {
+    let lists = ["kvs", "prev_kvs"].map(|name| response[name].as_array());
+    let pairs = lists
+        .into_iter()
+        .flatten()
+        .flatten()
+        .chain(response.get("prev_kv"));
+    let mut hash = Sha256::new();
+    for value in pairs.filter_map(|pair| pair["value"].as_str()) {
+        hash.update(STANDARD.decode(value)?);
+    }
+    Ok(hash
+        .finalize()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect())
+}
+
 fn send(request: &str) -> Result<Value> {
+    if let Some(arguments) = request.strip_prefix("sha256 ") {
+        let mut response = send(&format!("etcdctl {arguments}"))?;
+        response["body"] = json!([hash_values(&response["body"])?]);
+        return Ok(response);
+    }
     let words: Vec<&str> = request.split(' ').collect();
     let (status, body) = if words[0] == "etcdctl" {
         let etcdctl = Etcdctl::new(GRPC)?;
@@ -90,34 +117,46 @@ fn only_added_fields_count_as_the_same_response() {
     }
 }
 
+/// Starts the server, which must give the released responses and leave the directory readable for the release.
+fn opens_unchanged(release: Release, mut fixture: Fixture, answers: &str) -> Result<()> {
+    let data = fixture.directory.path().join("data");
+    let format = directory_format(&data)?;
+    fixture.start("")?;
+    replay(release, answers)?;
+    keeps_format(&data, format, RAISE_TIME)
+}
+
 #[test]
 fn a_killed_data_directory_gives_the_released_responses() -> Result<()> {
     pinned::each(|release| {
-        let mut fixture = Fixture::unpack(release, "killed.tar.gz")?;
-        fixture.start("")?;
-        replay(release, "answers.txt")
+        opens_unchanged(
+            release,
+            Fixture::unpack(release, "killed.tar.gz")?,
+            "answers.txt",
+        )
     })
 }
 
 #[test]
 fn a_cleanly_stopped_data_directory_gives_the_released_responses() -> Result<()> {
     pinned::each(|release| {
-        let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
-        fixture.start("")?;
-        replay(release, "answers.txt")
+        opens_unchanged(
+            release,
+            Fixture::unpack(release, "clean.tar.gz")?,
+            "answers.txt",
+        )
     })
 }
 
 #[test]
 fn a_restored_backup_gives_the_released_responses() -> Result<()> {
     pinned::each(|release| {
-        let mut fixture = Fixture::unpack(release, "backup.tar.gz")?;
+        let fixture = Fixture::unpack(release, "backup.tar.gz")?;
         fixture.ctl(
             "snapshot restore backup.snap --data-path data --node-id 1 --cluster-name bar \
              --nodes 1=127.0.0.1:17871 --bump-revision 0",
         )?;
-        fixture.start("")?;
-        replay(release, "answers-backup.txt")
+        opens_unchanged(release, fixture, "answers-backup.txt")
     })
 }
 
@@ -142,15 +181,16 @@ fn column_families(data: &Path) -> Result<BTreeSet<String>> {
 
 /// RocksDB does not open a database that has a column family which the program does not name.
 #[test]
-fn a_released_directory_keeps_its_format_and_column_families() -> Result<()> {
-    let mut fixture = Fixture::unpack(V0_2, "clean.tar.gz")?;
-    let data = fixture.directory.path().join("data");
-    let released = column_families(&data)?;
-    fixture.start("")?;
-    replay(V0_2, "answers.txt")?;
-    assert_eq!(directory_format(&data)?, 1);
-    assert_eq!(column_families(&data)?, released);
-    Ok(())
+fn a_released_directory_keeps_its_column_families() -> Result<()> {
+    pinned::each_from(V0_2, |release| {
+        let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
+        let data = fixture.directory.path().join("data");
+        let released = column_families(&data)?;
+        fixture.start("")?;
+        replay(release, "answers.txt")?;
+        assert_eq!(column_families(&data)?, released);
+        Ok(())
+    })
 }
 
 /// `name type` for each metric family and `name{label}` for each label in use.

@@ -35,14 +35,22 @@ fn old_server() -> Result<PathBuf> {
     Ok(old)
 }
 
+fn old_server_has(flag: &str) -> Result<bool> {
+    let help = pinned::run(Command::new(old_server()?).arg("--help"))?;
+    Ok(String::from_utf8(help)?.contains(flag))
+}
+
 /// The protocol of links to the released server. The gRPC transport came with the same release as this flag.
 fn old_protocol() -> Result<&'static str> {
-    let help = String::from_utf8(pinned::run(Command::new(old_server()?).arg("--help"))?)?;
-    Ok(if help.contains("--metrics-port") {
+    Ok(if old_server_has("--metrics-port")? {
         "grpc"
     } else {
         "v1"
     })
+}
+
+fn old_server_reads_format_2() -> Result<bool> {
+    old_server_has("--storage-large-values-raise-format")
 }
 
 async fn write_more(load: &Load) -> Result<()> {
@@ -137,8 +145,12 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
         if !checks.is_empty() {
             compare_state_hashes(&cluster, leader)?;
         }
-        // Large values raise the format only once no member runs the release.
-        let expected = if upgraded.len() == 3 { 2 } else { 1 };
+        // Large values raise the format only once every member reads it.
+        let expected = if upgraded.len() == 3 || old_server_reads_format_2()? {
+            2
+        } else {
+            1
+        };
         let data = cluster.member(leader)?.data();
         wait::until(&format!("data format {expected}"), DEADLINE, || {
             (directory_format(&data).ok()? == expected).then_some(())

@@ -1,22 +1,24 @@
-//! A rollback works until the data format is raised, and is refused by name afterwards.
+//! A rollback works while the release reads the data format, and is refused by name afterwards.
 
 use anyhow::{Result, ensure};
+use harness::load::LARGE_VALUE_BYTES;
 use harness::{Cluster, cluster, wait};
 use serde_json::json;
 
-use super::{old_server, wait_until_restart_is_safe};
-use crate::format::{raise, raise_and_truncate, short_log};
+use super::{old_server, old_server_reads_format_2, wait_until_restart_is_safe};
+use crate::format::{RETRY_TIME, keeps_format, raise, raise_and_truncate, short_log};
 use crate::pinned::DEADLINE;
 use crate::requests::{put, read_at};
 
 #[test]
 #[ignore = "needs a released server: make upgrade-test"]
-fn all_members_roll_back_until_the_format_is_raised() -> Result<()> {
+fn all_members_roll_back_while_the_release_reads_the_format() -> Result<()> {
     let old = old_server()?;
     let mut cluster = Cluster::start(cluster::Plan {
         program: Some(old.clone()),
         ..cluster::Plan::default()
     })?;
+    let reads_format_2 = old_server_reads_format_2()?;
     let mut written = Vec::new();
     for program in [None, Some(old.clone()), None] {
         for id in cluster.ids() {
@@ -28,7 +30,7 @@ fn all_members_roll_back_until_the_format_is_raised() -> Result<()> {
             let value = written.len().to_string();
             let revision = wait::until("a write", DEADLINE, || put(server, "k", &value).ok())?;
             written.push((revision, value));
-            if program.is_none() && id < 3 {
+            if program.is_none() && id < 3 && !reads_format_2 {
                 let refusal = raise(server, 2).expect_err("an old member remains");
                 ensure!(refusal.to_string().starts_with("member "), "{refusal}");
             }
@@ -41,12 +43,14 @@ fn all_members_roll_back_until_the_format_is_raised() -> Result<()> {
     for id in cluster.ids() {
         cluster.kill(id)?;
         cluster.member_mut(id)?.set_program(Some(old.clone()));
-        let refusal = format!("{:#}", cluster.restart(id).expect_err("it is too old"));
-        ensure!(
-            refusal.contains("has format 2, this ") && refusal.contains(" reads format 1"),
-            "{refusal}"
-        );
-        cluster.member_mut(id)?.set_program(None);
+        if !reads_format_2 {
+            let refusal = format!("{:#}", cluster.restart(id).expect_err("it is too old"));
+            ensure!(
+                refusal.contains("has format 2, this ") && refusal.contains(" reads format 1"),
+                "{refusal}"
+            );
+            cluster.member_mut(id)?.set_program(None);
+        }
         cluster.restart(id)?;
         for (revision, value) in &written {
             assert_eq!(read_at(cluster.member(id)?, *revision)?, *value);
@@ -57,7 +61,7 @@ fn all_members_roll_back_until_the_format_is_raised() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released server: make upgrade-test"]
-fn old_member_that_cannot_read_the_snapshot_stays_a_learner() -> Result<()> {
+fn format_1_member_that_cannot_read_the_snapshot_stays_a_learner() -> Result<()> {
     let mut cluster = Cluster::start(short_log())?;
     raise_and_truncate(&cluster)?;
     cluster.set_program(Some(old_server()?));
@@ -71,4 +75,31 @@ fn old_member_that_cannot_read_the_snapshot_stays_a_learner() -> Result<()> {
     put(cluster.member(1)?, "k", "still writable")?;
     cluster.member_mut(2)?.set_program(None);
     cluster.restart(2).map(drop)
+}
+
+#[test]
+#[ignore = "needs a released server: make upgrade-test"]
+fn format_1_members_that_were_killed_after_a_large_value_roll_back() -> Result<()> {
+    let value = "v".repeat(LARGE_VALUE_BYTES);
+    for size in [1, 3] {
+        let mut cluster = Cluster::start(cluster::Plan {
+            size,
+            program: Some(old_server()?),
+            ..cluster::Plan::default()
+        })?;
+        let revision = put(cluster.member(1)?, "k", &value)?;
+        for program in [None, Some(old_server()?)] {
+            for id in cluster.ids() {
+                cluster.kill(id)?;
+                cluster.member_mut(id)?.set_program(program.clone());
+            }
+            for id in cluster.ids() {
+                cluster.respawn(id)?;
+            }
+            cluster.ready(1)?;
+            ensure!(read_at(cluster.member(1)?, revision)? == value);
+            keeps_format(&cluster.member(1)?.data(), 1, RETRY_TIME)?;
+        }
+    }
+    Ok(())
 }
