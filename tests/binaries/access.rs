@@ -73,6 +73,8 @@ fn terminal_prompts_only_when_brokers_are_at_risk() {
         (broker(Value::Null), "", "no\n", true, false),
         (broker(Value::Null), "", "Y\n", true, true),
         (broker(Value::Null), "--yes", "", false, true),
+        (broker(Value::Null), "-o json", "n\n", false, true),
+        (broker(Value::Null), ">/dev/null", "n\n", false, true),
         (broker(json!("fleet")), "", "", false, true),
         (Value::Null, "", "n\n", true, false),
     ] {

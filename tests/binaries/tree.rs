@@ -162,7 +162,7 @@ async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
         ));
     }
     let cases = [
-        ("kv rm a", "1 key"),
+        ("kv rm a --prefix", "1 key"),
         ("kv rm --all", "2 keys"),
         ("group rm orders", "7 shards"),
         ("group update orders --replicas 2", "1 replica of each of 7"),
@@ -177,7 +177,7 @@ async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
         ("lock rm x", &lease),
         ("election rm x", &lease),
         ("compact 2", "revision 2 of 3"),
-        ("api delete /v1/kv/a", "/v1/kv/a"),
+        ("api delete /v1/kv?prefix=a", "/v1/kv?prefix=a"),
     ];
     for noun in ctl.nouns_with("rm").iter().filter(|it| *it != "alarm") {
         assert!(
@@ -196,8 +196,12 @@ async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
             "{line}: {output:?}"
         );
     }
-    assert!(ctl.on_terminal("kv rm a", "y\n").status.success());
-    assert!(ctl.on_terminal("kv rm b --yes", "n\n").status.success());
+    assert!(ctl.on_terminal("kv rm a --prefix", "y\n").status.success());
+    assert!(
+        ctl.on_terminal("kv rm b --prefix --yes", "n\n")
+            .status
+            .success()
+    );
     assert_eq!(ctl.ok("kv ls --no-headers"), "");
     Ok(())
 }
@@ -260,6 +264,46 @@ async fn settings_change_only_what_is_given() -> Result<()> {
             text(&ctl.run(line).stderr).contains("pass --user NAME"),
             "{line}"
         );
+    }
+    Ok(())
+}
+
+#[test]
+fn script_on_a_terminal_is_not_asked() -> Result<()> {
+    let ctl = Ctl(Server::center()?);
+    let unasked = |line: &str| {
+        let output = ctl.on_terminal(line, "n\n");
+        assert!(
+            output.status.success() && !text(&output.stdout).contains("[y/N]"),
+            "{line}: {output:?}"
+        );
+    };
+    for line in [
+        "-o json kv del a >/dev/null",
+        "kv del a",
+        "api delete /v1/kv/a",
+    ] {
+        ctl.ok("kv put a 1");
+        unasked(line);
+    }
+    for ending in ["-o json", ">/dev/null", "| cat", "2>/dev/null"] {
+        ctl.ok("kv put a 1");
+        ctl.ok("role add app");
+        for line in ["kv del --all", "role rm app", "data-format raise 2"] {
+            unasked(&format!("{line} {ending}"));
+        }
+        assert_eq!(ctl.ok("kv ls --no-headers"), "");
+    }
+    Ok(())
+}
+
+#[test]
+fn script_may_end_with_a_value() -> Result<()> {
+    let ctl = Ctl(Server::center()?);
+    for value in ["two\nlines", "{\"a\": 1}", "user = ann"] {
+        let output = ctl.script(format!("kv put x -\n{value}").as_bytes());
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(ctl.ok("kv get x"), value);
     }
     Ok(())
 }

@@ -25,7 +25,7 @@ pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<
         AccessCommand::Restrict => {
             if let Some(warning) = warning(client)? {
                 notify(&warning);
-                if !output.assumes_yes && !confirmed("Restrict access anyway?")? {
+                if !confirmed(output, "Restrict access anyway?")? {
                     return Err(Error::Declined("access stays open"));
                 }
             }

@@ -16,9 +16,11 @@ use crate::session::Effect;
 use crate::user::arguments::{AccessCommand, RoleCommand, UserCommand};
 use crate::{Error, local, maintenance, member, placement, prompt};
 
+const SINGLE_KEY_PATH: &str = "/v1/kv/";
+
 /// Returns an error if the command would destroy something and the operator declines.
 pub async fn destruction(center: &Center, output: &Output, command: &Command) -> Result<(), Error> {
-    if output.assumes_yes || !prompt::is_interactive() {
+    if output.assumes_yes || !output.is_interactive() {
         return Ok(());
     }
     let question = match question(center, output, command).await {
@@ -30,7 +32,7 @@ pub async fn destruction(center: &Center, output: &Output, command: &Command) ->
         }
         Err(error) => return Err(error),
     };
-    prompt::confirmed(&printable(&question))?
+    prompt::confirmed(output, &printable(&question))?
         .then_some(())
         .ok_or(Error::Declined("nothing was changed"))
 }
@@ -53,7 +55,7 @@ async fn question(
     Ok(Some(match command {
         Command::Kv {
             command: KvCommand::Del(del),
-        } => return of_keys(center, del).await,
+        } if del.all || del.prefix => return of_keys(center, del).await,
         Command::Placement(command) => {
             return placement::confirm::question(center, output, command);
         }
@@ -95,30 +97,29 @@ async fn question(
         } if get("/v1/access".to_owned())?["restricted"] == true => {
             "Disable authentication, so that anyone can read and change everything?".to_owned()
         }
-        Command::Api(api) if api.method == Verb::Delete => format!("Delete {}?", api.path),
+        Command::Api(api)
+            if api.method == Verb::Delete && !api.path.starts_with(SINGLE_KEY_PATH) =>
+        {
+            format!("Delete {}?", api.path)
+        }
         _ => return Ok(None),
     }))
 }
 
 async fn of_keys(center: &Center, del: &Del) -> Result<Option<String>, Error> {
     let key = del.key.as_ref().map(bytes).unwrap_or_default();
-    let (which, (key, range_end)) = match (del.all, del.prefix) {
-        (true, _) => (", all that there are".to_owned(), prefix_range(key)),
-        (_, true) => (
-            format!(" with the prefix {}", escaped(&key)),
-            prefix_range(key),
-        ),
-        _ => (format!(", {}", escaped(&key)), (key, Default::default())),
+    let which = match del.all {
+        true => ", all that there are".to_owned(),
+        false => format!(" with the prefix {}", escaped(&key)),
     };
-    let (session, request) = (
-        center.session().await?,
-        RangeRequest {
-            key,
-            range_end,
-            count_only: true,
-            ..RangeRequest::default()
-        },
-    );
+    let (key, range_end) = prefix_range(key);
+    let session = center.session().await?;
+    let request = RangeRequest {
+        key,
+        range_end,
+        count_only: true,
+        ..RangeRequest::default()
+    };
     let count = session
         .call(Effect::Read, async || {
             session.etcd().range(session.request(request.clone())).await

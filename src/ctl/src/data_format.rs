@@ -90,7 +90,7 @@ pub fn run(client: &Client, output: &Output, command: &DataFormatCommand) -> Res
             let question = format!(
                 "No member can go back to a version that does not read format {number}. Raise the format?"
             );
-            if !output.assumes_yes && !confirmed(&question)? {
+            if !confirmed(output, &question)? {
                 return Err(Error::Declined("the data format is unchanged"));
             }
             let body = json!({ "format": number });

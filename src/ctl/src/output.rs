@@ -79,6 +79,14 @@ impl Output {
         self.format
     }
 
+    /// Whether there is someone to ask. JSON or any redirection indicates a script, even one started from a terminal.
+    pub fn is_interactive(&self) -> bool {
+        !matches!(self.format, Some(Format::Json))
+            && self.terminal
+            && io::stdin().is_terminal()
+            && io::stderr().is_terminal()
+    }
+
     /// Whether a single value is printed as raw bytes.
     pub fn bare(&self) -> bool {
         self.format.is_none() && !self.terminal && self.title.is_none()

@@ -1,25 +1,30 @@
-//! Yes-or-no questions on the terminal.
+//! Questions on the terminal.
 
-use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 
 use super::Error;
+use super::output::Output;
 
 /// Longest reply that is read from the terminal.
 const REPLY_BYTES_MAX: u64 = 1024;
 
-/// Whether there is someone to ask.
-pub fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
-/// Whether the operator answers yes. A script, which has no terminal, is not asked.
-pub fn confirmed(question: &str) -> Result<bool, Error> {
-    if !is_interactive() {
+/// Whether the operator answers yes, or has passed `--yes`. A script is not asked.
+pub fn confirmed(output: &Output, question: &str) -> Result<bool, Error> {
+    if output.assumes_yes {
         return Ok(true);
     }
-    write!(io::stderr(), "{question} [y/N] ")?;
+    let reply = ask(output, &format!("{question} [y/N]"))?;
+    Ok(reply.is_none_or(|reply| matches!(reply.to_lowercase().as_str(), "y" | "yes")))
+}
+
+/// The operator's reply; `None` in a script.
+pub fn ask(output: &Output, question: &str) -> Result<Option<String>, Error> {
+    if !output.is_interactive() {
+        return Ok(None);
+    }
+    write!(io::stderr(), "{question} ")?;
     let mut reply = String::new();
     let mut input = io::stdin().lock().take(REPLY_BYTES_MAX);
     input.read_line(&mut reply).map_err(Error::Terminal)?;
-    Ok(matches!(reply.trim().to_lowercase().as_str(), "y" | "yes"))
+    Ok(Some(reply.trim().to_owned()))
 }

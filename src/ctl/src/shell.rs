@@ -43,9 +43,21 @@ struct Shell<'a> {
     prompt: Prompt,
 }
 
-/// Whether standard input holds the commands that follow.
-pub fn reads_script() -> bool {
-    READS_SCRIPT.load(Relaxed)
+/// Whether what was read from standard input begins with the script's next command, and so is not meant as a value.
+pub fn is_rest_of_script(rest: &[u8]) -> bool {
+    if !READS_SCRIPT.load(Relaxed) {
+        return false;
+    }
+    let rest = input::encoding::normalized(rest);
+    let rest = String::from_utf8_lossy(&rest);
+    let words = rest
+        .lines()
+        .filter_map(shlex::split)
+        .find(|words| !words.is_empty());
+    words.is_some_and(|words| match (words[0].as_str(), words.len()) {
+        ("exit" | "quit", 1) | ("use", 2) | ("placement-ctl", _) => true,
+        _ => parse(&words.iter().map(OsString::from).collect::<Vec<_>>()).is_ok(),
+    })
 }
 
 /// Runs commands until `exit` or EOF. A failed command ends a script, but not an interactive session.

@@ -130,12 +130,13 @@ async fn revoke_unused(session: &Session, id: i64) {
 
 /// Reads standard input until EOF.
 pub fn read_input() -> Result<Bytes, Error> {
-    if crate::shell::reads_script() {
+    let value = read_value(std::io::stdin().lock())?;
+    if crate::shell::is_rest_of_script(&value) {
         return Err(Error::Center(
             "`-` would read the rest of the script: give the value on the line".to_owned(),
         ));
     }
-    read_value(std::io::stdin().lock())
+    Ok(value)
 }
 
 /// Reads a value until EOF.

@@ -1,20 +1,17 @@
 //! `placement-ctl shard recover`: elects a possibly incomplete replica when no complete one is left. Shows what may be
 //! lost and asks for confirmation.
 
-use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::str::FromStr;
 
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
 use super::super::Error;
-use super::super::output::notify;
+use super::super::output::{Output, notify};
+use super::super::prompt;
 use super::names::ShardName;
 use super::shards::path;
 use super::{ClusterApi, entries, listed, recover_many};
-
-/// Bounds the read of the confirmation.
-const REPLY_BYTES_MAX: u64 = 1024;
 
 /// `shard recover`
 #[derive(Debug, Args)]
@@ -82,7 +79,7 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
             notify(&logs);
         }
         if !options.accept_loss {
-            confirm(&name)?;
+            confirm(cluster_api.output, &name)?;
         }
     }
     let copies = options.copies.iter().map(|candidate| {
@@ -155,15 +152,9 @@ fn logs(explained: &Value) -> Option<String> {
 }
 
 /// Asks the operator to type `name` as confirmation.
-pub fn confirm(name: &str) -> Result<(), Error> {
-    if !io::stdin().is_terminal() {
-        return Err(Error::LossNotAccepted);
-    }
-    write!(io::stderr(), "Type {name} to continue: ")?;
-    let mut reply = String::new();
-    let mut input = io::stdin().lock().take(REPLY_BYTES_MAX);
-    input.read_line(&mut reply).map_err(Error::Terminal)?;
-    match reply.trim() == name {
+pub fn confirm(output: &Output, name: &str) -> Result<(), Error> {
+    let reply = prompt::ask(output, &format!("Type {name} to continue:"))?;
+    match reply.as_deref() == Some(name) {
         true => Ok(()),
         false => Err(Error::LossNotAccepted),
     }

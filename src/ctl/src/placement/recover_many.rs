@@ -31,7 +31,7 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     let (ready, held): (Vec<&Value>, Vec<&Value>) =
         shards.iter().partition(|it| !it["chosen"].is_null());
     if !options.accept_loss && !ready.is_empty() {
-        confirm(&format!("recover {}", ready.len()))?;
+        confirm(cluster_api.output, &format!("recover {}", ready.len()))?;
     }
     let held = held
         .iter()
