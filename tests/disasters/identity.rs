@@ -40,7 +40,9 @@ fn an_empty_center_and_a_wrong_cluster_are_refused() -> Result<()> {
     rig.center.kill(1)?;
     fs::rename(&data, &aside)?;
     rig.center.restart(1)?;
+    rig.ctl("cluster health --check")?;
     (1..=3).try_for_each(|node| rig.refused(node, &[&uuid, "does not exist"]))?;
+    rig.expect("cluster health --check", 3, &["lost its data"])?;
     rig.expect("broker list", 3, &["there is no cluster yet"])?;
     rig.ctl("cluster create example:test")?;
     rig.refused(1, &[&uuid, &rig.text("", "uuid")?])?;
@@ -151,6 +153,7 @@ fn a_cluster_is_deleted_when_it_is_empty_or_by_force() -> Result<()> {
     rig.expect("cluster delete test", 1, &["3 brokers and 1 groups"])?;
     rig.ctl("cluster delete test --force")?;
     ensure!(!rig.brokers.process(1)?.wait(DEADLINE)?.success());
+    rig.ctl("cluster health --check")?;
     rig.center.kill(1)?;
     rig.center.restart(1)?;
     rig.expect("node list", 3, &["there is no cluster yet"])

@@ -24,6 +24,9 @@ const FIELDS: [&str; 13] = [
     "nodes_frozen",
 ];
 
+const LOST_CLUSTER: &str = "brokers have called for a cluster that this center never had: it has lost its data, or they \
+                            belong to another center. Check its data directory, or restore a backup";
+
 /// Prints the health of a cluster. With `check`, an unhealthy one is an error.
 pub fn run(cluster_api: &ClusterApi<'_>, check: bool) -> Result<(), Error> {
     let health = cluster_api.get("/health")?;
@@ -48,9 +51,16 @@ pub fn of_center(client: &Client, output: &Output, check: bool) -> Result<(), Er
     if client.text("/health").is_err() {
         problems.push("the center fails its health check: see `placement-ctl doctor`".to_owned());
     }
+    let has_lost_cluster = entries(&status["members"])
+        .iter()
+        .any(|member| member["status"]["orphaned_brokers"] == true);
+    problems.extend(has_lost_cluster.then(|| LOST_CLUSTER.to_owned()));
     let health = json!({ "healthy": problems.is_empty(), "members": entries(&status["members"]).len(), "brokers": 0, "problems": problems });
     output.print(&health, super::facts)?;
     match check && !problems.is_empty() {
+        true if has_lost_cluster => Err(Error::Missing(
+            "the brokers' cluster does not exist".to_owned(),
+        )),
         true => Err(Error::Unfinished("the center is unhealthy".to_owned())),
         false => Ok(()),
     }

@@ -203,6 +203,7 @@ mod tests {
 
     fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberReport {
         let status = NodeStatus {
+            orphaned_brokers: false,
             node_id: 4,
             alias: "four".to_owned(),
             version: "1.2.3".to_owned(),

@@ -304,6 +304,7 @@ impl Cluster {
             .chain((storage::FORMAT_MIN..=storage::FORMAT_MAX).map(state::machine::format_feature))
             .collect(),
             data_format: Some(self.state.directory_format()),
+            orphaned_brokers: self.published.placement.has_orphaned_brokers(),
         }
     }
 

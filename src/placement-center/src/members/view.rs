@@ -145,6 +145,9 @@ pub struct NodeStatus {
     /// The data format of its directory, which a binary must support to open it; absent before version 0.3.0.
     #[serde(default)]
     pub data_format: Option<u8>,
+    /// Whether brokers with an earlier registration have called it, although the center never had a cluster.
+    #[serde(default)]
+    pub orphaned_brokers: bool,
     /// Its links to the other members; version 0.1.0 reports none.
     #[serde(default)]
     pub links: Vec<LinkProtocol>,

@@ -71,6 +71,11 @@ impl State {
         self.identities.nodes.get(&key)
     }
 
+    /// Whether a cluster was ever created, even one that has been deleted since.
+    pub fn has_had_clusters(&self) -> bool {
+        self.counters.clusters > 0
+    }
+
     pub(crate) fn was_deleted(&self, cluster: ClusterId, group: GroupId) -> bool {
         let deleted = self.identities.deleted.get(&cluster);
         deleted.is_some_and(|groups| groups.contains(&group))

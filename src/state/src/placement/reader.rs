@@ -7,6 +7,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use scheduler::entity::{ClusterId, NodeKey};
 use scheduler::{Command, Outcome, Rejection, Reply, State};
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::watch;
 
 /// Shared handle to the placement state as of the last applied command.
@@ -17,6 +18,8 @@ pub struct PlacementReader {
     revision: watch::Sender<u64>,
     /// See [`PlacementReader::take_restarted`].
     restarted: Mutex<BTreeSet<NodeKey>>,
+    /// See [`PlacementReader::note_unknown_broker`].
+    has_met_unknown_broker: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -42,7 +45,18 @@ impl PlacementReader {
             revision: watch::Sender::new(state.revision()),
             inner: RwLock::new(Inner::new(state)),
             restarted: Mutex::default(),
+            has_met_unknown_broker: AtomicBool::new(false),
         }
+    }
+
+    /// Notes that a broker has presented a registration or data that the state does not know. Not replicated.
+    pub fn note_unknown_broker(&self) {
+        self.has_met_unknown_broker.store(true, Relaxed);
+    }
+
+    /// Whether such a broker has called although there never was a cluster, as after a loss of all data.
+    pub fn has_orphaned_brokers(&self) -> bool {
+        self.has_met_unknown_broker.load(Relaxed) && !self.read(State::has_had_clusters)
     }
 
     /// Runs `read` under the read lock, which blocks the apply thread: copy out one page, then encode and send it after

@@ -61,7 +61,12 @@ impl Registration<'_> {
                 // So that a rejection can name the UUID to adopt.
                 self.clusters.ensure_uuid(cluster).await?;
             }
-            (self.store.local()).read(|state| state.check_claim(&kind, &name, node, claim))?;
+            let checked =
+                (self.store.local()).read(|state| state.check_claim(&kind, &name, node, claim));
+            if matches!(checked, Err(Rejection::IdentityMismatch(_))) {
+                self.store.local().note_unknown_broker();
+            }
+            checked?;
         }
         let cluster: ClusterId = match found {
             Some(cluster) => cluster,

@@ -78,9 +78,15 @@ impl<'a> Store<'a> {
     }
 
     pub(crate) async fn session(self, name: &SessionName) -> Result<Session> {
-        let (cluster, node) = (self.known_cluster(&name.cluster).await?, name.broker);
+        let cluster = self.known_cluster(&name.cluster).await;
+        if matches!(cluster, Err(ServiceError::NotFound(_))) {
+            self.local().note_unknown_broker();
+        }
         Ok(Session {
-            node: NodeKey { cluster, node },
+            node: NodeKey {
+                cluster: cluster?,
+                node: name.broker,
+            },
             epoch: name.epoch,
         })
     }
