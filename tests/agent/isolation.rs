@@ -18,6 +18,17 @@ fn slow_lead_succeeds_by_default() -> Result<()> {
 }
 
 #[test]
+fn hook_ms_covers_a_status_that_is_sometimes_slow() -> Result<()> {
+    let script = "if [[ $PLACEMENT_HOOK == status && -e slow ]]; then sleep 5; echo done >slow; fi";
+    let fleet = Fleet::with_script(1, &format!("{HOOKS}timing.hook_ms = 60000"), script)?;
+    fleet.create_jobs(1, 1)?;
+    fleet.wait_for_text("node1.out", "jobs/0: leading")?;
+    fleet.touch("slow")?;
+    fleet.wait_for_text("slow", "done")?;
+    check_never_restarted(&fleet)
+}
+
+#[test]
 fn hang_is_detected_despite_a_long_hook_ms() -> Result<()> {
     let fleet = Fleet::with_script(
         1,

@@ -13,7 +13,7 @@ const HOOK_DEFAULT: Duration = Duration::from_secs(60);
 pub struct Timing {
     /// Deadline of a hook that has none of its own.
     #[serde(rename = "hook_ms", deserialize_with = "time")]
-    hook: Duration,
+    hook: Option<Duration>,
     #[serde(rename = "lead_ms", deserialize_with = "time")]
     lead: Option<Duration>,
     #[serde(rename = "follow_ms", deserialize_with = "time")]
@@ -52,7 +52,7 @@ pub struct Timing {
 impl Default for Timing {
     fn default() -> Timing {
         Timing {
-            hook: HOOK_DEFAULT,
+            hook: None,
             lead: None,
             follow: None,
             drop: None,
@@ -73,21 +73,27 @@ impl Default for Timing {
 impl Timing {
     /// The deadline of one run of a hook.
     pub fn deadline(&self, kind: Kind) -> Duration {
+        let hook = self.hook.unwrap_or(HOOK_DEFAULT);
         match kind {
-            Kind::Lead => self.lead.unwrap_or(self.hook),
-            Kind::Follow => self.follow.unwrap_or(self.hook),
-            Kind::Drop => self.drop.unwrap_or(self.hook),
-            Kind::Stop => self.stop.max(self.hook),
+            Kind::Lead => self.lead.unwrap_or(hook),
+            Kind::Follow => self.follow.unwrap_or(hook),
+            Kind::Drop => self.drop.unwrap_or(hook),
+            Kind::Stop => self.stop.max(hook),
             Kind::Offline => self.offline,
             Kind::Ready => self.ready.unwrap_or(self.failure),
-            Kind::Status => self.status_timeout.unwrap_or(self.hook.min(HOOK_DEFAULT)),
+            Kind::Status => self.status_timeout.unwrap_or(hook.min(HOOK_DEFAULT)),
         }
     }
 
-    /// The deadline of the status hook once it is known to take `usual`. It detects a program that hangs, so a long
-    /// `hook_ms` must not stretch it.
+    /// The deadline of the status hook once it is known to take `usual`. It detects a program that hangs, so a
+    /// `hook_ms` above the default, which is meant for the other hooks, must not stretch it.
     pub fn status_deadline(&self, usual: Duration) -> Duration {
+        let adaptive = self
+            .failure
+            .max(2 * usual)
+            .min(self.hook.unwrap_or(HOOK_DEFAULT));
         self.status_timeout
-            .unwrap_or(self.failure.max(2 * usual).min(self.hook))
+            .or(self.hook.filter(|hook| *hook <= HOOK_DEFAULT))
+            .unwrap_or(adaptive)
     }
 }
