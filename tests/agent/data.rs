@@ -1,10 +1,15 @@
 //! Data that the center does not know is neither overwritten nor dropped.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixListener;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
+use harness::{Cluster, binary, wait};
 
-use super::fleet::{Fleet, HOOKS};
+use super::fleet::{DEADLINE, Fleet, HOOKS};
 
 /// Broker N has data while the file `rowsN` exists. No follower ever catches up.
 const STORE: &str = r#"
@@ -98,5 +103,78 @@ fn copy_passes_over_a_broker_with_other_data() -> Result<()> {
     fleet.wait_for_text("node2.out", "data that the center does not know")?;
     fleet.wait_for_text("node3.out", "logs/0: following")?;
     ensure!(fleet.path("rows2").exists());
+    Ok(())
+}
+
+/// Gives a replica to broker 2, which has a position and no record of a `drop`, as an agent of version 0.2.0 leaves it.
+fn with_leftover_position() -> Result<Fleet> {
+    let fleet = Fleet::with_script(2, &format!("{HOOKS}max_replicas = 1"), STORE)?;
+    fs::write(fleet.path("rows2"), r#""position": 1000, "epoch": 0"#)?;
+    fleet.ctl("group create logs --shards 1 --replicas 2")?;
+    fleet.wait_for_text("node2.out", "data that the center does not know")?;
+    Ok(fleet)
+}
+
+#[test]
+fn redis_without_has_data_gets_a_replica_only_if_it_has_no_keys() -> Result<()> {
+    let fleet = with_leftover_position()?;
+    let data = fs::File::open(fleet.path("data2"))?;
+    let redis = UnixListener::bind(format!("/proc/self/fd/{}/redis.sock", data.as_raw_fd()))?;
+    redis.set_nonblocking(true)?;
+    let answer = |reply: &str| {
+        let (mut stream, _) = redis.accept().ok()?;
+        BufReader::new(&stream).read_line(&mut String::new()).ok()?;
+        stream.write_all(reply.as_bytes()).ok()
+    };
+    // The agent asks again only if the last reply has left the shard blocked.
+    for reply in [
+        ":1\r\n$44\r\n# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\n\r\n",
+        ":0\r\n$44\r\n# Keyspace\r\ndb5:keys=1,expires=0,avg_ttl=0\r\n\r\n",
+        "-LOADING Redis is loading the dataset in memory\r\n$12\r\n# Keyspace\r\n\r\n",
+        "",
+        "-NOAUTH Authentication required.\r\n",
+    ] {
+        wait::until("a question for Redis", DEADLINE, || answer(reply))?;
+    }
+    wait::until("a role for the empty Redis", DEADLINE, || {
+        answer(":0\r\n$12\r\n# Keyspace\r\n\r\n");
+        fleet.read("node2.out").contains("in epoch").then_some(())
+    })
+}
+
+#[test]
+fn operator_can_declare_a_leftover_position_empty() -> Result<()> {
+    let fleet = with_leftover_position()?;
+    let mark = "data2/placement-shards/1000.empty";
+    fleet.wait_for_text("node2.out", mark)?;
+    fleet.touch(mark)?;
+    fleet.wait_for_text("node2.out", "in epoch")
+}
+
+#[test]
+fn center_that_lost_its_data_under_an_agent_is_unhealthy_through_every_member() -> Result<()> {
+    let mut fleet = Fleet::under(Cluster::three()?)?;
+    fleet.configure(r#"program = { command = ["sleep", "600"], per_shard = true }"#)?;
+    let only_member = fleet.center.member(1)?.endpoint();
+    fleet.start_agent(1, &["--center", &only_member])?;
+    fleet.wait_serving(1)?;
+    for id in fleet.center.ids() {
+        fleet.center.kill(id)?;
+        fs::remove_dir_all(fleet.center.member(id)?.data())?;
+    }
+    for id in fleet.center.ids() {
+        fleet.center.respawn(id)?;
+    }
+    for id in fleet.center.ids() {
+        let member = fleet.center.member(id)?;
+        let mut check = Command::new(binary::placement_ctl()?);
+        check
+            .args(["--endpoint", &member.endpoint()])
+            .args(["--http-endpoint", &member.http_endpoint()])
+            .args(["cluster", "health", "--check"]);
+        wait::until("exit code 3 of the check", DEADLINE, || {
+            (check.output().ok()?.status.code() == Some(3)).then_some(())
+        })?;
+    }
     Ok(())
 }

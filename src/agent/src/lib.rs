@@ -10,6 +10,8 @@
 //! The shards are driven on one thread, so state does not change between two `await`s. What keeps the lease never waits
 //! for that thread: the client's heartbeats run on the runtime's workers, and `lease` passes renewals on to the guards.
 
+#![cfg(target_os = "linux")]
+
 mod cli;
 mod config;
 
@@ -30,6 +32,7 @@ mod load;
 mod ports;
 mod program;
 mod records;
+mod redis;
 mod status;
 
 mod guard;

@@ -102,7 +102,12 @@ impl Records {
 
     /// See [`Records::mark_empty`].
     pub fn is_marked_empty(&self, position: u64) -> bool {
-        self.0.join(format!("{position}.empty")).exists()
+        self.empty_mark(position).exists()
+    }
+
+    /// The file that [`Records::mark_empty`] creates. An operator may create it too.
+    pub fn empty_mark(&self, position: u64) -> PathBuf {
+        self.0.join(format!("{position}.empty"))
     }
 
     async fn change(

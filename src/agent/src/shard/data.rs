@@ -7,6 +7,7 @@ use crate::hook::Kind;
 use crate::isr::Isr;
 use crate::readiness::Condition;
 use crate::records::Record;
+use crate::redis;
 use crate::status::{Sample, ShardStatus};
 use placement_client::cluster::ShardLogEnd;
 use std::rc::Rc;
@@ -41,19 +42,13 @@ impl Driver<'_> {
             let Some(sample) = self.fresh_sample() else {
                 return Ok(Some(Next::OnChange));
             };
-            record.is_only_copy = sample
-                .status
-                .shard(&record.name)
-                .is_some_and(|it| self.has_data(it));
+            let unreported = ShardStatus::default();
+            let status = sample.status.shard(&record.name).unwrap_or(&unreported);
+            record.is_only_copy = self.has_data(status).await;
             // Leading is no safer than following: the other replicas count as complete, and one could be elected.
             if record.is_only_copy && shard.replicas != [config.node] {
                 self.slot.set_condition(Condition::Blocked);
-                self.slot.set_error(format!(
-                    "the program has data that the center does not know, so it neither leads nor follows. To keep that \
-                     data, delete the group, WHICH DROPS ITS DATA ON THE OTHER BROKERS, and create it with `--adopt-from \
-                     {}`. To discard it, empty the program",
-                    config.node
-                ));
+                self.slot.set_error(self.unknown_data_error(status));
                 return Ok(Some(Next::OnChange));
             }
             // One replica needs no follow hook, but it never fails over, which a program without data would expect.
@@ -85,11 +80,33 @@ impl Driver<'_> {
         is_fresh.then_some(sample)
     }
 
-    fn has_data(&self, status: &ShardStatus) -> bool {
-        let is_written = |position| position > 0 && !self.session.records.is_marked_empty(position);
-        status
-            .has_data
-            .unwrap_or_else(|| status.position.is_some_and(is_written))
+    async fn has_data(&self, status: &ShardStatus) -> bool {
+        let config = &self.session.config;
+        match (status.has_data, status.position) {
+            (Some(has_data), _) => has_data,
+            (None, None | Some(0)) => false,
+            (None, Some(position)) if self.session.records.is_marked_empty(position) => false,
+            (None, Some(_)) => {
+                !(config.max_replicas == Some(1) && redis::is_empty(&config.data).await)
+            }
+        }
+    }
+
+    fn unknown_data_error(&self, status: &ShardStatus) -> String {
+        let mut error = format!(
+            "the program has data that the center does not know, so it neither leads nor follows. To keep that \
+             data, delete the group, WHICH DROPS ITS DATA ON THE OTHER BROKERS, and create it with `--adopt-from \
+             {}`. To discard it, empty the program",
+            self.session.config.node
+        );
+        if let (None, Some(position)) = (status.has_data, status.position) {
+            let mark = self.session.records.empty_mark(position);
+            error += &format!(
+                ". If it is empty already, create the file {}",
+                mark.display()
+            );
+        }
+        error
     }
 
     /// Forgets a stopped shard that is no longer assigned. Its replica is dropped only if the center has removed it.
