@@ -50,13 +50,14 @@ impl Socket {
 /// Disables Nagle's algorithm and enables dead peer detection.
 ///
 /// The connection is closed after `dead_after` if sent data stays unacknowledged, the peer's window stays closed, or
-/// keep-alive probes go unanswered.
+/// keep-alive probes go unanswered. Systems other than Linux have only the probes.
 ///
 /// # Errors
 /// If the connection has already ended.
 pub fn prepare(stream: &TcpStream, dead_after: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = socket2::SockRef::from(stream);
+    #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(dead_after))?;
     // Probe after half the time, then every second. Above two seconds, one lost packet does not close the connection.
     let keepalive = socket2::TcpKeepalive::new()

@@ -239,7 +239,7 @@ impl Member {
             .trim()
             .parse()
             .ok()?;
-        let output = fs::read_link(format!("/proc/{number}/fd/1")).ok()?;
+        let output = standard_output_of(number)?;
         Pid::from_raw(number).filter(|_| {
             self.output_file()
                 .canonicalize()
@@ -332,6 +332,22 @@ fn file_error(operation: &'static str, path: &Path, source: io::Error) -> Error 
         path: path.to_owned(),
         source,
     }
+}
+
+/// The file that a process writes its standard output to.
+fn standard_output_of(pid: i32) -> Option<PathBuf> {
+    if cfg!(target_os = "linux") {
+        return fs::read_link(format!("/proc/{pid}/fd/1")).ok();
+    }
+    let listed = Command::new("lsof")
+        .args(["-a", "-d1", "-Fn", &format!("-p{pid}")])
+        .output()
+        .ok()?;
+    let fields = String::from_utf8(listed.stdout).ok()?;
+    fields
+        .lines()
+        .find_map(|field| field.strip_prefix('n'))
+        .map(PathBuf::from)
 }
 
 #[cfg(test)]
