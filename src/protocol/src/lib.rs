@@ -6,10 +6,9 @@
 //!
 //! # Compatibility
 //!
-//! The public messages, enums and services of version 0.2.0 are frozen: they get no further fields, values or methods,
-//! so struct literals, exhaustive matches and trait implementations keep compiling. A type whose documentation says
-//! "Extensible." may grow in any release. Build such a message with `..Default::default()`, and match such an enum or
-//! oneof with a wildcard arm. The methods of an extensible service's trait have default bodies.
+//! Released messages, enums and services are frozen: they get no further fields, values or methods, so struct literals,
+//! exhaustive matches and trait implementations keep compiling. Only a service whose documentation says "Extensible."
+//! may grow, because the methods of its trait have default bodies.
 //!
 //! [`placement::internal`], [`placement::peer`] and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
 //! in any release.
