@@ -155,8 +155,8 @@ installation-test: needs-installation test-programs
 	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/installation.py)
 
 # The flags of a release tell which tests apply to it.
-upgrade-test: test-programs ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
-	@$(if $(ARGS),,bin/setup.sh redis; bin/setup.sh mqtt)
+upgrade-test: ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
+upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	@for release in $(or $(OLD),$(RELEASES)); do \
 	    old=$$(tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
