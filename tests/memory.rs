@@ -1,6 +1,9 @@
 //! Clients cannot get a member killed in a cgroup of 256 MiB. Each request ends with its response or a clear refusal,
 //! while a writer keeps succeeding and no broker is fenced. `MEMORY_SECONDS` sets how long all loads run together.
 
+mod budget;
+mod revisions;
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -42,7 +45,7 @@ struct Member {
 }
 
 impl Member {
-    async fn filled(large_keys: usize) -> Result<Member> {
+    fn empty(config: &str) -> Result<Member> {
         let directory = TempDir::new_in(binary::scratch()?)?;
         let (script, limited) = (
             directory.path().join("server"),
@@ -61,11 +64,19 @@ impl Member {
         ensure!(write.arg(&script).arg(line).status()?.success());
         let options = Options {
             program: Some(script),
-            config: CONFIG.to_owned(),
+            config: config.to_owned(),
             ..Options::default()
         };
-        let server = Server::start(Kind::Center, options)?;
-        let mut kv = client::kv(&server.url()).await?;
+        Ok(Member {
+            server: Server::start(Kind::Center, options)?,
+            _script: directory,
+            revision: 1,
+        })
+    }
+
+    async fn filled(large_keys: usize) -> Result<Member> {
+        let member = Member::empty(CONFIG)?;
+        let mut kv = client::kv(&member.server.url()).await?;
         for (name, keys, bytes) in [
             ("large", large_keys, 1_000_000),
             ("small", SMALL_KEYS, 10_000),
@@ -81,11 +92,7 @@ impl Member {
             }
         }
         let revision = client::revision(&mut kv).await?;
-        Ok(Member {
-            server,
-            _script: directory,
-            revision,
-        })
+        Ok(Member { revision, ..member })
     }
 
     fn ensure_alive(&self, load: &str) -> Result<()> {
@@ -170,6 +177,27 @@ fn list(prefix: &'static str, limit: i64) -> RangeRequest {
         limit,
         ..client::get(prefix)
     }
+}
+
+fn transaction(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
+    let operations = requests.into_iter().map(|request| RequestOp {
+        request: Some(request),
+    });
+    TxnRequest {
+        success: operations.collect(),
+        ..TxnRequest::default()
+    }
+}
+
+/// Writes the keys `k/000` and following, with 1 MB each. Returns a client without a deadline or a size limit.
+async fn write_megabytes(server: &Server, keys: usize) -> Result<client::Kv> {
+    let mut kv = client::over(Endpoint::from_shared(server.url())?.connect().await?);
+    let value = Bytes::from(vec![1; 1_000_000]);
+    for number in 0..keys {
+        kv.put(client::put(format!("k/{number:03}"), value.clone()))
+            .await?;
+    }
+    Ok(kv.max_decoding_message_size(usize::MAX))
 }
 
 /// Runs `load` until `end`, and until it was served once. Returns how often it was.

@@ -124,6 +124,9 @@ fn serve(effective: &Effective) -> u8 {
         "{}",
         memory::size_client_memory(&mut config, effective, available)
     );
+    if let Some(warning) = memory::range_warning(&config) {
+        log::warn!("{warning}");
+    }
     for lowered in resource_limits::lower(&mut config, resource_limits::raise_open_files()) {
         log::warn!("{lowered}");
     }

@@ -249,6 +249,7 @@ fn draw_watch(rng: &mut Rng) -> Tuning {
         group_max: within(1, 5),
         step_revisions_max: within(1, 40),
         step_bytes_max: within(500, 20_000),
+        revision_bytes_max: usize::MAX,
         step_rows_max: within(1, 80),
         inline_revisions_max: within(1, 10),
     }

@@ -212,7 +212,9 @@ impl Watcher {
                     self.record(Delivery::Compacted(*revision));
                     Ok(NoticeKind::Compacted)
                 }
-                Cause::Unreadable => Err(broken("the past can be read", format!("{cause:?}"))),
+                Cause::Unreadable | Cause::Oversized(_) => {
+                    Err(broken("the past can be read", format!("{cause:?}")))
+                }
             },
         }
     }

@@ -129,6 +129,10 @@ pub fn size_client_memory(
         let bytes = (budget / 3).max(limits.client_memory_bytes_min());
         limits.client_memory_bytes = bytes.next_multiple_of(MIB);
     }
+    if let Some(available) = available {
+        // The caches, the write buffers and the program take the other half.
+        limits.apply_bytes_max = available / 2;
+    }
     if is_default("limits.range_bytes_max") {
         // gRPC has four bytes for the length of a message.
         limits.range_bytes_max = limits.range_bytes_fitting().min(u32::MAX as usize);
@@ -136,8 +140,20 @@ pub fn size_client_memory(
     format!(
         "memory for clients: {} MiB, and {} MiB for one range",
         limits.client_memory_bytes / MIB,
-        limits.range_bytes_max.min(limits.range_bytes_fitting()) / MIB
+        limits.range_bytes_max / MIB
     )
+}
+
+/// A warning if the configured largest range does not fit in the memory for clients.
+pub fn range_warning(config: &Config) -> Option<String> {
+    let configured = config.limits.range_bytes_max;
+    let fitting = config.limits.range_bytes_fitting();
+    (configured > fitting).then(|| {
+        format!(
+            "limits.range_bytes_max is {configured}, but only {fitting} bytes fit in limits.client_memory_mib: \
+             a larger range is served, and can exhaust the member's memory. Remove the setting to refuse such ranges"
+        )
+    })
 }
 
 /// Sizes the caches and queues that are not set. Returns a line for the log, or `None` if there is no budget.

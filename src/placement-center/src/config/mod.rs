@@ -169,6 +169,8 @@ pub struct LimitsConfig {
     pub range_bytes_max: usize,
     /// Memory for the requests, responses and watch buffers of all clients together.
     pub client_memory_bytes: usize,
+    /// The most memory that applying one write may take. Not a setting: it follows the memory of the cgroup or machine.
+    pub apply_bytes_max: usize,
     /// Operations in one branch of a transaction, including nested transactions.
     pub txn_ops_max: usize,
     /// Concurrent leases.
@@ -289,6 +291,14 @@ impl LimitsConfig {
         self.client_memory_bytes / 16 * 5
     }
 
+    /// The most list elements in one request. Decoded, they take up to a quarter of the memory for clients.
+    pub fn request_elements_max(&self) -> usize {
+        const BUDGET_BYTES_PER_ELEMENT: usize = 1024;
+        /// The comparisons and two branches.
+        const LISTS_PER_TXN: usize = 3;
+        (self.client_memory_bytes / BUDGET_BYTES_PER_ELEMENT).max(LISTS_PER_TXN * self.txn_ops_max)
+    }
+
     /// The least memory for clients in which the largest value can be written and read.
     pub fn client_memory_bytes_min(&self) -> usize {
         (16 * self.request_bytes_max).max(32 * MIB)
@@ -306,6 +316,7 @@ impl LimitsConfig {
             recent_bytes_max: usual.recent_bytes_max.min(self.client_memory_bytes / 8),
             outbox_bytes_max: self.stream_bytes(usual.outbox_bytes_max),
             step_bytes_max: self.stream_bytes(usual.step_bytes_max),
+            revision_bytes_max: state::kv::EVENT_COPIES_MAX * self.range_bytes_fitting(),
             ..usual
         }
     }
@@ -327,6 +338,7 @@ impl Default for LimitsConfig {
             request_bytes_max: 3 * MIB / 2,
             range_bytes_max: 256 * MIB,
             client_memory_bytes: 1024 * MIB,
+            apply_bytes_max: usize::MAX,
             txn_ops_max: 128,
             leases_max: 1_000_000,
             proposals_count_max: 8192,

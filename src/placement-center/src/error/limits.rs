@@ -45,6 +45,26 @@ pub(super) fn too_long() -> ErrorInfo {
     )
 }
 
+pub(super) fn revision_too_large() -> ErrorInfo {
+    row(
+        Code::InvalidArgument,
+        "the write changes more keys than fit in the member's memory: delete or change them in parts",
+        StatusCode::BAD_REQUEST,
+        "too_many_operations",
+        "split the write, or give the members more memory",
+    )
+}
+
+pub(super) fn lease_full() -> ErrorInfo {
+    row(
+        Code::InvalidArgument,
+        "the lease has as many keys as the member's memory lets it delete at once: use another lease",
+        StatusCode::BAD_REQUEST,
+        "too_many_operations",
+        "spread the keys over several leases, or give the members more memory",
+    )
+}
+
 pub(super) fn no_memory() -> ErrorInfo {
     row(
         Code::ResourceExhausted,

@@ -92,6 +92,10 @@ pub enum ServiceError {
     TooLarge,
     /// The response exceeds the limit.
     TooLong,
+    /// Applying the write would exhaust the member's memory.
+    RevisionTooLarge,
+    /// The end of the lease would exhaust the member's memory if it had more keys.
+    LeaseFull,
     /// The memory for clients stayed used up until the deadline.
     NoMemory,
     /// The memory for clients is used up, and this client was too slow to read its response.
@@ -197,6 +201,8 @@ impl ServiceError {
             ServiceError::TooManyLeases => limits::too_many_leases(),
             ServiceError::TooLarge => limits::too_large(),
             ServiceError::TooLong => limits::too_long(),
+            ServiceError::RevisionTooLarge => limits::revision_too_large(),
+            ServiceError::LeaseFull => limits::lease_full(),
             ServiceError::NoMemory => limits::no_memory(),
             ServiceError::SlowClient => limits::slow_client(),
             ServiceError::NoLeader => {

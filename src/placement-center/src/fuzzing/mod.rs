@@ -162,6 +162,7 @@ pub fn state(bytes: &[u8]) {
     let request = kv::ReplayRequest {
         from: 0,
         revisions_max: 100,
+        revision_bytes_max: usize::MAX,
         rows_max: 100,
         bytes_max: 100_000,
     };

@@ -1,12 +1,12 @@
 //! The key-value store's APIs: etcd's KV service, the native service and REST. The semantics are in `state::kv`.
 
+mod admission;
 pub(crate) mod compaction;
 pub mod fence;
 pub mod grpc;
 pub(crate) mod http;
 pub(crate) mod metrics;
 pub mod native;
-mod returned;
 pub(crate) mod service;
 pub mod skip;
 

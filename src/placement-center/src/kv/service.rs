@@ -1,29 +1,25 @@
 //! Key-value operations shared by all APIs: validate, then propose or read within a deadline. They use etcd's messages,
 //! which cover everything the store can do. Response headers hold only the revision.
 
-use super::returned::Returned;
 use crate::error::ServiceError;
 use crate::lease::service::LeaseService;
 use crate::members::service::MembersService;
-use crate::memory::Charge;
 use crate::raft::Deadline;
 use crate::raft::Raft;
-use crate::raft::reply::FromReply;
-use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 use state::auth::AccessRequest;
-use state::kv;
-use state::machine::{self, Reply};
+use state::kv::{self, Touched};
+use state::machine;
 use std::sync::Arc;
 use storage::View;
 
 /// Ranges limited to this many keys are read on the runtime thread, which is faster than moving them to a blocking
 /// thread.
-const SHORT_RANGE_KEYS_MAX: i64 = 512;
+pub(super) const SHORT_RANGE_KEYS_MAX: i64 = 512;
 
 /// Reads and writes keys.
 pub(crate) struct KvService {
@@ -45,14 +41,15 @@ impl KvService {
     ) -> Result<PutResponse, ServiceError> {
         self.raft.check_quota()?;
         kv::check_put(&request)?;
-        if !request.prev_kv {
+        if !request.prev_kv && !request.ignore_value {
+            self.check_lease_room(request.lease, &request.key)?;
             return self
                 .raft
                 .propose(machine::encode_put(request), deadline)
                 .await;
         }
-        let returned = Returned::default().put(&request);
-        Box::pin(self.write(machine::encode_put(request), returned, deadline)).await
+        let touched = Touched::default().with(&Request::RequestPut(request.clone()));
+        Box::pin(self.write(machine::encode_put(request), touched, deadline)).await
     }
 
     /// Deletes one key or a range of keys.
@@ -65,9 +62,9 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<DeleteRangeResponse, ServiceError> {
         kv::check_delete_range(&request)?;
-        let returned = Returned::default().delete(&request);
+        let touched = Touched::default().with(&Request::RequestDeleteRange(request.clone()));
         let command = machine::encode_delete_range(request);
-        self.write(command, returned, deadline).await
+        self.write(command, touched, deadline).await
     }
 
     /// Runs a transaction. One without writes is served as a read.
@@ -95,9 +92,9 @@ impl KvService {
             return self.raft.read_range(claim, is_long, deadline, read).await;
         }
         self.raft.published.kv.skipped().mark_reads(&mut request);
-        let returned = Returned::default().txn(&request);
+        let touched = Touched::default().with_txn(&request);
         let command = machine::encode_txn(request);
-        self.write(command, returned, deadline).await
+        self.write(command, touched, deadline).await
     }
 
     /// Compacts history. With `physical`, waits until the old versions are removed from the store.
@@ -146,19 +143,6 @@ impl KvService {
         let read = move |view: &View, bytes_max| reader.range(view, &request, bytes_max);
         self.raft.read_range(claim, is_long, deadline, read).await
     }
-
-    /// Proposes a write, once there is memory for what it returns.
-    async fn write<T: FromReply<Reply>>(
-        &self,
-        command: Bytes,
-        returned: Returned,
-        deadline: Deadline,
-    ) -> Result<T, ServiceError> {
-        let (_allowed, reservation) = returned.reserve(&self.raft, deadline).await?;
-        let reply = self.raft.propose(command, deadline).await?;
-        reservation.into_iter().for_each(Charge::keep_until_encoded);
-        Ok(reply)
-    }
 }
 
 /// Whether the request may scan more than a few keys.
@@ -193,6 +177,7 @@ fn may_be_long_txn(request: &TxnRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
 
     fn range(limit: i64) -> RangeRequest {
         RangeRequest {

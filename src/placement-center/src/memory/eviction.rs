@@ -12,6 +12,8 @@ use tokio_util::sync::CancellationToken;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A client that transfers this much per interval is not slow, whatever it holds.
 const PROGRESS_BYTES: usize = 4 << 20;
+/// Slow clients may keep this fraction of the budget, which leaves half of it to large reads.
+const SLOW_FRACTION: usize = 4;
 
 /// An account at the last check.
 pub(super) struct Sample {
@@ -40,16 +42,22 @@ pub(crate) async fn evict_slow_clients(
 }
 
 impl Budget {
-    /// If the budget is exhausted, evicts the accounts that have not transferred what they held at the `last` check.
-    /// Returns the samples for the next one.
+    /// Evicts the accounts that have not transferred what they held at the `last` check, if others wait because of
+    /// them. Returns the samples for the next check.
     pub(super) fn check(&self, last: &[Sample]) -> Vec<Sample> {
         // Not upgraded under the lock, which dropping an account takes.
         let accounts: Vec<_> = self.accounts.lock().values().cloned().collect();
         let accounts: Vec<_> = accounts.iter().filter_map(Weak::upgrade).collect();
         if self.take_exhausted() {
             self.close_connections(&accounts);
-            let evicted = last.iter().filter(|sample| sample.evict_if_slow()).count();
-            if evicted > 0 {
+            let slow: Vec<_> = last.iter().filter_map(Sample::slow_account).collect();
+            let ended = accounts
+                .iter()
+                .filter(|account| account.is_evicted.load(Relaxed));
+            let held: usize = ended.chain(&slow).map(|account| account.drawn()).sum();
+            if !slow.is_empty() && held > self.slow_bytes_max() {
+                slow.iter().for_each(|account| account.evict());
+                let evicted = slow.len();
                 self.evictions.fetch_add(evicted as u64, Relaxed);
                 log::warn!(
                     "limits.client_memory_mib is used up: ended {evicted} requests whose clients were too slow"
@@ -65,6 +73,15 @@ impl Budget {
             })
         });
         samples.collect()
+    }
+
+    /// What slow clients may hold while others wait. Up to this, the wait ends when the requests in progress do.
+    fn slow_bytes_max(&self) -> usize {
+        let share = self.limit / SLOW_FRACTION;
+        match self.reservations.try_lock() {
+            Ok(_) => share,
+            Err(_) => share.min(self.awaited_usage.load(Relaxed)),
+        }
     }
 
     /// What a connection has taken of an evicted response is freed only by reading it or by closing the connection,
@@ -83,19 +100,14 @@ impl Budget {
 }
 
 impl Sample {
-    fn evict_if_slow(&self) -> bool {
-        let Some(account) = self.account.upgrade() else {
-            return false;
-        };
+    fn slow_account(&self) -> Option<Arc<Account>> {
+        let account = self.account.upgrade()?;
         let progress = account.transferred.load(Relaxed) - self.transferred;
         // Halved, because a request body is charged twice, and a watch's buffer holds more than is sent of it.
         let is_slow = progress < PROGRESS_BYTES.min(self.drawn / 2)
             && account.drawn() > 0
             && account.awaits_client();
-        if is_slow {
-            account.evict();
-        }
-        is_slow
+        is_slow.then_some(account)
     }
 }
 

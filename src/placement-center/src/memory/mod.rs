@@ -25,10 +25,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// A range is held twice while it is encoded.
 pub(crate) const RANGE_COPIES: usize = 2;
+
+/// The budget per write in flight that returns a range. The range is measured before the write is proposed, so this
+/// leaves room for what other writes add to it meanwhile.
+const RANGE_GROWTH_BYTES: usize = 2 << 20;
 
 /// Up to this budget, a socket holds at most [`UNSENT_BYTES_MAX`] beyond the data in flight.
 const SMALL_LIMIT_MAX: usize = 512 << 20;
@@ -56,6 +60,10 @@ pub(crate) struct Budget {
     waiting: [Mutex<HashMap<usize, Waker>>; 2],
     /// Held by the reservation that is next, so that smaller ones cannot overtake it for ever.
     reservations: tokio::sync::Mutex<()>,
+    /// The usage at or below which that reservation is granted. Meaningful only while it waits.
+    awaited_usage: AtomicUsize,
+    /// See [`RANGE_GROWTH_BYTES`]. A write that waits here holds no memory, and evicts no client.
+    pub(crate) range_writes: Semaphore,
     released: Notify,
     /// Whether anything had to wait or was refused since the last check for slow clients.
     was_exhausted: AtomicBool,
@@ -81,6 +89,8 @@ impl Budget {
             unmeasured: AtomicUsize::new(0),
             waiting: Default::default(),
             reservations: tokio::sync::Mutex::new(()),
+            awaited_usage: AtomicUsize::new(0),
+            range_writes: Semaphore::new(limit.div_ceil(RANGE_GROWTH_BYTES)),
             released: Notify::new(),
             was_exhausted: AtomicBool::new(false),
             accounts: Mutex::default(),
@@ -160,18 +170,31 @@ impl Budget {
     /// Waits until `bytes` fit below [`Level::Bulk`], then calls `charge`. Cancel-safe.
     async fn reserve<T>(&self, bytes: usize, charge: impl FnOnce() -> T) -> T {
         let _next = self.reservations.lock().await;
-        while self.used() + bytes > self.bytes_at(Level::Bulk) || self.would_overrun(bytes) {
+        loop {
+            let usage = self.usage_that_admits(bytes);
+            if self.used() <= usage {
+                return charge();
+            }
+            self.awaited_usage.store(usage, Relaxed);
             self.was_exhausted.store(true, Relaxed);
             self.released.notified().await;
         }
-        charge()
     }
 
-    /// Whether `bytes` more would take the process beyond its own budget, which full caches and what the allocator
-    /// keeps can cause before this one is used up. Waiting helps only while other requests hold memory.
-    fn would_overrun(&self, bytes: usize) -> bool {
-        let limit = self.process_limit.filter(|_| self.used() > self.limit / 8);
-        limit.is_some_and(|limit| anonymous_bytes().is_some_and(|used| used + bytes > limit))
+    /// The highest usage at which `bytes` may be reserved. It is low if they would take the process beyond its own
+    /// budget, which full caches and what the allocator keeps can cause before this one is used up.
+    fn usage_that_admits(&self, bytes: usize) -> usize {
+        let fitting = self.bytes_at(Level::Bulk).saturating_sub(bytes);
+        // Waiting helps only while other requests hold memory.
+        let low = self.limit / 8;
+        let limit = self.process_limit.filter(|_| self.used() > low);
+        let would_overrun =
+            limit.is_some_and(|limit| anonymous_bytes().is_some_and(|used| used + bytes > limit));
+        if would_overrun {
+            fitting.min(low)
+        } else {
+            fitting
+        }
     }
 
     /// Whether anything waits for memory, or has since the last call.

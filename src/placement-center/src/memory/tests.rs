@@ -124,3 +124,18 @@ async fn connection_that_keeps_evicted_responses_is_closed() {
     budget.check(&samples);
     assert!(slow.connection.evicted.is_cancelled() && !other.connection.evicted.is_cancelled());
 }
+
+#[tokio::test]
+async fn slow_reader_is_evicted_only_if_it_is_the_cause_of_a_wait() {
+    let budget = Budget::new(64 * MIB);
+    let [slow, busy, other] = [(); 3].map(|()| account(&budget));
+    let _unread = respond(&slow, 12 * MIB).await;
+    let _in_progress = busy.reserve(32 * MIB).await;
+    // Only the larger one would still wait after the request in progress.
+    for (wanted, evictions) in [(16 * MIB, 0), (40 * MIB, 1)] {
+        let mut waiting = Box::pin(other.reserve(wanted));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        budget.check(&budget.check(&[]));
+        assert_eq!(budget.evictions.load(Relaxed), evictions);
+    }
+}

@@ -37,8 +37,9 @@ impl Raft {
         Ok(())
     }
 
-    /// Reserves the memory for a response of `bytes`. The member's own tasks need none.
-    pub(crate) async fn reserve_response(
+    /// Reserves `bytes`. More than the budget can grant is reserved as the largest range, which runs alone among those
+    /// of its size. The member's own tasks need no reservation.
+    pub(crate) async fn reserve(
         &self,
         bytes: usize,
         deadline: Deadline,
@@ -46,12 +47,13 @@ impl Raft {
         let Some(account) = Account::current() else {
             return Ok(None);
         };
-        let reserved =
-            Box::pin(deadline.within(&self.abort, account.reserve(RANGE_COPIES * bytes)));
+        let bytes = bytes.min(RANGE_COPIES * self.limits.range_bytes_fitting());
+        let reserved = Box::pin(deadline.within(&self.abort, account.reserve(bytes)));
         reserved.await.map(Some).map_err(|it| self.no_memory(it))
     }
 
-    fn no_memory(&self, interrupted: Interrupted) -> ServiceError {
+    /// The error for a wait for memory that was interrupted.
+    pub(crate) fn no_memory(&self, interrupted: Interrupted) -> ServiceError {
         if interrupted == Interrupted::Stopping {
             return not_applied(interrupted);
         }
@@ -72,8 +74,7 @@ impl Raft {
         T: Send + 'static,
         F: Fn(&View, usize) -> Result<T, kv::ReadFailure> + Send + Sync + 'static,
     {
-        let limits = &self.limits;
-        let bytes_max = limits.range_bytes_max.min(limits.range_bytes_fitting());
+        let bytes_max = self.limits.range_bytes_max;
         let mut bytes = self.memory.unreserved_bytes_max().min(bytes_max);
         if !is_long {
             self.wait_for_memory(deadline).await?;
@@ -87,7 +88,7 @@ impl Raft {
             let mut reservation = None;
             if std::mem::replace(&mut must_reserve, true) {
                 bytes = (RESERVATION_GROWTH * bytes).min(bytes_max);
-                reservation = self.reserve_response(bytes, deadline).await?;
+                reservation = self.reserve(RANGE_COPIES * bytes, deadline).await?;
             }
             let read = Arc::clone(&read);
             // The read runs to completion even if its client is gone, so it keeps the reservation.

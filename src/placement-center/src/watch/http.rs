@@ -1,11 +1,11 @@
 //! `GET /v1/watch`: changes of keys as server-sent events. Uses the same watchers, limits and permissions as gRPC.
 
-use super::WatchService;
+use super::{WatchService, hold_events};
 use crate::error::{Outcome, ServiceError};
 use crate::kv::http::PREFIX;
 use crate::kv::http::json::KeyValue;
 use crate::kv::native::prefix_range;
-use crate::memory::{Account, Charge};
+use crate::memory::Account;
 use crate::raft::Caller;
 use crate::server::http::Http;
 use crate::server::http::decode::Query;
@@ -19,11 +19,14 @@ use axum::response::sse::Event;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::{HeaderMap, StatusCode, Uri};
+use prost::Message;
 use protocol::etcdserverpb::RangeRequest;
+use protocol::mvccpb::{self, event::EventType};
 use serde_json::{Value, json};
 use state::auth::AccessRequest;
 use state::kv;
 use state::watch::{Batch, Keys, Rejection, Spec, Watch, WatchError};
+use std::iter;
 use std::sync::Arc;
 
 const KEY: Parameter = Parameter::new(
@@ -42,9 +45,6 @@ const RESUME: Parameter = Parameter::new(
     "Resumes after the event with this id. Overrides `from`.",
 );
 const QUERY: &[Parameter] = &[KEY, PREFIX, FROM];
-
-/// An event has its key and value as text and in base64.
-const JSON_EXPANSION: usize = 3;
 
 /// The state of the handlers.
 type Shared = Http<WatchService>;
@@ -87,11 +87,7 @@ async fn watch(
         keys,
         watch,
     };
-    let changes = stream::unfold(Some(watcher), next_events).flat_map(|(events, charge)| {
-        stream::iter(events).inspect(move |_| {
-            let _until_all_are_taken = &charge;
-        })
-    });
+    let changes = stream::unfold(Some(watcher), next_events).flat_map(stream::iter);
     Ok(event_stream(stream::iter([created]).chain(changes).map(Ok)))
 }
 
@@ -163,46 +159,47 @@ impl Watcher {
     }
 }
 
+type Events = Box<dyn Iterator<Item = Event> + Send>;
+
 /// The events of the next batch, or the error that ends the stream.
-async fn next_events(
-    watcher: Option<Watcher>,
-) -> Option<((Vec<Event>, Option<Charge>), Option<Watcher>)> {
+async fn next_events(watcher: Option<Watcher>) -> Option<(Events, Option<Watcher>)> {
     let mut watcher = watcher?;
     Some(match watcher.next_batch().await {
-        Ok(batch) => {
-            let bytes = batch.events().map(|change| change.encoded(false).len());
-            let bytes = JSON_EXPANSION * bytes.sum::<usize>();
-            let charge = Account::current().map(|account| account.hold(bytes));
-            ((events(&batch), charge), Some(watcher))
-        }
-        Err(error) => ((vec![error_event(&error)], None), None),
+        Ok(batch) => (events(&batch), Some(watcher)),
+        Err(error) => (Box::new(iter::once(error_event(&error))), None),
     })
 }
 
-/// Only the last event of a revision has an id, so a client that resumes never skips part of a transaction.
-fn events(batch: &Batch) -> Vec<Event> {
-    let mut changes = batch.events().peekable();
-    let mut events = Vec::new();
-    while let Some(change) = changes.next() {
-        let revision = change.revision();
-        let is_last = changes
-            .peek()
-            .is_none_or(|next| next.revision() != revision);
-        events.push(event(
+/// Prints each event only when it is sent, because JSON is several times larger. Only the last event of a revision has
+/// an id, so a client that resumes never skips part of a transaction.
+fn events(batch: &Batch) -> Events {
+    let changes = batch.events();
+    let changes: Vec<_> = changes
+        .map(|change| (change.revision(), change.encoded(false)))
+        .collect();
+    let charge = hold_events(changes.iter().map(|(_, encoded)| encoded));
+    let mut changes = changes.into_iter().peekable();
+    Box::new(iter::from_fn(move || {
+        let _until_all_are_taken = &charge;
+        let (revision, encoded) = changes.next()?;
+        let is_last = changes.peek().is_none_or(|(next, _)| *next != revision);
+        let change = mvccpb::Event::decode(encoded).expect("this member encoded it");
+        Some(event(
             is_last.then_some(revision.cast_unsigned()),
-            &data(change),
-        ));
-    }
-    events
+            &data(change, revision),
+        ))
+    }))
 }
 
-fn data(change: &kv::Event) -> Value {
-    let (kind, mut data) = match change.to_message(false).kv {
-        Some(kv) if !change.is_delete() => ("put", json!(KeyValue::with_lease(kv, false))),
-        _ => ("delete", json!(Key::of(change.key()))),
+fn data(change: mvccpb::Event, revision: i64) -> Value {
+    let event_type = change.r#type();
+    let kv = change.kv.unwrap_or_default();
+    let (kind, mut data) = match event_type {
+        EventType::Put => ("put", json!(KeyValue::with_lease(kv, false))),
+        EventType::Delete => ("delete", json!(Key::of(&kv.key))),
     };
     data["event"] = kind.into();
-    data["revision"] = change.revision().into();
+    data["revision"] = revision.into();
     data
 }
 
@@ -216,6 +213,15 @@ impl From<WatchError> for ApiError {
             }
             WatchError::Refused(_) => ApiError::bad_request(message, "watch another key or prefix"),
             WatchError::Compacted(_) => ServiceError::Refused(kv::Rejection::Compacted).into(),
+            WatchError::Oversized(_) => {
+                let hint = "list the keys, and watch from the revision after that of the list";
+                ApiError::new(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    "answer_too_long",
+                    message,
+                    hint,
+                )
+            }
             WatchError::Unreadable => ServiceError::Store.into(),
             WatchError::Stopping => ServiceError::Stopping(Outcome::NotApplied).into(),
         }

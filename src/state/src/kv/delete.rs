@@ -16,6 +16,8 @@ use storage::Result;
 
 /// Memory limit for the keys and values of one step. Small in tests, to force many steps.
 const STEP_BYTES_MAX: usize = if cfg!(test) { 512 } else { 4 << 20 };
+/// See [`Writer::should_copy_ahead`].
+const AHEAD_BYTES_MIN: usize = STEP_BYTES_MAX / 64;
 
 /// Live keys that are deleted together, in order.
 #[derive(Default)]
@@ -111,13 +113,15 @@ impl Writer<'_, '_> {
 
     /// Deletes the keys of one step.
     fn remove(&mut self, step: &Step) -> Result<()> {
-        if step.is_full() {
-            self.copy_ahead(step)?;
+        // The small steps of many deletes in one batch add up.
+        let is_ahead = step.is_full() || self.should_copy_ahead(step.bytes);
+        if is_ahead {
+            self.copy_ahead(&step.keys)?;
         }
         for (key, found) in &step.keys {
             let old = found.record()?;
             self.attach(key, old.lease, 0)?;
-            let replaced = match step.is_full() && self.is_committed(key) {
+            let replaced = match is_ahead && self.is_committed(key) {
                 true => old.replaced(),
                 false => self.retire(key, found, &old),
             };
@@ -153,11 +157,16 @@ impl Writer<'_, '_> {
         self.store.counts.deleted(self.batch, keys)
     }
 
-    /// Writes a step's versions to the history immediately, so that the batch need not hold them. Only committed
+    /// Whether replaced versions of this size are worth a write of their own, to keep a large batch from growing.
+    pub(super) fn should_copy_ahead(&self, bytes: usize) -> bool {
+        bytes >= AHEAD_BYTES_MIN && self.batch.bytes() >= STEP_BYTES_MAX
+    }
+
+    /// Writes versions to the history immediately, so that the batch need not hold them. Only committed
     /// versions qualify, because a crash may lose the batch but keep these copies.
-    fn copy_ahead(&mut self, step: &Step) -> Result<()> {
-        let mut copies: Vec<(Bytes, Bytes)> = Vec::with_capacity(step.keys.len());
-        for (key, found) in &step.keys {
+    pub(super) fn copy_ahead(&mut self, keys: &[(Bytes, OwnedRecord)]) -> Result<()> {
+        let mut copies: Vec<(Bytes, Bytes)> = Vec::with_capacity(keys.len());
+        for (key, found) in keys {
             if self.is_committed(key) {
                 let mut row_key = Vec::new();
                 history_key(key, found.record()?.mod_revision, &mut row_key);
@@ -168,7 +177,7 @@ impl Writer<'_, '_> {
     }
 
     /// Whether the latest version of a live key predates this batch.
-    fn is_committed(&self, key: &[u8]) -> bool {
+    pub(super) fn is_committed(&self, key: &[u8]) -> bool {
         !self.batch.touches(CURRENT, key)
     }
 }

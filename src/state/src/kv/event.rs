@@ -12,8 +12,8 @@ use storage::{Read, Result};
 /// Estimated per-event memory overhead.
 const EVENT_OVERHEAD_BYTES: usize = 200;
 /// Maximum number of copies an event holds: the stored form, and the encodings with and without the previous version.
-const COPIES_MAX: usize = 3;
-/// Memory limit for the buffered events of one revision. Watchers read larger revisions from the store.
+pub const COPIES_MAX: usize = 3;
+/// Memory limit for the events of one apply batch. Watchers read the revisions beyond it from the store.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
 /// One change of one key.
@@ -153,11 +153,12 @@ impl Revision {
 #[derive(Debug)]
 pub(super) struct Collector {
     is_enabled: bool,
-    /// Larger revisions are dropped.
+    /// A revision that takes the events beyond this size is dropped.
     bytes_max: usize,
     open: Vec<Event>,
     open_bytes: usize,
     done: Vec<Arc<Revision>>,
+    done_bytes: usize,
 }
 
 /// Starts disabled, with the standard memory limit.
@@ -169,6 +170,7 @@ impl Default for Collector {
             open: Vec::new(),
             open_bytes: 0,
             done: Vec::new(),
+            done_bytes: 0,
         }
     }
 }
@@ -183,18 +185,23 @@ pub(super) struct NewEvent<'a> {
 }
 
 impl Collector {
-    /// An enabled collector without a memory limit.
-    pub(super) fn unbounded() -> Collector {
+    /// An enabled collector with its own memory limit.
+    pub(super) fn within(bytes_max: usize) -> Collector {
         Collector {
             is_enabled: true,
-            bytes_max: usize::MAX,
+            bytes_max,
             ..Collector::default()
         }
     }
 
     /// Whether the next event would be kept. Check before copying anything for it.
     pub(super) fn is_enabled(&self) -> bool {
-        self.is_enabled && self.open_bytes <= self.bytes_max
+        self.is_enabled && !self.is_oversized()
+    }
+
+    /// Whether the revision being collected is dropped.
+    pub(super) fn is_oversized(&self) -> bool {
+        self.done_bytes + self.open_bytes > self.bytes_max
     }
 
     /// Enables or disables collection. Call only between revisions, or one would be incomplete.
@@ -223,7 +230,7 @@ impl Collector {
         };
         self.open_bytes += event.bytes();
         self.open.push(event);
-        if self.open_bytes > self.bytes_max {
+        if self.is_oversized() {
             self.open = Vec::new();
         }
         Ok(())
@@ -236,6 +243,7 @@ impl Collector {
             return;
         }
         let events: Box<[Event]> = std::mem::take(&mut self.open).into();
+        self.done_bytes += bytes;
         self.done.push(Arc::new(Revision {
             number,
             events,
@@ -250,6 +258,7 @@ impl Collector {
 
     /// Takes the revisions completed since the last call.
     pub(super) fn take(&mut self) -> Vec<Arc<Revision>> {
+        self.done_bytes = 0;
         std::mem::take(&mut self.done)
     }
 }

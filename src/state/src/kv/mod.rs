@@ -16,6 +16,7 @@ mod create_delete_log;
 mod delete;
 mod error;
 mod event;
+mod footprint;
 mod gaps;
 mod hash;
 mod history;
@@ -47,7 +48,8 @@ pub use check::{
     check_delete_range, check_put, check_range, check_txn, grows, is_read_only, is_serializable,
 };
 pub use error::ReadFailure;
-pub use event::{Event, Revision};
+pub use event::{COPIES_MAX as EVENT_COPIES_MAX, Event, Revision};
+pub use footprint::{Footprint, Touched, lease_end_bytes};
 pub use hash::HistoryHash;
 pub use large::{BYTES_MIN as LARGE_VALUE_BYTES_MIN, FORMAT as LARGE_VALUE_FORMAT};
 pub use page::{Page, PageRequest};
@@ -55,7 +57,6 @@ pub use reader::KvReader;
 pub use rejection::Rejection;
 pub use replay::{Interest, ReplayRequest, Replayed, replay};
 pub use replicated::ReplicatedRows;
-pub use response_limit::BYTES_MAX as WRITE_RESPONSE_BYTES_MAX;
 pub use skipped::{REVISION_MAX, Skipped};
 pub use store::Store;
 

@@ -92,7 +92,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    fn new(request: &RangeRequest, bytes_max: usize) -> Self {
+    pub(super) fn new(request: &RangeRequest, bytes_max: usize) -> Self {
         // Validation rejects unknown orders and targets; here they fall back to the default.
         let target = SortTarget::try_from(request.sort_target).unwrap_or(SortTarget::Key);
         let descends = SortOrder::try_from(request.sort_order) == Ok(SortOrder::Descend);

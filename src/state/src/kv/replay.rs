@@ -11,10 +11,6 @@ use bytes::Bytes;
 use std::sync::Arc;
 use storage::{Order, Read, Result};
 
-/// Once a revision's events exceed this size, the rest omit their previous versions. A revision is read whole, and one
-/// delete may cover very many keys.
-const PREVIOUS_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 256 << 20 };
-
 /// Start and limits of a replay.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayRequest {
@@ -26,6 +22,8 @@ pub struct ReplayRequest {
     pub rows_max: usize,
     /// Memory limit for the events, as counted by [`Revision::bytes`].
     pub bytes_max: usize,
+    /// The replay ends before a revision whose wanted events alone exceed this.
+    pub revision_bytes_max: usize,
 }
 
 /// What the caller wants for one change.
@@ -46,6 +44,8 @@ pub struct Replayed {
     pub revisions: Vec<Arc<Revision>>,
     /// The result is complete up to this revision.
     pub upto: i64,
+    /// The revision after `upto` exceeds [`ReplayRequest::revision_bytes_max`].
+    pub is_next_oversized: bool,
     /// The store's latest revision at the time of the read.
     pub newest: i64,
     /// The lowest readable revision. A request that starts below it is replayed from here.
@@ -67,7 +67,7 @@ pub fn replay<R: Read>(
     let from = request.from.max(snapshot.compacted).max(0);
     let start = Position { main: from, sub: 0 }.encode();
     let mut cursor = reader.scan(REVISION, &start, None, Order::Forward)?;
-    let mut collector = Collector::unbounded();
+    let mut collector = Collector::within(request.revision_bytes_max);
     let mut revisions: Vec<Arc<Revision>> = Vec::new();
     let (mut rows, mut bytes, mut at) = (0, 0, from - 1);
     let mut upto = snapshot.revision.max(from - 1);
@@ -88,18 +88,22 @@ pub fn replay<R: Read>(
         let change = Change::decode(row)?;
         let interest = interest(change.key, change.is_tombstone);
         if interest != Interest::Skip {
-            let with_previous = interest == Interest::WithPrevious
-                && at > snapshot.compacted
-                && collector.open_bytes() < PREVIOUS_BYTES_MAX;
+            let with_previous = interest == Interest::WithPrevious && at > snapshot.compacted;
             add(reader, &mut collector, position, change, with_previous)?;
+        }
+        if collector.is_oversized() {
+            upto = at - 1;
+            break;
         }
         cursor.advance()?;
     }
+    let is_next_oversized = collector.is_oversized();
     collector.close(at);
     revisions.append(&mut collector.take());
     Ok(Replayed {
         revisions,
         upto,
+        is_next_oversized,
         newest: snapshot.revision,
         compacted: snapshot.compacted,
         skipped: Skipped::load(reader)?,

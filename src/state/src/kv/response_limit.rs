@@ -24,7 +24,7 @@ const SINGLE_KEYS_MAX: usize = 4;
 
 /// Maximum number of keys one write may delete. Each costs every member a kilobyte or more until the commit. Part of
 /// the log's semantics, like `BYTES_MAX`.
-const DELETED_MAX: u64 = if cfg!(test) { 1000 } else { 500_000 };
+pub(super) const DELETED_MAX: u64 = if cfg!(test) { 1000 } else { 500_000 };
 
 /// Rejects a write whose `deletes` would remove too many keys. `keys` is the total number of live keys.
 pub(super) fn check_deleted<'r, R: Read>(
@@ -140,7 +140,7 @@ fn is_short(branch: &Branch<'_>) -> Result<bool, ReadFailure> {
 }
 
 /// The stored data an operation returns, expressed as a range.
-fn returned_range(request: &Request) -> Option<RangeRequest> {
+pub(super) fn returned_range(request: &Request) -> Option<RangeRequest> {
     match request {
         Request::RequestRange(range) if !range.count_only => Some(range.clone()),
         Request::RequestPut(put) if put.prev_kv => Some(all(&put.key, &Bytes::new())),

@@ -121,6 +121,13 @@ impl<'w, 'b> Writer<'w, 'b> {
         self.store.puts += 1;
         self.attach(&request.key, old.map_or(0, |old| old.lease), record.lease)?;
         let replaced = match (previous, old) {
+            (Some(found), Some(old))
+                if self.should_copy_ahead(found.encoded().len())
+                    && self.is_committed(&request.key) =>
+            {
+                self.copy_ahead(&[(request.key.clone(), found.clone())])?;
+                Some(old.replaced())
+            }
             (Some(found), Some(old)) => Some(self.retire(&request.key, found, &old)),
             _ => None,
         };

@@ -39,6 +39,8 @@ pub struct LeaseInfo {
     pub remaining_ms: u64,
     /// Number of attached keys. Not stored; counted when the state is opened.
     pub keys: u64,
+    /// The total size of their names, counted in the same way.
+    pub key_bytes: usize,
 }
 
 /// A lease's remaining time, to be written to the log.

@@ -59,6 +59,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<LeaseInfo, Error> {
         granted,
         remaining_ms,
         keys: 0,
+        key_bytes: 0,
     })
 }
 

@@ -51,6 +51,7 @@ impl Store {
             let (id, _) = split_id(LEASE_KEY, key)?;
             let info: &mut LeaseInfo = leases.get_mut(&id).ok_or_else(record::missing_lease)?;
             info.keys += 1;
+            info.key_bytes += key.len() - ID_BYTES;
             cursor.advance()?;
         }
         drop(cursor);
@@ -111,6 +112,7 @@ impl Store {
             granted: index,
             remaining_ms: 0,
             keys: 0,
+            key_bytes: 0,
         };
         batch.put(LEASE, &id_key(id), &encode(&info));
         self.leases.insert(id, info);
@@ -162,8 +164,9 @@ impl Store {
     /// When the lease does not exist. Such a put is rejected earlier.
     pub fn attach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) {
         let info = self.leases.get_mut(&id);
-        info.expect("a put with a missing lease is rejected earlier")
-            .keys += 1;
+        let info = info.expect("a put with a missing lease is rejected earlier");
+        info.keys += 1;
+        info.key_bytes += key.len();
         batch.put(LEASE_KEY, &attached_key(id, key), &[]);
         self.changes.push(Change::Touched(id));
     }
@@ -175,7 +178,9 @@ impl Store {
     pub fn detach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) -> Result<()> {
         let info = self.leases.get_mut(&id);
         let info = info.filter(|info| info.keys > 0);
-        info.ok_or_else(record::missing_lease)?.keys -= 1;
+        let info = info.ok_or_else(record::missing_lease)?;
+        info.keys -= 1;
+        info.key_bytes = info.key_bytes.saturating_sub(key.len());
         batch.delete(LEASE_KEY, &attached_key(id, key));
         self.changes.push(Change::Touched(id));
         Ok(())

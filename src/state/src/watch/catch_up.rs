@@ -50,6 +50,8 @@ pub(super) struct RevisionSpan {
     pub(super) revisions: Arc<[Arc<Revision>]>,
     /// The span is complete up to this revision.
     pub(super) upto: i64,
+    /// The group's events of the revision after `upto` exceed [`Tuning::revision_bytes_max`].
+    pub(super) is_next_oversized: bool,
     /// The latest revision seen by the read.
     pub(super) newest: i64,
     /// The lowest readable revision.
@@ -108,6 +110,7 @@ fn from_memory(mut revisions: Vec<Arc<Revision>>, bytes_max: usize) -> RevisionS
     RevisionSpan {
         revisions: revisions.into(),
         upto,
+        is_next_oversized: false,
         newest: upto,
         compacted: 0,
         skipped: Skipped::default(),
@@ -125,6 +128,7 @@ fn from_store(
         revisions_max: tuning.step_revisions_max,
         rows_max: tuning.step_rows_max,
         bytes_max: tuning.step_bytes_max,
+        revision_bytes_max: tuning.revision_bytes_max,
     };
     let wanted = |key: &[u8], is_delete: bool| {
         let mut interest = Interest::Skip;
@@ -147,6 +151,7 @@ fn from_store(
     Ok(RevisionSpan {
         revisions: replayed.revisions.into(),
         upto: replayed.upto,
+        is_next_oversized: replayed.is_next_oversized,
         newest: replayed.newest,
         compacted: replayed.compacted,
         skipped: replayed.skipped,

@@ -91,6 +91,8 @@ struct Watcher {
     state: SyncState,
     /// No events were sent since the last progress tick.
     is_idle: bool,
+    /// The largest group that it leads in a catch-up step. Lowered while it waits at an oversized revision.
+    group_max: usize,
 }
 
 /// A watcher's delivery state.

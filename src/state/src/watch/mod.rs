@@ -26,7 +26,7 @@ mod tuning;
 pub use core::{Limits, ListRequest, StreamId, WatcherList, WatcherView};
 pub use hub::{Hub, Parts, Subscription};
 pub use metrics::WatchMetrics;
-pub use outbox::{Batch, Cause, End, Meter, Notice};
+pub use outbox::{Batch, Cause, End, Meter, Notice, Oversized};
 pub use reader::{Watch, WatchError};
 pub use recent::RevisionBuffer;
 pub use run::{Runner, follow_leader};

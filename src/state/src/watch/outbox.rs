@@ -62,6 +62,19 @@ pub enum Cause {
     },
     /// The store could not be read. The cause is logged.
     Unreadable,
+    /// Its events of one revision do not fit in memory.
+    Oversized(Oversized),
+}
+
+/// A watcher's events of one revision exceed [`Tuning::revision_bytes_max`]. All earlier ones were delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the events of revision {revision} do not fit in limits.client_memory_mib: watch fewer keys or without \
+     prev_kv, or read the keys again and watch from a later revision"
+)]
+pub struct Oversized {
+    /// The revision that was not delivered.
+    pub revision: i64,
 }
 
 /// Why the server ends a stream.

@@ -1,7 +1,7 @@
 //! A single watch for in-process use, without a client stream.
 
 use super::hub::{Hub, Subscription};
-use super::outbox::{Batch, Cause, End, Notice};
+use super::outbox::{Batch, Cause, End, Notice, Oversized};
 use super::spec::{Rejection, Spec};
 
 /// Why a watch failed.
@@ -16,6 +16,9 @@ pub enum WatchError {
     /// The store could not be read. The cause is logged.
     #[error("the history could not be read")]
     Unreadable,
+    /// The events of one revision do not fit in memory.
+    #[error(transparent)]
+    Oversized(Oversized),
     /// The member is shutting down.
     #[error("the member is shutting down")]
     Stopping,
@@ -82,6 +85,7 @@ fn canceled(cause: Cause) -> WatchError {
     match cause {
         Cause::Compacted { revision } => WatchError::Compacted(revision),
         Cause::Unreadable => WatchError::Unreadable,
+        Cause::Oversized(oversized) => WatchError::Oversized(oversized),
         Cause::Requested { .. } => WatchError::Stopping,
     }
 }

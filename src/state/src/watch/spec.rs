@@ -93,6 +93,12 @@ impl Spec {
         }
     }
 
+    /// Whether both receive the same events of a revision.
+    pub(super) fn has_same_events(&self, other: &Spec) -> bool {
+        let options = |spec: &Spec| (spec.no_put, spec.no_delete, spec.previous);
+        self.keys == other.keys && options(self) == options(other)
+    }
+
     /// Whether the filters pass this kind of change.
     pub(super) fn matches_kind(&self, is_delete: bool) -> bool {
         match is_delete {

@@ -19,6 +19,8 @@ pub struct Tuning {
     pub step_revisions_max: usize,
     /// A step ends with the revision that brings its events to this size.
     pub step_bytes_max: usize,
+    /// A watcher ends if its events of one revision exceed this size, because a revision is built whole.
+    pub revision_bytes_max: usize,
     /// A store step ends with the revision that brings the scanned changes, matching or not, to this count: a few
     /// milliseconds of reading.
     pub step_rows_max: usize,
@@ -37,6 +39,7 @@ impl Default for Tuning {
             group_max: 512,
             step_revisions_max: 1000,
             step_bytes_max: 1024 * 1024,
+            revision_bytes_max: usize::MAX,
             step_rows_max: 20_000,
             inline_revisions_max: 256,
         }

@@ -286,6 +286,7 @@ pub(super) fn watch_failure(error: WatchError) -> ServiceError {
         // The member's watcher limit is reached.
         WatchError::Refused(_) => ServiceError::Propose(ProposeError::Overloaded),
         WatchError::Compacted(_) | WatchError::Unreadable => ServiceError::Store,
+        WatchError::Oversized(_) => ServiceError::TooLong,
         WatchError::Stopping => ServiceError::Stopping(Outcome::NotApplied),
     }
 }

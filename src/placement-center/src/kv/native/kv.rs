@@ -11,6 +11,7 @@ use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::Bytes;
+use protocol::etcdserverpb::request_op::Request::RequestDeleteRange;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
 use protocol::placement::internal::v1::Fence;
 use protocol::placement::v1::kv_service_server::KvService as Service;
@@ -55,6 +56,7 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<SetResponse, ServiceError> {
         self.raft.check_quota()?;
+        self.check_lease_room(lease, &request.key)?;
         let command = fenced(translate::encode_leased_set(request, lease)?, fence);
         self.raft.propose(command, deadline).await
     }
@@ -83,8 +85,9 @@ impl KvService {
             prev_kv: false,
         };
         kv::check_delete_range(&request)?;
+        let touched = kv::Touched::default().with(&RequestDeleteRange(request.clone()));
         let command = fenced(machine::encode_delete_range(request), fence);
-        self.raft.propose(command, deadline).await
+        self.write(command, touched, deadline).await
     }
 
     pub(crate) async fn get_key(

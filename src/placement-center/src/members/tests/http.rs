@@ -141,6 +141,7 @@ impl Server {
         let fake = Arc::new(fake);
         let limits = Limits {
             body_bytes_max: 1000,
+            elements_max: 1000,
             timeout: TIMEOUT,
             cut: CancellationToken::new(),
             counters: Arc::new(Counters::default()),

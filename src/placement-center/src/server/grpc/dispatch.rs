@@ -2,6 +2,7 @@
 //! alone, and reports oversized messages with etcd's status.
 
 mod caller_body;
+mod elements;
 mod gzip;
 mod panics;
 mod reflection;
@@ -132,7 +133,11 @@ impl Dispatch {
     }
 
     /// Handles a gRPC request from the socket or from the gateway.
-    pub(crate) fn rpc(&self, request: Request<Body>) -> BoxedResponse {
+    pub(crate) fn rpc(&self, mut request: Request<Body>) -> BoxedResponse {
+        // Those with a fast path have no lists.
+        if !has_fast_path(request.uri().path()) {
+            request = elements::limited(request, &self.frontend.raft.limits);
+        }
         let path = request.uri().path();
         if path.starts_with(KV_PATH) {
             self.services.kv.call(self, request)

@@ -23,7 +23,32 @@ pub async fn read(request: Request, limits: &Limits) -> Result<Bytes, ApiError> 
             "send content-type: application/json",
         ));
     }
-    read_authorized(request, limits).await
+    let body = read_authorized(request, limits).await?;
+    if count_elements(&body) > limits.elements_max {
+        return Err(ApiError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "request_too_large",
+            format!("the body has more than {} elements", limits.elements_max),
+            "split the request, or raise limits.client_memory_mib",
+        ));
+    }
+    Ok(body)
+}
+
+/// An upper bound on the elements of arrays and objects, each of which can take a hundred bytes when parsed.
+fn count_elements(json: &[u8]) -> usize {
+    let mut bytes = json.iter();
+    let mut is_in_string = false;
+    let mut elements = 0;
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b',' | b'[' | b'{' if !is_in_string => elements += 1,
+            _ => {}
+        }
+    }
+    elements
 }
 
 /// Reads the whole body, then checks that the sender is still authorized.

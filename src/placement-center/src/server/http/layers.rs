@@ -32,6 +32,8 @@ const WHOLE_REQUEST_FACTOR: u32 = 3;
 pub struct Limits {
     /// Longest body.
     pub body_bytes_max: usize,
+    /// Most elements of arrays and objects in a JSON body.
+    pub elements_max: usize,
     /// How long a body may take to arrive.
     pub timeout: Duration,
     /// Cancelled when the shutdown grace period ends; requests still in flight then fail immediately.
@@ -44,6 +46,7 @@ impl Limits {
     pub(crate) fn of(raft: &Raft) -> Limits {
         Limits {
             body_bytes_max: raft.limits.request_bytes_max,
+            elements_max: raft.limits.request_elements_max(),
             timeout: raft.limits.request_timeout,
             cut: raft.abort.clone(),
             counters: Arc::default(),

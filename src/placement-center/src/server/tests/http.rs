@@ -91,6 +91,7 @@ async fn start_behind(
     let address = listener.local_addr().expect("bound");
     let limits = Limits {
         body_bytes_max: BODY_MAX,
+        elements_max: BODY_MAX,
         timeout: request_timeout,
         cut: CancellationToken::new(),
         counters: Arc::new(Counters::default()),

@@ -22,7 +22,7 @@ use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::watch_server::Watch;
 use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use response::Responses;
-use state::watch::{End, Keys, Notice, Spec, Subscription};
+use state::watch::{Cause, End, Keys, Notice, Spec, Subscription};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
@@ -44,6 +44,9 @@ impl Watch for Grpc<WatchService> {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let needs_leader = Call::requires_leader(&request);
+        let agent = request.metadata().get("user-agent");
+        let agent = agent.and_then(|agent| agent.to_str().ok());
+        let is_go_client = agent.is_some_and(|agent| agent.contains("grpc-go/"));
         let (call, requests) = Call::etcd(&self.frontend, Rpc::Watch, request)?;
         let subscription = Account::watches(&self.service.watches).open(needs_leader);
         Ok(streamed(WatchStream {
@@ -53,6 +56,8 @@ impl Watch for Grpc<WatchService> {
             call,
             requests: Some(requests),
             subscription,
+            watchers: 0,
+            is_go_client,
             sent: 0,
             is_over: false,
         }))
@@ -67,6 +72,10 @@ struct WatchStream {
     subscription: Subscription,
     responses: Responses,
     guard: Guard,
+    /// Watchers that were requested and have not ended.
+    watchers: usize,
+    /// etcd's Go client drops the reason of a cancellation, but reports the status of a stream.
+    is_go_client: bool,
     /// Responses sent since requests were last polled.
     sent: usize,
     is_over: bool,
@@ -108,6 +117,7 @@ impl WatchStream {
                 // 0 asks the server to assign the id.
                 let watch_id = Some(create.watch_id).filter(|id| *id != 0);
                 let spec = spec(create).and_then(|spec| self.guard.check(spec));
+                self.watchers += 1;
                 self.subscription.create(watch_id, spec);
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.subscription.cancel(cancel.watch_id),
@@ -117,13 +127,24 @@ impl WatchStream {
         }
     }
 
-    fn handle_notice(&mut self, notice: Notice) {
+    fn handle_notice(&mut self, notice: Notice) -> Result<(), Status> {
+        if let Notice::Refused { .. } | Notice::Canceled { .. } = notice {
+            self.watchers = self.watchers.saturating_sub(1);
+        }
         match &notice {
-            Notice::Events(batch) if !self.guard.authorize_batch(batch) => return,
+            Notice::Events(batch) if !self.guard.authorize_batch(batch) => return Ok(()),
+            Notice::Canceled {
+                cause: Cause::Oversized(oversized),
+                ..
+            } if self.is_go_client && self.watchers == 0 => {
+                return Err(Status::resource_exhausted(format!(
+                    "etcdserver: {oversized}"
+                )));
+            }
             Notice::Canceled { watch_id, .. } => {
                 if let Some(refusal) = self.guard.take_denial(*watch_id) {
                     self.responses.add_denied(*watch_id, &refusal);
-                    return;
+                    return Ok(());
                 }
             }
             _ => {}
@@ -132,6 +153,7 @@ impl WatchStream {
         if events > 0 {
             self.subscription.count_events(events);
         }
+        Ok(())
     }
 
     /// Polls for the next response or the final error.
@@ -157,7 +179,7 @@ impl WatchStream {
                 polled = self.subscription.poll_notice(task);
             }
             match polled {
-                Poll::Ready(notice) => self.handle_notice(notice.map_err(status)?),
+                Poll::Ready(notice) => self.handle_notice(notice.map_err(status)?)?,
                 Poll::Pending if polled_requests => return Poll::Pending,
                 Poll::Pending => {}
             }

@@ -1,6 +1,8 @@
 //! Converts hub notices into etcd watch responses, including the details that individual clients depend on.
 
+use crate::memory::Charge;
 use crate::raft::Raft;
+use crate::watch::hold_events;
 use bytes::Bytes;
 use protocol::WatchResponse;
 use protocol::etcdserverpb::ResponseHeader;
@@ -18,6 +20,8 @@ const EVENT_FRAME_BYTES: usize = 6;
 pub(super) struct Responses {
     raft: Arc<Raft>,
     ready: VecDeque<WatchResponse>,
+    /// For the fragments in `ready`, which wait for the client. A single response is encoded at once.
+    charge: Option<Charge>,
 }
 
 impl Responses {
@@ -25,11 +29,15 @@ impl Responses {
         Responses {
             raft,
             ready: VecDeque::new(),
+            charge: None,
         }
     }
 
     /// The next response.
     pub(super) fn next(&mut self) -> Option<WatchResponse> {
+        if self.ready.len() == 1 {
+            self.charge = None;
+        }
         self.ready.pop_front()
     }
 
@@ -77,6 +85,10 @@ impl Responses {
                 compact_revision: revision,
                 ..self.at(0)
             },
+            Cause::Oversized(oversized) => WatchResponse {
+                cancel_reason: format!("etcdserver: {oversized}"),
+                ..self.at(0)
+            },
             Cause::Unreadable => WatchResponse {
                 cancel_reason: "etcdserver: the local store could not be read".to_owned(),
                 ..self.at(0)
@@ -117,6 +129,9 @@ impl Responses {
         }
         let parts = split(events, self.raft.limits.request_bytes_max);
         let last = parts.len() - 1;
+        if last > 0 {
+            self.charge = hold_events(parts.iter().flatten());
+        }
         for (place, events) in parts.into_iter().enumerate() {
             self.ready.push_back(WatchResponse {
                 fragment: place < last,

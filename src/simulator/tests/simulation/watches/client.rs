@@ -232,6 +232,7 @@ impl Client {
                         watcher.watched.received.push(Delivery::Compacted(revision));
                         self.end(watcher, Ending::Compacted);
                     }
+                    Cause::Oversized(_) => panic!("revisions have no size limit"),
                     Cause::Unreadable => panic!("the disk is good"),
                 }
             }

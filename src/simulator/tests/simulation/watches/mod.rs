@@ -31,6 +31,7 @@ fn tuning(rng: &mut Rng) -> Tuning {
         group_max: rng.between(1, 5) as usize,
         step_revisions_max: rng.between(1, 20) as usize,
         step_bytes_max: rng.between(300, 10_000) as usize,
+        revision_bytes_max: usize::MAX,
         step_rows_max: rng.between(1, 40) as usize,
         inline_revisions_max: rng.between(1, 10) as usize,
     }

@@ -107,11 +107,11 @@ fn oversized_delete_is_rejected_but_its_parts_succeed() {
 }
 
 #[test]
-fn oversized_revision_is_not_buffered_for_watchers() {
+fn revisions_beyond_the_limit_of_a_batch_are_not_buffered_for_watchers() {
     let view = Fixture::new().stores.state.view();
     let mut events = Collector::default();
     events.set_enabled(true);
-    for (revision, bytes) in [(2, 10), (3, 12 << 20), (4, 10)] {
+    for (revision, bytes) in [(2, 10), (3, 12 << 20), (4, 3 << 20), (5, 3 << 20), (6, 10)] {
         for key in [b"a", b"b"] {
             if events.is_enabled() {
                 let previous = Record {
@@ -135,23 +135,31 @@ fn oversized_revision_is_not_buffered_for_watchers() {
     }
     let kept = events.take();
     let kept: Vec<_> = kept.iter().map(|revision| revision.number()).collect();
-    assert_eq!(kept, [2, 4]);
+    assert_eq!(kept, [2, 4, 6]);
 }
 
 #[test]
-fn replay_keeps_all_events_but_bounds_previous_values() {
+fn replay_returns_a_revision_whole_or_ends_before_it() {
     let mut fixture = filled();
     fixture.delete(b"k", b"l");
-    let request = ReplayRequest {
-        from: fixture.published.revision(),
-        revisions_max: 10,
-        rows_max: 1000,
-        bytes_max: usize::MAX,
-    };
+    let deletion = fixture.published.revision();
     let view = fixture.stores.state.view();
-    let returned = replay(&view, &request, |_, _| Interest::WithPrevious).expect("the past");
-    let events = returned.revisions[0].events();
-    assert_eq!(events.len(), KEYS);
-    let previous = |event: &crate::kv::Event| event.to_message(true).prev_kv.is_some();
-    assert!(previous(&events[0]) && !previous(&events[KEYS - 1]));
+    let within = |revision_bytes_max| {
+        let request = ReplayRequest {
+            from: deletion,
+            revisions_max: 10,
+            rows_max: 1000,
+            bytes_max: usize::MAX,
+            revision_bytes_max,
+        };
+        replay(&view, &request, |_, _| Interest::WithPrevious).expect("the past")
+    };
+    let bytes = within(usize::MAX).revisions[0].bytes();
+    let whole = within(bytes);
+    let events = whole.revisions[0].events().iter();
+    let previous = events.filter_map(|event| event.to_message(true).prev_kv);
+    assert_eq!((previous.count(), whole.is_next_oversized), (KEYS, false));
+    let ended = within(bytes - 1);
+    assert!(ended.revisions.is_empty() && ended.is_next_oversized);
+    assert_eq!(ended.upto, deletion - 1);
 }

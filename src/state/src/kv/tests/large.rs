@@ -47,6 +47,7 @@ fn events_and_history_hash_do_not_depend_on_the_format() {
         let request = ReplayRequest {
             from: 1,
             revisions_max: 10,
+            revision_bytes_max: usize::MAX,
             rows_max: 10,
             bytes_max: usize::MAX,
         };

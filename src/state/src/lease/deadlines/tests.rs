@@ -11,6 +11,7 @@ fn info(ttl: i64, remaining_ms: u64) -> LeaseInfo {
         granted: 1,
         remaining_ms,
         keys: 0,
+        key_bytes: 0,
     }
 }
 

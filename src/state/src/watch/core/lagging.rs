@@ -3,7 +3,7 @@
 use super::{Core, StreamId, SyncState, WatcherId};
 use crate::watch::catch_up::{LaggingWatcher, RevisionSpan, Source, Step, StepResult};
 use crate::watch::metrics::increment;
-use crate::watch::outbox::{Batch, Cause, Revisions};
+use crate::watch::outbox::{Batch, Cause, Oversized, Revisions};
 use crate::watch::recent::RevisionBuffer;
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl Core {
     /// parked.
     fn choose(&mut self) -> Option<Vec<LaggingWatcher>> {
         let mut group: Vec<LaggingWatcher> = Vec::new();
-        let group_max = self.tuning.group_max;
+        let mut group_max = self.tuning.group_max;
         let span = self.tuning.step_revisions_max as i64;
         let candidates = self.behind.values().copied();
         let candidates = candidates.take(CANDIDATES_PER_SLOT * group_max);
@@ -56,6 +56,9 @@ impl Core {
             if !stream.is_some_and(|stream| stream.outbox.has_room()) {
                 self.set_state(id, SyncState::Parked);
                 continue;
+            }
+            if group.is_empty() {
+                group_max = watcher.group_max;
             }
             group.push(LaggingWatcher {
                 id,
@@ -76,8 +79,11 @@ impl Core {
             Ok(read) => {
                 self.newest = self.newest.max(read.newest);
                 let bytes = read.revisions.iter().map(|revision| revision.bytes()).sum();
-                for (lagging, is_hit) in result.group {
-                    self.advance(&lagging, is_hit, &read, bytes);
+                for (lagging, is_hit) in &result.group {
+                    self.advance(lagging, *is_hit, &read, bytes);
+                }
+                if read.is_next_oversized {
+                    self.split_or_cancel(&result.group, read.upto + 1);
                 }
             }
             Err(error) => {
@@ -85,6 +91,24 @@ impl Core {
                 for (lagging, _) in result.group {
                     self.cancel_for(lagging.id, Cause::Unreadable);
                 }
+            }
+        }
+    }
+
+    /// Handles a `revision` that is too large for `group` as a whole. Some watchers may want only a small part of it, so
+    /// a mixed group tries again in halves.
+    fn split_or_cancel(&mut self, group: &[(LaggingWatcher, bool)], revision: i64) {
+        let is_uniform = group
+            .array_windows()
+            .all(|[(left, _), (right, _)]| left.spec.has_same_events(&right.spec));
+        for (lagging, _) in group {
+            let watcher = self.watchers.get_mut(&lagging.id);
+            let Some(watcher) = watcher.filter(|watcher| watcher.next == revision) else {
+                continue;
+            };
+            watcher.group_max = group.len().div_ceil(2);
+            if is_uniform {
+                self.cancel_for(lagging.id, Cause::Oversized(Oversized { revision }));
             }
         }
     }
@@ -129,6 +153,7 @@ impl Core {
             watcher.is_idle = false;
         }
         watcher.next = watcher.next.max(read.upto + 1);
+        watcher.group_max = self.tuning.group_max;
         match watcher.next > self.distributed {
             true => self.set_state(id, SyncState::Synced),
             false => self.fall_behind(id),

@@ -102,6 +102,7 @@ impl Core {
             header: self.newest,
             state: SyncState::Synced,
             is_idle: true,
+            group_max: self.tuning.group_max,
         };
         self.watchers.insert(id, watcher);
         increment(&self.metrics.watchers);

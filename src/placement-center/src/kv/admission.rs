@@ -1,0 +1,114 @@
+//! Admits a write by the memory that it needs. Apply builds a revision and its response whole, and can neither wait nor
+//! refuse, so that is decided before the write is proposed.
+
+use super::service::{KvService, SHORT_RANGE_KEYS_MAX};
+use crate::error::ServiceError;
+use crate::memory::{Charge, RANGE_COPIES, UNIT_BYTES};
+use crate::raft::Deadline;
+use crate::raft::reply::FromReply;
+use bytes::Bytes;
+use protocol::etcdserverpb::RangeRequest;
+use state::auth::AccessRequest;
+use state::kv::{self, Footprint, Touched};
+use state::machine::Reply;
+use storage::View;
+
+/// Applying a write may take this much without a reservation. Apply ends its batches by size, so these do not add up.
+const UNRESERVED_APPLY_BYTES: usize = 1 << 20;
+
+impl KvService {
+    /// Proposes a write once there is memory for what it touches. That is measured only if it has no upper bound, or
+    /// too many writes are in flight to assume the worst of all of them.
+    pub(super) async fn write<T: FromReply<Reply>>(
+        &self,
+        command: Bytes,
+        touched: Touched,
+        deadline: Deadline,
+    ) -> Result<T, ServiceError> {
+        for (lease, key) in &touched.leased {
+            self.check_lease_room(*lease, key)?;
+        }
+        let worst = touched.bytes_max(self.raft.limits.request_bytes_max);
+        match worst.and_then(|bytes| self.raft.memory.allow_unmeasured(RANGE_COPIES * bytes)) {
+            Some(_allowed) => self.raft.propose(command, deadline).await,
+            None => Box::pin(self.write_measured(command, touched, deadline)).await,
+        }
+    }
+
+    async fn write_measured<T: FromReply<Reply>>(
+        &self,
+        command: Bytes,
+        touched: Touched,
+        deadline: Deadline,
+    ) -> Result<T, ServiceError> {
+        let raft = &self.raft;
+        // A write that got its memory at the last moment would time out, with an unknown outcome.
+        let admission = deadline.halved();
+        let _turn = match touched.returns_range() {
+            true => {
+                let turn = admission.within(&raft.abort, raft.memory.range_writes.acquire());
+                Some(
+                    turn.await
+                        .map_err(|interrupted| raft.no_memory(interrupted))?,
+                )
+            }
+            false => None,
+        };
+        let footprint = self.measure(touched, admission).await?;
+        if footprint.applied_bytes > raft.limits.apply_bytes_max {
+            return Err(ServiceError::RevisionTooLarge);
+        }
+        let bytes = RANGE_COPIES * footprint.returned_bytes
+            + footprint
+                .applied_bytes
+                .saturating_sub(UNRESERVED_APPLY_BYTES);
+        let reservation = match bytes < RANGE_COPIES * UNIT_BYTES {
+            true => None,
+            false => raft.reserve(bytes, admission).await?,
+        };
+        let reply = raft.propose(command, deadline).await?;
+        reservation.into_iter().for_each(Charge::keep_until_encoded);
+        Ok(reply)
+    }
+
+    async fn measure(
+        &self,
+        touched: Touched,
+        deadline: Deadline,
+    ) -> Result<Footprint, ServiceError> {
+        let short = touched.measure(&self.raft.state.view(), Some(SHORT_RANGE_KEYS_MAX as usize));
+        if !matches!(short, Err(kv::ReadFailure::TooLong)) {
+            return Ok(short?);
+        }
+        // Apply checks the user's permissions for the keys.
+        let claim = self.raft.claim(AccessRequest::AnyUser);
+        let long = move |view: &View| touched.measure(view, None);
+        self.raft.read(claim, deadline, long).await
+    }
+
+    /// Refuses another key for a lease whose end would not fit in memory: an expiry cannot be refused.
+    pub(super) fn check_lease_room(&self, lease: i64, key: &Bytes) -> Result<(), ServiceError> {
+        if lease == 0 {
+            return Ok(());
+        }
+        let raft = &self.raft;
+        let info = raft.published.leases.deadlines().info(lease);
+        let bytes = info.map_or(0, |info| {
+            kv::lease_end_bytes(info.keys as usize, info.key_bytes)
+        });
+        if bytes < raft.limits.apply_bytes_max {
+            return Ok(());
+        }
+        let request = RangeRequest {
+            key: key.clone(),
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        let found = raft
+            .published
+            .kv
+            .range(&raft.state.view(), &request, usize::MAX)?;
+        let is_attached = found.kvs.iter().any(|found| found.lease == lease);
+        is_attached.then_some(()).ok_or(ServiceError::LeaseFull)
+    }
+}
