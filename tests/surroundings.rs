@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::server::{Options, center_command};
-use harness::{Kind, Server, binary, client, wait};
+use harness::{Cluster, Kind, Server, binary, client, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest};
 
@@ -105,12 +105,36 @@ fn systemd_is_notified_once_the_member_serves() -> Result<()> {
         let mut command = center_command(&server.config_file())?;
         let _member = Running(command.env("NOTIFY_SOCKET", variable).spawn()?);
         let mut message = [0; 256];
-        while !message.starts_with(b"READY=1") {
+        while !message.starts_with(b"READY=1\nSTATUS=serving") {
             socket.recv(&mut message)?;
         }
         page(&server, "/readyz")?;
     }
     Ok(())
+}
+
+#[test]
+fn systemd_can_start_stopped_members_in_turn() -> Result<()> {
+    let mut cluster = Cluster::three()?;
+    for id in cluster.ids() {
+        cluster.kill(id)?;
+    }
+    let directory = tempfile::tempdir()?;
+    let start = |id: u64| {
+        let path = directory.path().join(id.to_string());
+        let socket = UnixDatagram::bind(&path)?;
+        socket.set_nonblocking(true)?;
+        let mut command = center_command(&cluster.member(id)?.config_file())?;
+        let member = Running(command.env("NOTIFY_SOCKET", path).spawn()?);
+        wait::until(&format!("READY=1 from member {id}"), DEADLINE, || {
+            let mut message = [0; 256];
+            socket.recv(&mut message).ok()?;
+            message.starts_with(b"READY=1").then_some(())
+        })?;
+        anyhow::Ok(member)
+    };
+    let _members = [start(1)?, start(2)?, start(3)?];
+    cluster.leader_among(&[1, 2, 3], DEADLINE).map(drop)
 }
 
 #[test]

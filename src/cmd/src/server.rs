@@ -7,6 +7,7 @@ mod resource_limits;
 mod signals;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::future::Future;
 use std::io::{self, Write};
@@ -40,6 +41,9 @@ mod code {
 /// First and maximum interval between "waiting for" messages at startup. A single member elects itself at once.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(120);
+
+/// The longest that `systemctl start` waits for the member to serve. It may need others that are started after it.
+const START_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Backoff after a failed readiness read.
 const RETRY_TIME: Duration = Duration::from_millis(100);
@@ -210,6 +214,7 @@ async fn supervise(
     let first = tokio::select! {
         ended = &mut node => return ended.map(|()| code::STOPPED),
         signal = signals.next() => signal,
+        never = limit_start_wait() => match never {},
     };
     output::notify_systemd("STOPPING=1");
     log::info!("{first} received: stopping, a second signal stops at once");
@@ -224,6 +229,13 @@ async fn supervise(
             Ok(second.exit_code())
         }
     }
+}
+
+/// Tells systemd after [`START_WAIT_MAX`] that the start is complete. It ignores that if the member already serves.
+async fn limit_start_wait() -> Infallible {
+    tokio::time::sleep(START_WAIT_MAX).await;
+    output::notify_systemd("READY=1");
+    std::future::pending().await
 }
 
 /// Starts the node, announces when it serves, and runs it until a stop is requested.
