@@ -48,7 +48,7 @@ pub(super) fn too_long() -> ErrorInfo {
 pub(super) fn revision_too_large() -> ErrorInfo {
     row(
         Code::InvalidArgument,
-        "the write changes more keys than fit in the member's memory: delete or change them in parts",
+        "the write changes more than fits in the member's memory: delete or change the keys in parts",
         StatusCode::BAD_REQUEST,
         "too_many_operations",
         "split the write, or give the members more memory",

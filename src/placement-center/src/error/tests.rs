@@ -50,7 +50,7 @@ fn table() -> Vec<Expected> {
         (ServiceError::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
         (ServiceError::TooManyLeases, ResourceExhausted, "etcdserver: too many leases", 429, "too_many_leases", NotApplied, None),
         (ServiceError::TooLong, ResourceExhausted, "etcdserver: the response is too large: read the range in parts, with a limit or as a stream, or raise limits.range_bytes_max and limits.client_memory_mib", 413, "answer_too_long", NotApplied, None),
-        (ServiceError::RevisionTooLarge, InvalidArgument, "etcdserver: the write changes more keys than fit in the member's memory: delete or change them in parts", 400, "too_many_operations", NotApplied, None),
+        (ServiceError::RevisionTooLarge, InvalidArgument, "etcdserver: the write changes more than fits in the member's memory: delete or change the keys in parts", 400, "too_many_operations", NotApplied, None),
         (ServiceError::LeaseFull, InvalidArgument, "etcdserver: the lease has as many keys as the member's memory lets it delete at once: use another lease", 400, "too_many_operations", NotApplied, None),
         (ServiceError::NoMemory, ResourceExhausted, "etcdserver: too many requests: limits.client_memory_mib is used up", 429, "overloaded", NotApplied, None),
         (ServiceError::SlowClient, DeadlineExceeded, "etcdserver: the client reads too slowly, and limits.client_memory_mib is used up", 504, "timed_out", Outcome::Unknown, None),

@@ -65,6 +65,8 @@ pub(crate) struct Account {
     is_exempt: AtomicBool,
     /// The number of [`Reading`] guards.
     reads: AtomicUsize,
+    /// See [`Account::compute`].
+    pub(super) is_computing: AtomicBool,
     has_waited: AtomicBool,
     is_listed: AtomicBool,
     pub(super) is_evicted: AtomicBool,
@@ -83,6 +85,7 @@ impl Account {
             transferred: AtomicUsize::new(0),
             is_exempt: AtomicBool::new(false),
             reads: AtomicUsize::new(0),
+            is_computing: AtomicBool::new(false),
             has_waited: AtomicBool::new(false),
             is_listed: AtomicBool::new(false),
             is_evicted: AtomicBool::new(false),
@@ -211,6 +214,14 @@ impl Account {
     pub(crate) fn reading(self: &Arc<Self>) -> Reading {
         self.reads.fetch_add(1, Relaxed);
         Reading(Arc::clone(self))
+    }
+
+    /// Runs `work`, which produces part of the response. The client is not slow while it waits for that.
+    pub(crate) fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.is_computing.store(true, Relaxed);
+        let result = work();
+        self.is_computing.store(false, Relaxed);
+        result
     }
 
     /// Whether a stream may produce its next frame.

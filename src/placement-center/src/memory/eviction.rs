@@ -112,9 +112,10 @@ impl Sample {
 }
 
 impl Account {
-    /// Whether it is the client's turn, and not that of Raft or the disk.
+    /// Whether it is the client's turn, and not that of Raft, the disk or the CPU.
     fn awaits_client(&self) -> bool {
-        self.response.lock().is_some() || self.upload.lock().is_some()
+        !self.is_computing.load(Relaxed)
+            && (self.response.lock().is_some() || self.upload.lock().is_some())
     }
 
     fn evict(&self) {

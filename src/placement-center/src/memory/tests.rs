@@ -139,3 +139,18 @@ async fn slow_reader_is_evicted_only_if_it_is_the_cause_of_a_wait() {
         assert_eq!(budget.evictions.load(Relaxed), evictions);
     }
 }
+
+#[tokio::test]
+async fn client_is_not_slow_while_its_response_is_computed() {
+    let budget = Budget::new(4 * MIB);
+    let [reader, other] = [(); 2].map(|()| account(&budget));
+    let _response = respond(&reader, 3 * MIB).await;
+    let mut waiting = Box::pin(other.reserve(2 * MIB));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    let evictions = || {
+        budget.check(&budget.check(&[]));
+        budget.evictions.load(Relaxed)
+    };
+    assert_eq!(reader.compute(evictions), 0);
+    assert_eq!(evictions(), 1);
+}

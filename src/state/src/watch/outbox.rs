@@ -69,8 +69,8 @@ pub enum Cause {
 /// A watcher's events of one revision exceed [`Tuning::revision_bytes_max`]. All earlier ones were delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the events of revision {revision} do not fit in limits.client_memory_mib: watch fewer keys or without \
-     prev_kv, or read the keys again and watch from a later revision"
+    "the events of revision {revision} do not fit in limits.client_memory_mib: read the keys again and watch \
+     from a later revision, or ask for less (fewer keys, no prev_kv)"
 )]
 pub struct Oversized {
     /// The revision that was not delivered.
@@ -140,6 +140,11 @@ impl Batch {
         undelivered
             .flat_map(|revision| revision.events())
             .filter(matches)
+    }
+
+    /// The memory that the outbox had charged for it.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The watcher's parameters.

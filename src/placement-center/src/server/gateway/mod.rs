@@ -22,6 +22,7 @@ pub(crate) use fuzzing::fuzz_gateway;
 use super::Frontend;
 use super::grpc::LOG_TARGET;
 use super::grpc::dispatch::Dispatch;
+use crate::memory::Account;
 use crate::raft::Deadline;
 use axum::Router;
 use bytes::{Bytes, BytesMut};
@@ -230,6 +231,11 @@ async fn off_thread<T: Send + 'static>(
     if length <= SHORT_BYTES_MAX {
         return work();
     }
+    let account = Account::current();
+    let work = move || match account {
+        Some(account) => account.compute(work),
+        None => work(),
+    };
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {

@@ -1,6 +1,6 @@
 //! Converts hub notices into etcd watch responses, including the details that individual clients depend on.
 
-use crate::memory::Charge;
+use crate::memory::{Account, Charge, UNIT_BYTES};
 use crate::raft::Raft;
 use crate::watch::hold_events;
 use bytes::Bytes;
@@ -113,6 +113,12 @@ impl Responses {
     }
 
     fn add_events(&mut self, batch: &Batch) -> usize {
+        // A batch takes the most memory while it is encoded, after the outbox has released it.
+        if batch.bytes() >= UNIT_BYTES
+            && let Some(account) = Account::current()
+        {
+            account.hold(batch.bytes()).keep_until_encoded();
+        }
         let spec = batch.spec();
         let events: Vec<Bytes> = batch
             .events()
