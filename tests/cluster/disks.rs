@@ -2,14 +2,16 @@
 //! and the history stays linearizable. Needs root and loop devices.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
+use harness::load::{self, Load};
 use harness::random::Random;
 use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::RangeRequest;
 
-use super::helpers::{DEADLINE, load};
+use super::helpers::DEADLINE;
 use super::record::{Clients, Mix};
 
 /// Enough for the preallocated log files and the test's state.
@@ -52,8 +54,13 @@ async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
     clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     let full = cluster.leader(DEADLINE)?;
     cluster.disk(full)?.fill(0)?;
-    // The recording clients alone would take long to hit the limit.
-    let load = load(&cluster, "full", 1).await?;
+    // The log's files are preallocated, so only a flush hits the limit. Small values take long to cause one.
+    let plan = load::Plan {
+        value_bytes: 4096,
+        rest: Duration::from_millis(100),
+        ..load::Plan::of_cluster(&cluster.urls(), "full")
+    };
+    let load = Load::start(&plan).await?;
     expect_disk_exit(&mut cluster, full, "No space left on device")?;
     let record = load.finish(DEADLINE).await?;
     ensure!(record.refused.is_empty(), "{:?}", record.refused.first());

@@ -4,7 +4,7 @@ use super::*;
 use tokio::io::AsyncReadExt;
 
 fn start(limits: &str) -> Result<Server> {
-    let config = format!("[limits]\nrequest_timeout_ms = 9000\n{limits}");
+    let config = format!("[limits]\nrequest_timeout_ms = 120000\n{limits}");
     Server::start(
         Kind::Center,
         Options {

@@ -7,6 +7,8 @@ use protocol::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
 };
 
+/// How soon a revision of over 100 MB is written is up to the disk, and to the other tests that use it.
+const CONFIG: &str = "[limits]\nrequest_timeout_ms = 120000";
 /// Long keys exhaust the memory with fewer writes.
 const KEY_BYTES: usize = 4000;
 const KEYS_PER_WRITE: usize = 100;

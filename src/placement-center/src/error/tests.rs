@@ -196,7 +196,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 77;
+const KINDS: usize = 79;
 
 #[test]
 fn every_error_matches_the_table() {
