@@ -153,7 +153,7 @@ async fn registry_watch_delivers_changes_once_in_order() -> Result<()> {
             };
         }
     });
-    // A member that has restarted keeps no history from before, so the watcher must not fall behind by a restart.
+    let (seen_tx, mut seen_rx) = tokio::sync::watch::channel(0);
     let watching = tokio::spawn(async move {
         let mut last = 0;
         while last < COUNT {
@@ -168,12 +168,26 @@ async fn registry_watch_delivers_changes_once_in_order() -> Result<()> {
             if let Some(entry::Entry::Counter(counter)) = entry.entry {
                 ensure!(counter.value == last + 1, "{} after {last}", counter.value);
                 last = counter.value;
+                seen_tx.send_replace(last);
             }
         }
         Ok(())
     });
     for _ in 0..2 {
-        bounce_leader(&mut cluster, &client).await?;
+        let leader = cluster.leader(DEADLINE)?;
+        cluster.kill(leader)?;
+        // A member that has restarted keeps no history from before, so the watcher must first get past that.
+        let current = async {
+            loop {
+                if let Ok(value) = registry.add("c", 0).await {
+                    break value;
+                }
+            }
+        };
+        let current = timeout(DEADLINE, current).await?;
+        // This also ends when the watcher does, whose result is checked below.
+        drop(timeout(DEADLINE, seen_rx.wait_for(|seen| *seen > current)).await?);
+        cluster.restart(leader)?;
     }
     watching.await??;
     counting.await?;
