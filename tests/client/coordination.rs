@@ -173,6 +173,8 @@ async fn registry_watch_delivers_changes_once_in_order() -> Result<()> {
         }
         Ok(())
     });
+    // A watcher that has seen only the empty registry resumes from revision 0, which asks for a snapshot.
+    timeout(DEADLINE, seen_rx.changed()).await??;
     for _ in 0..2 {
         let leader = cluster.leader(DEADLINE)?;
         cluster.kill(leader)?;
