@@ -61,6 +61,11 @@ async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
         ..load::Plan::of_cluster(&cluster.urls(), "full")
     };
     let load = Load::start(&plan).await?;
+    // The member frees tens of megabytes when it deletes or trims those files, so the disk is kept full.
+    wait::until("the exit of the member", DEADLINE, || {
+        cluster.disk(full).ok()?.fill(0).ok()?;
+        cluster.member_mut(full).ok()?.process().ended().ok()?
+    })?;
     expect_disk_exit(&mut cluster, full, "No space left on device")?;
     let record = load.finish(DEADLINE).await?;
     ensure!(record.refused.is_empty(), "{:?}", record.refused.first());

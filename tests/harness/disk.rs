@@ -129,11 +129,16 @@ impl Disk {
         self.attach()
     }
 
-    /// Fills the disk, leaving `left` bytes free.
+    /// Fills the disk, leaving `left` bytes free. A further call takes the space that was freed since.
     pub fn fill(&self, left: u64) -> Result<()> {
         let block = vec![1; 1 << 20];
-        let mut ballast = File::create(self.ballast()).context("fill a disk")?;
-        let (mut taken, mut synced) = (0, 0);
+        let mut ballast = File::options()
+            .create(true)
+            .append(true)
+            .open(self.ballast())
+            .context("fill a disk")?;
+        let mut taken = ballast.metadata()?.len();
+        let mut synced = taken;
         loop {
             match ballast.write(&block) {
                 Ok(bytes) => taken += bytes as u64,
