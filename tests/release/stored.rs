@@ -122,6 +122,11 @@ fn opens_unchanged(release: Release, mut fixture: Fixture, answers: &str) -> Res
     let data = fixture.directory.path().join("data");
     let format = directory_format(&data)?;
     fixture.start("")?;
+    // A restored member has no URLs until its announcement is applied.
+    wait::until("the announcement of the member", DEADLINE, || {
+        let members = send("GET /v1/members").ok()?;
+        (members["body"]["members"][0]["http_url"] == HTTP).then_some(())
+    })?;
     replay(release, answers)?;
     keeps_format(&data, format, RAISE_TIME)
 }
