@@ -10,6 +10,7 @@ mod load;
 mod node;
 mod operator;
 mod plan;
+mod resource;
 mod rules;
 mod shard;
 mod trailing;
@@ -18,12 +19,13 @@ pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
 pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
 pub use load::{
-    ClusterLoad, DiskPressure, LoadEffect, LoadSettings, LoadSettingsChange, NodeEffect, Resource,
-    Resources, ShardLoad, Watermark,
+    ClusterLoad, DiskPressure, LoadEffect, LoadSettings, LoadSettingsChange, NodeEffect, ShardLoad,
+    Watermark,
 };
 pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};
 pub use plan::{Move, Plan, PlanState, StartedMove};
+pub use resource::{Resource, Resources, Unit};
 pub use rules::{GroupMode, GroupOptions, Rules};
 pub use shard::{Handover, InSync, Leader, ReplicaAddress, Role, Shard, Slot};
 pub use trailing::{is_default, trailing_optional};

@@ -35,15 +35,15 @@ struct Smoothed {
     settling: u8,
 }
 
-/// Moving averages of bytes in, bytes out and requests. They damp noise and brief spikes, but follow a lasting change
+/// Moving averages of the rates, indexed by resource. They damp noise and brief spikes, but follow a lasting change
 /// after [`OUTLIERS_MAX`] samples.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rates {
-    averages: [u64; 3],
+    averages: [u64; Resource::COUNT],
     /// Samples in each average, at most [`WINDOW`].
-    samples: [u8; 3],
+    samples: [u8; Resource::COUNT],
     /// Consecutive outliers; negative if they were below the average.
-    outliers: [i8; 3],
+    outliers: [i8; Resource::COUNT],
 }
 
 /// What has been measured of a shard.
@@ -181,13 +181,17 @@ fn copy_rate(shard: &ShardLayout, cursors: &mut ReportCursors<'_>) -> u64 {
 
 impl Rates {
     fn is_empty(&self) -> bool {
-        self.samples[0] == 0
+        self.samples == [0; Resource::COUNT]
     }
 
     fn add(&mut self, sample: Resources) {
-        let rates = [sample.bytes_in, sample.bytes_out, sample.requests];
-        for (at, rate) in rates.into_iter().enumerate() {
-            let (sample, average) = (rate << FRACTION_BITS, self.averages[at]);
+        for rate in Resource::ALL
+            .into_iter()
+            .filter(|resource| !resource.is_size())
+        {
+            let at = rate as usize;
+            let sample = sample[rate] << FRACTION_BITS;
+            let average = self.averages[at];
             // An outlier differs from the average by more than a factor of 1.5.
             let clamped = sample.clamp(average - average / 3, average + average / 2);
             let side = sample.cmp(&clamped) as i8;
@@ -205,13 +209,8 @@ impl Rates {
 
     fn with_size(&self, disk: u64) -> Resources {
         let rounded = |average: u64| (average + (1 << (FRACTION_BITS - 1))) >> FRACTION_BITS;
-        let [bytes_in, bytes_out, requests] = self.averages.map(rounded);
-        Resources {
-            disk,
-            bytes_in,
-            bytes_out,
-            requests,
-        }
+        let rates = Resources::from_fn(|resource| rounded(self.averages[resource as usize]));
+        Resources { disk, ..rates }
     }
 }
 
