@@ -2,7 +2,7 @@
 
 use crate::entity::*;
 use crate::state::State;
-use scheduler::entity::{is_default, trailing_optional};
+use crate::trailing::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 
 /// A requested change. A rejected one (see [`Rejection`](crate::Rejection)) changes nothing, nor does one whose effect

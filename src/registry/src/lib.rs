@@ -15,6 +15,7 @@ mod reply;
 mod state;
 #[cfg(test)]
 mod tests;
+pub mod trailing;
 
 pub use apply::CommandContext;
 pub use command::*;

@@ -2,11 +2,10 @@
 //! so none can overwrite changes that it has not seen.
 
 use crate::entity::*;
-use serde::{Deserialize, Serialize};
 
 /// A requested change. A rejected one (see [`Rejection`](crate::Rejection)) changes nothing, nor does one whose effect
 /// is already in place.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Creates a cluster.
     CreateCluster {
@@ -71,15 +70,8 @@ pub enum Command {
     DescribeNode(Description),
     /// Creates a group and places its shards.
     CreateGroup(NewGroup),
-    /// Changes the policy of a group, or adds shards.
-    UpdateGroup {
-        /// The group.
-        group: GroupId,
-        /// The complete new policy; `None` keeps the current one.
-        policy: Option<Policy>,
-        /// The new shard count: no fewer than before and at most [`SHARDS_MAX`] more; `None` keeps the count.
-        shards: Option<u32>,
-    },
+    /// Changes the policy or the rules of a group, or adds shards.
+    UpdateGroup(GroupChange),
     /// Removes a group and its shards.
     DeleteGroup {
         /// The group.
@@ -176,8 +168,6 @@ pub enum Command {
     },
     /// Starts an automatic plan, unless another plan is active.
     Rebalance(NewPlan),
-    /// Updates a group, if its policy still matches the expected one.
-    ReviseGroup(GroupChange),
     /// A deposed leader has applied all changes up to a revision, or its lease has expired. Lets the new leaders of at
     /// most [`BATCH_MAX`] shards start.
     FinishHandovers {
@@ -185,16 +175,16 @@ pub enum Command {
         from: Session,
         /// Handovers up to this revision finish.
         revision: u64,
+        /// The shards that it has stopped, while it is still stopping others; `None` means all.
+        only: Option<Vec<ShardId>>,
     },
-    /// Gives a cluster its UUID, unless it has one. Version 0.1.0 cannot decode this command or those after it.
+    /// Gives a cluster its UUID, unless it has one.
     IdentifyCluster {
         /// The cluster.
         cluster: ClusterId,
         /// Drawn at random by the member that proposes the command.
         uuid: String,
     },
-    /// [`Command::RegisterNode`] of a broker that presents its data directory or its user.
-    RegisterIdentified(Box<IdentityClaim>, Registration),
     /// Deletes a cluster and everything in it.
     DeleteCluster {
         /// The cluster.
@@ -211,13 +201,6 @@ pub enum Command {
         /// The shards.
         shards: Vec<ShardId>,
     },
-    /// Recreates a group, or its later shards, that a restored center does not know, under the id that brokers store.
-    RecoverGroup(GroupId, NewGroup),
-    /// [`Command::CreateGroup`] with a mode and rules. This command and those after it need every member to support
-    /// scheduling by rules and load.
-    CreateGroupWithOptions(NewGroup, GroupOptions),
-    /// Replaces the rules of a group.
-    SetRules(GroupId, Rules),
     /// Changes the load settings of a cluster. Even an empty change stores them, which lets the Raft leader propose the
     /// following commands.
     SetLoadSettings(ClusterId, LoadSettingsChange),
@@ -227,16 +210,6 @@ pub enum Command {
     SetWatermark(NodeKey, Watermark),
     /// Stores a plan that balances load.
     StoreLoadPlan(Box<LoadPlan>),
-    /// [`Command::FinishHandovers`] while the deposed leader is still stopping some shards. This command and those
-    /// after it need data format 2.
-    FinishHandoversOf {
-        /// The deposed leader.
-        from: Session,
-        /// Handovers up to this revision finish.
-        revision: u64,
-        /// The shards that it has stopped; at most [`BATCH_MAX`].
-        shards: Vec<ShardId>,
-    },
     /// Stores where clients reach a broker's replicas.
     PublishAddresses {
         /// The broker.
@@ -249,7 +222,7 @@ pub enum Command {
 }
 
 /// The address of one replica.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewAddress {
     /// The shard.
     pub shard: ShardId,
@@ -260,7 +233,7 @@ pub struct NewAddress {
 }
 
 /// A plan that balances load.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadPlan {
     /// The moves.
     pub plan: NewPlan,
@@ -271,7 +244,7 @@ pub struct LoadPlan {
 }
 
 /// A change of broker configuration.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigChange {
     /// The cluster or broker that it applies to.
     pub scope: ConfigScope,
@@ -282,7 +255,7 @@ pub struct ConfigChange {
 }
 
 /// An update of a broker's weight, labels or caps. Fields that are `None` stay unchanged.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// The broker.
     pub node: NodeKey,
@@ -295,7 +268,7 @@ pub struct Description {
 }
 
 /// A group to create.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewGroup {
     /// The cluster.
     pub cluster: ClusterId,
@@ -307,30 +280,54 @@ pub struct NewGroup {
     pub shards: u32,
     /// The replicas of each shard, leader first; `None` lets the planner choose.
     pub assignment: Option<Vec<Vec<NodeId>>>,
+    /// Its mode and rules.
+    pub options: GroupOptions,
+    /// Where its data comes from.
+    pub origin: Origin,
 }
 
-/// A compare-and-swap update of a group, which cannot undo a concurrent change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Where the data of a new group comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// Its shards start empty.
+    #[default]
+    Empty,
+    /// This broker has the data. It leads every shard, and the other replicas are copied from it.
+    Adopted(NodeId),
+    /// Brokers store the group under this id, and a restored center does not know it, or its later shards.
+    Recovered(GroupId),
+}
+
+/// An update of a group. Fields that are `None` stay unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupChange {
     /// The group.
     pub group: GroupId,
-    /// Required current policy.
-    pub expected: Policy,
-    /// The complete new policy; `None` keeps the current one.
+    /// The complete new policy.
     pub policy: Option<Policy>,
-    /// As in [`Command::UpdateGroup`].
+    /// The complete new rules.
+    pub rules: Option<Rules>,
+    /// The new shard count: no fewer than before and at most [`SHARDS_MAX`] more.
     pub shards: Option<u32>,
+    /// Required current policy; `None` matches any.
+    pub expected: Option<Policy>,
     /// Required current shard count; `None` matches any.
-    #[serde(
-        default,
-        deserialize_with = "trailing_optional",
-        skip_serializing_if = "is_default"
-    )]
     pub expected_shards: Option<u32>,
 }
 
+impl GroupChange {
+    /// The change that only replaces the rules.
+    pub fn of_rules(group: GroupId, rules: Rules) -> GroupChange {
+        GroupChange {
+            group,
+            rules: Some(rules),
+            ..GroupChange::default()
+        }
+    }
+}
+
 /// A leader's report that a learner has caught up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
     /// The leader.
     pub leader: Session,
@@ -345,7 +342,7 @@ pub struct ReplicaReport {
 }
 
 /// A request to add, replace or remove a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MoveRequest {
     /// The shard.
     pub shard: ShardId,
@@ -362,7 +359,7 @@ pub struct MoveRequest {
 }
 
 /// A plan to be stored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewPlan {
     /// The cluster.
     pub cluster: ClusterId,
@@ -383,7 +380,7 @@ pub const SHARDS_MAX: u32 = 10_000;
 pub const MOVES_MAX: usize = 10_000;
 
 /// Position in the walk over a cluster's shards, which goes by descending priority, then by id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
     /// Priority of the group of `shard`.
     pub priority: u8,
@@ -392,7 +389,7 @@ pub struct Cursor {
 }
 
 /// A broker and the epoch that it acts under.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session {
     /// The broker.
     pub node: NodeKey,
@@ -401,7 +398,7 @@ pub struct Session {
 }
 
 /// What a broker reports when it starts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registration {
     /// The broker.
     pub node: NodeKey,
@@ -420,16 +417,13 @@ pub struct Registration {
     /// The epoch that last shut down cleanly, as the broker recorded it on disk.
     pub clean_shutdown_of: Option<NodeEpoch>,
     /// Further details of the process.
-    #[serde(
-        default,
-        deserialize_with = "trailing_optional",
-        skip_serializing_if = "is_default"
-    )]
     pub run: Run,
+    /// Its data directory and its user, if it presents them.
+    pub identity: Option<Box<IdentityClaim>>,
 }
 
 /// A leader's proposal of a new ISR.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrReport {
     /// The leader.
     pub leader: Session,
@@ -444,7 +438,7 @@ pub struct IsrReport {
 }
 
 /// A request for an unclean election.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
     /// The shard.
     pub shard: ShardId,
@@ -459,7 +453,7 @@ pub struct Recovery {
 }
 
 /// The end of a replica's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogReport {
     /// The reporting broker.
     pub node: NodeId,

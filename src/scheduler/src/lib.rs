@@ -32,7 +32,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use apply::group::check_policy;
 pub use availability::{Availability, DownNodes, ShardCounts};
 pub use checkers::{Observations, checkers};
 pub use command::*;

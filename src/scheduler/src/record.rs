@@ -2,10 +2,9 @@
 //! from the stored records.
 
 use crate::entity::*;
-use serde::{Deserialize, Serialize};
 
 /// The key of a record. Sorts by table, then by id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     /// The single counters record.
     Counters,
@@ -31,8 +30,6 @@ pub enum Key {
     NodeIdentity(NodeKey),
     /// The tombstone of a group.
     DeletedGroup(ClusterId, GroupId),
-    /// The mode and rules of a group.
-    GroupOptions(GroupId),
     /// The load balancing state of a cluster.
     ClusterLoad(ClusterId),
     /// The watermark that a broker's disk is above.
@@ -44,7 +41,7 @@ pub enum Key {
 }
 
 /// A record: what the state holds under a [`Key`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// The counters.
     Counters(Counters),
@@ -70,8 +67,6 @@ pub enum Record {
     NodeIdentity(NodeKey, NodeIdentity),
     /// The tombstone of a group: evidence for brokers that its replicas may be deleted.
     DeletedGroup(ClusterId, GroupId),
-    /// The mode and rules of a group, unless they are the defaults.
-    GroupOptions(GroupId, GroupOptions),
     /// The load balancing state of a cluster.
     ClusterLoad(ClusterId, ClusterLoad),
     /// The watermark that a broker's disk is above, if any.
@@ -83,7 +78,7 @@ pub enum Record {
 }
 
 /// Monotonic counters that keep ids and epochs unique.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Counters {
     /// Revision of the last change; increases with each command that changes something.
     pub revision: u64,
@@ -118,7 +113,6 @@ impl Record {
             Record::ClusterIdentity(cluster, _) => Key::ClusterIdentity(*cluster),
             Record::NodeIdentity(node, _) => Key::NodeIdentity(*node),
             Record::DeletedGroup(cluster, group) => Key::DeletedGroup(*cluster, *group),
-            Record::GroupOptions(group, _) => Key::GroupOptions(*group),
             Record::ClusterLoad(cluster, _) => Key::ClusterLoad(*cluster),
             Record::DiskPressure(node, _) => Key::DiskPressure(*node),
             Record::PlanLoad(plan, _) => Key::PlanLoad(*plan),

@@ -18,7 +18,7 @@ pub struct Outcome {
 }
 
 /// The reply to a command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// The command was rejected and changed nothing.
     Refused(Rejection),

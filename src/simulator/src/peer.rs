@@ -208,6 +208,7 @@ impl Peer {
                 caps: Caps::default(),
                 clean_shutdown_of: None,
                 run: Default::default(),
+                ..scheduler::Registration::default()
             }),
             Some((session, false)) => scheduler::Command::ServeNode(session),
             Some((session, true)) => {

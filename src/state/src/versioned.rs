@@ -1,17 +1,17 @@
-//! Versioned postcard encoding of placement and registry values, for the log, the state and peer messages. Fields and
+//! Versioned postcard encoding of registry and other values, for the log, the state and peer messages. Fields and
 //! variants are identified by position; golden tests pin the bytes.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// First byte of every encoded value. An incompatible encoding needs a new version.
-const V1: u8 = 1;
+pub(crate) const V1: u8 = 1;
 
 /// Why a value cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Written by another version.
-    #[error("unknown version {0:?}; this binary writes {V1}")]
+    #[error("unknown version {0:?}")]
     Version(Option<u8>),
     /// Corrupt.
     #[error("{0}")]
@@ -20,7 +20,6 @@ pub enum DecodeError {
 
 /// Encodes a value.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    // Fits a shard record, the most frequent value.
     encode_in(value, Vec::with_capacity(64))
 }
 
@@ -55,7 +54,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::entity::trailing_optional;
+    use registry::trailing::trailing_optional;
 
     #[derive(Debug, PartialEq, serde::Deserialize)]
     struct Extended {

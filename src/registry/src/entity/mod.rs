@@ -15,7 +15,7 @@ pub use restart::{Restart, RestartState};
 pub use scheduler::entity::{ClusterId, Incarnation, Millis, NodeEpoch, NodeId};
 pub use service::{Check, Health, Instance, Probe, Process, Service};
 
-use scheduler::entity::{is_default, trailing_optional};
+use crate::trailing::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 
 /// The broker session or lease that an entry belongs to and ends with.

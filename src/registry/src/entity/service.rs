@@ -1,7 +1,7 @@
 //! Services, their instances and their health checks.
 
 use super::{Incarnation, Millis, Owner};
-use scheduler::entity::{is_default, trailing_optional};
+use crate::trailing::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

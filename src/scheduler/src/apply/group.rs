@@ -3,7 +3,7 @@
 use super::cluster::check_name;
 use super::scheduling::check_rules;
 use super::{ApplyResult, Edit};
-use crate::command::{GroupChange, NewGroup, SHARDS_MAX};
+use crate::command::{GroupChange, NewGroup, Origin, SHARDS_MAX};
 use crate::constraints::{self, DomainLimit, FailureDomain};
 use crate::entity::*;
 use crate::mutation::mutant;
@@ -16,29 +16,43 @@ use std::collections::BTreeMap;
 const REPLICAS_MAX: u8 = 32;
 
 impl Edit<'_> {
+    pub(super) fn create_group(&mut self, request: NewGroup) -> ApplyResult {
+        match request.origin {
+            Origin::Empty => self.add_group(request, None),
+            Origin::Recovered(id) => self.recover_group(id, request),
+            Origin::Adopted(source) => {
+                let policy = request.policy.clone();
+                let reply = self.add_group(request.into_single_replica(source)?, None)?;
+                if let Reply::Group(id) = reply {
+                    self.state.set_policy(id, &policy);
+                }
+                Ok(reply)
+            }
+        }
+    }
+
     /// Creates a group under `id`, or else under the next unused one.
-    pub(super) fn create_group(
-        &mut self,
-        request: NewGroup,
-        options: GroupOptions,
-        id: Option<GroupId>,
-    ) -> ApplyResult {
+    pub(super) fn add_group(&mut self, request: NewGroup, id: Option<GroupId>) -> ApplyResult {
         let NewGroup {
             cluster,
             name,
             policy,
             shards,
             assignment,
+            options,
+            origin: _,
         } = request;
         let mut group = Group {
             id: GroupId(0),
             cluster,
             name,
             policy,
+            options,
         };
+        let options = &group.options;
         self.cluster(cluster)?;
         check_name(&group.name)?;
-        check_policy(&group.policy, &options)?;
+        check_policy(&group.policy, options)?;
         check_rules(&options.rules)?;
         check_shards(shards)?;
         if self.state.group_named(cluster, &group.name).is_some() {
@@ -46,10 +60,10 @@ impl Edit<'_> {
         }
         let assignment = match assignment {
             Some(assignment) => {
-                self.check_assignment(&group, &options, shards, &assignment)?;
+                self.check_assignment(&group, options, shards, &assignment)?;
                 assignment
             }
-            None => constraints::place(self.state, cluster, &group.policy, &options, 0, shards)?,
+            None => constraints::place(self.state, cluster, &group.policy, options, 0, shards)?,
         };
         if id.is_none() {
             let next = self.state.counters.groups.checked_add(1);
@@ -59,25 +73,33 @@ impl Edit<'_> {
         let id = id.unwrap_or(GroupId(self.state.counters.groups));
         group.id = id;
         self.state.insert_group(group);
-        self.set_options(id, options);
         self.touched.push(Key::Group(id));
         self.layout_changed.insert(cluster);
         self.add_shards(cluster, id, assignment);
         Ok(Reply::Group(id))
     }
 
-    pub(super) fn update_group(
-        &mut self,
-        id: GroupId,
-        policy: Option<Policy>,
-        shards: Option<u32>,
-    ) -> ApplyResult {
+    pub(super) fn update_group(&mut self, change: GroupChange) -> ApplyResult {
+        let id = change.group;
         let old = self.group(id)?.clone();
-        let policy = policy.unwrap_or_else(|| old.policy.clone());
-        let options = self.state.options(id);
-        check_policy(&policy, options)?;
         let has = u32::try_from(self.state.shards(id).len()).unwrap_or(u32::MAX);
-        let more = match shards.unwrap_or(has).checked_sub(has) {
+        if change
+            .expected
+            .is_some_and(|expected| expected != old.policy)
+            || change
+                .expected_shards
+                .is_some_and(|expected| expected != has)
+        {
+            return Err(Rejection::StalePolicy);
+        }
+        let policy = change.policy.unwrap_or_else(|| old.policy.clone());
+        let mut options = old.options.clone();
+        if let Some(rules) = change.rules {
+            check_rules(&rules)?;
+            options.rules = rules;
+        }
+        check_policy(&policy, &options)?;
+        let more = match change.shards.unwrap_or(has).checked_sub(has) {
             Some(0) => 0,
             Some(more) => {
                 check_shards(more)?;
@@ -92,8 +114,16 @@ impl Edit<'_> {
         // Without new shards, the update must not fail for lack of capacity.
         let assignment = match more {
             0 => Vec::new(),
-            more => constraints::place(self.state, old.cluster, &policy, options, has, more)?,
+            more => constraints::place(self.state, old.cluster, &policy, &options, has, more)?,
         };
+        if options != old.options
+            && let Some(entry) = self.state.groups.get_mut(&id)
+        {
+            entry.group.options = options;
+            self.touched.push(Key::Group(id));
+            self.layout_changed.insert(old.cluster);
+            self.cancel_automatic_plan(old.cluster);
+        }
         if policy != old.policy {
             self.state.set_policy(id, &policy);
             self.touched.push(Key::Group(id));
@@ -111,22 +141,6 @@ impl Edit<'_> {
             self.add_shards(old.cluster, id, assignment);
         }
         Ok(Reply::Done)
-    }
-
-    pub(super) fn revise_group(&mut self, change: GroupChange) -> ApplyResult {
-        let GroupChange {
-            group,
-            expected,
-            policy,
-            shards,
-            expected_shards,
-        } = change;
-        let is_same = self.group(group)?.policy == expected;
-        let has = u32::try_from(self.state.shards(group).len()).unwrap_or(u32::MAX);
-        if !is_same || expected_shards.is_some_and(|expected| expected != has) {
-            return Err(Rejection::StalePolicy);
-        }
-        self.update_group(group, policy, shards)
     }
 
     /// After `min_isr` is lowered, clears the eligible leader replicas of shards whose ISR is now large enough.
@@ -162,7 +176,6 @@ impl Edit<'_> {
             self.store_operator(operator);
         }
         let shards = self.state.remove_group(id);
-        self.set_options(id, GroupOptions::default());
         self.touched
             .extend((0..shards).map(|number| Key::Shard(ShardId { group: id, number })));
         self.touched.push(Key::Group(id));
@@ -278,8 +291,31 @@ impl Edit<'_> {
     }
 }
 
+impl NewGroup {
+    /// The group with which an adoption begins. The replicas of a new shard all count as in sync, so an empty one could
+    /// be elected and erase the data. An adopted shard therefore starts with one replica on `source`, and gets the
+    /// others like any group whose replica count is raised.
+    ///
+    /// # Errors
+    /// When the policy or the shard count is invalid.
+    pub fn into_single_replica(self, source: NodeId) -> Result<NewGroup, Rejection> {
+        check_policy(&self.policy, &self.options)?;
+        check_shards(self.shards)?;
+        Ok(NewGroup {
+            policy: Policy {
+                replicas: 1,
+                min_isr: 1,
+                ..self.policy
+            },
+            assignment: Some(vec![vec![source]; self.shards as usize]),
+            origin: Origin::Empty,
+            ..self
+        })
+    }
+}
+
 /// Checks that a policy is valid for a group with these options.
-pub fn check_policy(policy: &Policy, options: &GroupOptions) -> Result<(), Rejection> {
+fn check_policy(policy: &Policy, options: &GroupOptions) -> Result<(), Rejection> {
     if options.is_assignment() && policy.replicas != 1 {
         let message = "a shard of an assignment group has one owner, so replicas must be 1";
         return Err(Rejection::Invalid(message.to_owned()));

@@ -71,7 +71,7 @@ impl Edit<'_> {
             Command::CreateCluster { name, kind } => self.create_cluster(name, kind),
             Command::SetLimits { cluster, limits } => self.set_limits(cluster, limits),
             Command::SetConfig(change) => self.set_config(change),
-            Command::RegisterNode(registration) => self.register(registration, None),
+            Command::RegisterNode(registration) => self.register(registration),
             Command::ServeNode(session) => self.serve(session),
             Command::FenceNode(session) => self.fence(session),
             Command::RequestShutdown(session) => self.request_shutdown(session),
@@ -82,12 +82,8 @@ impl Edit<'_> {
             Command::Maintenance { node, until } => self.maintain(node, until),
             Command::ExpireMaintenance { node } => self.expire_maintenance(node),
             Command::DescribeNode(description) => self.describe(description),
-            Command::CreateGroup(group) => self.create_group(group, GroupOptions::default(), None),
-            Command::UpdateGroup {
-                group,
-                policy,
-                shards,
-            } => self.update_group(group, policy, shards),
+            Command::CreateGroup(group) => self.create_group(group),
+            Command::UpdateGroup(change) => self.update_group(change),
             Command::DeleteGroup { group } => self.delete_group(group),
             Command::ElectBatch { node, after } => self.elect_batch(node, after),
             Command::ShrinkBatch { node, after } => self.shrink_batch(node, after),
@@ -118,25 +114,18 @@ impl Edit<'_> {
             Command::CancelPlan { plan } => self.cancel_plan(plan),
             Command::SetBalance { cluster, balance } => self.set_balance(cluster, balance),
             Command::Rebalance(plan) => self.rebalance(plan),
-            Command::ReviseGroup(change) => self.revise_group(change),
-            Command::FinishHandovers { from, revision } => {
-                Ok(self.finish_handovers(from, revision, |_| true))
-            }
-            Command::FinishHandoversOf {
+            Command::FinishHandovers {
                 from,
                 revision,
-                shards,
-            } => Ok(self.finish_handovers(from, revision, |id| shards.contains(id))),
+                only,
+            } => {
+                let is_stopped = |id: &ShardId| only.as_ref().is_none_or(|only| only.contains(id));
+                Ok(self.finish_handovers(from, revision, is_stopped))
+            }
             Command::IdentifyCluster { cluster, uuid } => self.identify_cluster(cluster, uuid),
-            Command::RegisterIdentified(claim, node) => self.register(node, Some(*claim)),
             Command::DeleteCluster { cluster, force } => self.delete_cluster(cluster, force),
             Command::MarkRestored => Ok(self.mark_restored()),
             Command::ClaimReplicas { session, shards } => self.claim_replicas(session, &shards),
-            Command::RecoverGroup(id, group) => self.recover_group(id, group),
-            Command::CreateGroupWithOptions(group, options) => {
-                self.create_group(group, options, None)
-            }
-            Command::SetRules(group, rules) => self.set_rules(group, rules),
             Command::SetLoadSettings(cluster, change) => self.set_load_settings(cluster, &change),
             Command::StartLoadBalancing(cluster) => self.start_load_balancing(cluster),
             Command::SetWatermark(node, watermark) => self.set_watermark(node, watermark),

@@ -17,11 +17,8 @@ const ADDRESS_BYTES_MAX: usize = 256;
 const LABELS_MAX: usize = 32;
 
 impl Edit<'_> {
-    pub(super) fn register(
-        &mut self,
-        registration: Registration,
-        claim: Option<IdentityClaim>,
-    ) -> ApplyResult {
+    pub(super) fn register(&mut self, mut registration: Registration) -> ApplyResult {
+        let claim = registration.identity.take().map(|claim| *claim);
         let key = registration.node;
         let Cluster { kind, name, .. } = self.cluster(key.cluster)?;
         check_registration(&registration)?;

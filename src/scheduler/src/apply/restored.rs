@@ -3,7 +3,7 @@
 //! replicas have reported their logs.
 
 use super::{ApplyResult, Edit};
-use crate::command::{NewGroup, Session};
+use crate::command::{GroupChange, NewGroup, Session};
 use crate::entity::*;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
@@ -64,9 +64,12 @@ impl Edit<'_> {
         }
         let first = self.state.shards(id).len();
         match self.state.group(id) {
-            Some(known) if known.cluster == cluster && known.name == wanted.name => {
-                self.update_group(id, None, Some(wanted.shards))?
-            }
+            Some(known) if known.cluster == cluster && known.name == wanted.name => self
+                .update_group(GroupChange {
+                    group: id,
+                    shards: Some(wanted.shards),
+                    ..GroupChange::default()
+                })?,
             Some(known) => return invalid(format!("{} is the id of {:?}", id.0, known.name)),
             None if self.state.was_deleted(cluster, id) => {
                 return invalid(format!("group {} was deleted", id.0));
@@ -74,7 +77,7 @@ impl Edit<'_> {
             None if !(1..=self.state.counters.groups).contains(&id.0) => {
                 return invalid(format!("no group can have had the id {}", id.0));
             }
-            None => self.create_group(wanted, GroupOptions::default(), Some(id))?,
+            None => self.add_group(wanted, Some(id))?,
         };
         // Not `edit_shard`: no broker has seen these shards, so no handover is needed.
         let added = (0..).zip(self.state.shards(id)).skip(first);

@@ -11,30 +11,6 @@ use crate::reply::{Rejection, Reply};
 const RULES_MAX: usize = 32;
 
 impl Edit<'_> {
-    pub(super) fn set_rules(&mut self, id: GroupId, rules: Rules) -> ApplyResult {
-        let cluster = self.group(id)?.cluster;
-        check_rules(&rules)?;
-        let mode = self.state.options(id).mode;
-        if self.set_options(id, GroupOptions { mode, rules }) {
-            self.layout_changed.insert(cluster);
-            self.cancel_automatic_plan(cluster);
-        }
-        Ok(Reply::Done)
-    }
-
-    /// Stores the options of a group. Returns whether they changed.
-    pub(super) fn set_options(&mut self, id: GroupId, options: GroupOptions) -> bool {
-        if *self.state.options(id) == options {
-            return false;
-        }
-        match options == GroupOptions::default() {
-            true => self.state.scheduling.options.remove(&id),
-            false => self.state.scheduling.options.insert(id, options),
-        };
-        self.touched.push(Key::GroupOptions(id));
-        true
-    }
-
     pub(super) fn set_load_settings(
         &mut self,
         cluster: ClusterId,

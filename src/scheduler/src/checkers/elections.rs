@@ -119,6 +119,7 @@ pub(super) fn propose_handovers(
             .take(BATCHES_MAX * BATCH_MAX)
             .count();
         let batch = Command::FinishHandovers {
+            only: None,
             from: *from,
             revision: *revision,
         };

@@ -44,7 +44,7 @@ pub struct LivenessConfig {
 }
 
 /// A broker's heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender.
     pub session: Session,
@@ -72,7 +72,7 @@ pub struct Load {
 }
 
 /// The response to a heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAck {
     /// How long the broker may lead, counted from when it sent the heartbeat. 0: it must not lead.
     pub lease_ms: u64,
@@ -85,7 +85,7 @@ pub struct HeartbeatAck {
 }
 
 /// A broker's last heartbeat. Known only to the Raft leader; not replicated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastHeartbeat {
     /// Time since that heartbeat, in milliseconds.
     pub silent_ms: u64,

@@ -5,7 +5,6 @@
 
 use crate::entity::ShardId;
 use crate::{LogReport, Recovery, Session, State};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Minimum time between two scans of the reports, in milliseconds.
@@ -16,7 +15,7 @@ const DECISIONS_MAX: usize = 256;
 const CLAIM_WAIT_MS: u64 = 5_000;
 
 /// The end of a replica's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnd {
     /// The shard.
     pub shard: ShardId,

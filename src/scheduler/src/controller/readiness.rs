@@ -31,7 +31,7 @@ pub enum ShardState {
 }
 
 /// What a broker says about one shard.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardStatus {
     /// The leader epoch that it is about.
     pub leader_epoch: u64,
@@ -46,7 +46,7 @@ pub struct ShardStatus {
 }
 
 /// A broker's report on all of its shards.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardReport {
     /// Increases whenever `shards` changes.
     pub sequence: u64,
@@ -57,7 +57,7 @@ pub struct ShardReport {
 }
 
 /// The state of a cluster's shards, as far as it is reported.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readiness {
     /// The live brokers that report. The shards that they lead are ready, unless they are listed.
     pub reporting: BTreeSet<NodeId>,
@@ -68,7 +68,7 @@ pub struct Readiness {
 }
 
 /// A shard that does not work on one broker.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unready {
     /// The shard.
     pub shard: ShardId,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A cluster of brokers of one kind.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     /// See [`ClusterId`].
     pub id: ClusterId,
@@ -65,7 +65,7 @@ pub enum Balance {
 }
 
 /// The brokers that a configuration applies to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigScope {
     /// The cluster.
     pub cluster: ClusterId,
@@ -74,7 +74,7 @@ pub struct ConfigScope {
 }
 
 /// The settings sent to the brokers of a scope.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Config {
     /// Revision of the last change. 0: never set.
     pub version: u64,

@@ -1,11 +1,11 @@
 //! A group of shards with one policy: a topic, a queue, a namespace.
 
-use super::{ClusterId, GroupId};
+use super::{ClusterId, GroupId, GroupOptions};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A set of shards that share a policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// See [`GroupId`].
     pub id: GroupId,
@@ -15,6 +15,8 @@ pub struct Group {
     pub name: String,
     /// Its replication policy.
     pub policy: Policy,
+    /// Its mode and rules.
+    pub options: GroupOptions,
 }
 
 /// The replication and placement policy of a group.

@@ -2,10 +2,9 @@
 //! version 0.1.0 cannot decode them; none is written until every member can.
 
 use super::NodeEpoch;
-use serde::{Deserialize, Serialize};
 
 /// Distinguishes a cluster from any other of the same name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterIdentity {
     /// Random, and kept through backup and restore.
     pub uuid: String,
@@ -15,7 +14,7 @@ pub struct ClusterIdentity {
 }
 
 /// What the broker's latest incarnation presented when it registered.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeIdentity {
     /// The id of its data directory; empty if it presented none.
     pub directory: String,
@@ -28,7 +27,7 @@ pub struct NodeIdentity {
 }
 
 /// What a broker presents when it registers. The fields are explained at `placement.v1.DataDirectory`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IdentityClaim {
     /// See [`NodeIdentity::directory`].
     pub directory: String,

@@ -16,7 +16,7 @@ pub struct ShardLoad {
 }
 
 /// The load balancing state of a cluster. It exists only once every member of the center can decode it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterLoad {
     /// Set by administrators.
     pub settings: LoadSettings,
@@ -125,7 +125,7 @@ impl Watermark {
 }
 
 /// A broker whose disk is above a watermark.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskPressure {
     /// Never [`Watermark::None`].
     pub watermark: Watermark,
@@ -134,7 +134,7 @@ pub struct DiskPressure {
 }
 
 /// The load on which moves were decided, and their predicted effect.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadEffect {
     /// The highest utilization of any resource on any broker before the moves, in thousandths.
     pub before_permille: u64,

@@ -1,7 +1,6 @@
 //! Placement entities: plain data with read-only helpers. Only `apply` changes them.
 //!
-//! Serde names are part of the REST API. The log and the state store encode fields and variants by position, so their
-//! order must not change.
+//! Serde names are part of the REST API. The layouts for the log and the state store are in the `state` crate.
 
 mod cluster;
 mod group;
@@ -13,7 +12,6 @@ mod plan;
 mod resource;
 mod rules;
 mod shard;
-mod trailing;
 
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
@@ -28,7 +26,6 @@ pub use plan::{Move, Plan, PlanState, StartedMove};
 pub use resource::{Resource, Resources, Unit};
 pub use rules::{GroupMode, GroupOptions, Rules};
 pub use shard::{Handover, InSync, Leader, ReplicaAddress, Role, Shard, Slot};
-pub use trailing::{is_default, trailing_optional};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -36,18 +33,42 @@ use utoipa::ToSchema;
 
 /// Cluster id. Assigned by the center and never reused.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    ToSchema,
 )]
 pub struct ClusterId(pub u32);
 
 /// Broker id, unique within its cluster. Chosen by the broker's administrator.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    ToSchema,
 )]
 pub struct NodeId(pub u32);
 
 /// Identifies a broker across clusters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct NodeKey {
     /// Its cluster.
     pub cluster: ClusterId,
@@ -57,7 +78,18 @@ pub struct NodeKey {
 
 /// Group id. Assigned by the center and never reused: a group recreated under the same name gets a new id.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    ToSchema,
 )]
 pub struct GroupId(pub u32);
 
@@ -101,4 +133,9 @@ impl fmt::Display for ShardId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.group.0, self.number)
     }
+}
+
+/// Whether a field has its default value, for serde's `skip_serializing_if`.
+pub fn is_default<T: Default + PartialEq>(field: &T) -> bool {
+    *field == T::default()
 }

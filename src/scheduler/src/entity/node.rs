@@ -1,12 +1,12 @@
 //! Brokers: identity, labels, caps and liveness.
 
-use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId, is_default, trailing_optional};
+use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A broker of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// See [`NodeId`].
     pub id: NodeId,
@@ -39,16 +39,11 @@ pub struct Node {
     /// Under maintenance until this time: it leads nothing, and its replicas are not replaced.
     pub maintenance: Option<Millis>,
     /// Further details of the process.
-    #[serde(
-        default,
-        deserialize_with = "trailing_optional",
-        skip_serializing_if = "is_default"
-    )]
     pub run: Run,
 }
 
 /// What a broker process reports about itself in addition to its incarnation.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Run {
     /// Its PID; 0 if not reported.
     pub process_id: u32,
@@ -57,11 +52,6 @@ pub struct Run {
     /// Whether it is an observer: it only reads and watches, and never serves, leads, follows or owns anything.
     pub hidden: bool,
     /// The labels that the broker reported, kept if an administrator has overridden some. The others follow the broker.
-    #[serde(
-        default,
-        deserialize_with = "trailing_optional",
-        skip_serializing_if = "is_default"
-    )]
     pub labels: Option<Box<Labels>>,
 }
 

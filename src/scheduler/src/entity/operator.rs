@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A running or finished replica change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
     /// See [`OperatorId`].
     pub id: OperatorId,
@@ -62,7 +62,7 @@ pub enum Step {
 }
 
 /// The state of an operator. All but `Running` are final.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// Steps are left.
     Running,

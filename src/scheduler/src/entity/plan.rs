@@ -1,11 +1,11 @@
 //! Plans: lists of moves that are computed together and can be reviewed before they run.
 
-use super::{ClusterId, Millis, NodeId, PlanId, ShardId, is_default, trailing_optional};
+use super::{ClusterId, Millis, NodeId, PlanId, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Moves computed together.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// See [`PlanId`].
     pub id: PlanId,
@@ -22,16 +22,11 @@ pub struct Plan {
     /// Its state.
     pub state: PlanState,
     /// The moves started so far, in order; needed to revert the plan.
-    #[serde(
-        default,
-        deserialize_with = "trailing_optional",
-        skip_serializing_if = "is_default"
-    )]
     pub started: Vec<StartedMove>,
 }
 
 /// A move that has been started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartedMove {
     /// The move.
     pub plan_move: Move,
@@ -40,7 +35,7 @@ pub struct StartedMove {
 }
 
 /// One move of a plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Move {
     /// Moves a replica between brokers.
     Replica {

@@ -5,8 +5,8 @@ use crate::reply::Constraint;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The part of a group's policy that version 0.1.0 cannot decode. Stored only if it differs from the default.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The mode and rules of a group. The planners treat the groups with equal options as one class.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupOptions {
     /// Fixed when the group is created.
     pub mode: GroupMode,

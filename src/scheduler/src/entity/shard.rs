@@ -1,16 +1,16 @@
 //! Shards: replicas, ISR and leader. A million shards are held in memory, so a replica takes eight bytes and up to four
 //! are stored inline.
 
-use super::{NodeEpoch, NodeId, is_default, trailing_optional};
+use super::{NodeEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use utoipa::ToSchema;
 
 /// The replicas and the leader of a shard.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shard {
     /// One per replica, in preference order.
-    pub(crate) slots: SmallVec<[Slot; 4]>,
+    pub slots: SmallVec<[Slot; 4]>,
     /// See [`Leader`].
     pub leader: Option<Leader>,
     /// Increases with each leader change and each replica removal. Requests with an older one are rejected.
@@ -22,11 +22,6 @@ pub struct Shard {
     /// The leader came from an unclean election and has not finished truncating its log.
     pub recovering: bool,
     /// The deposed leader that must step down before `leader` starts.
-    #[serde(
-        default,
-        deserialize_with = "trailing_optional",
-        skip_serializing_if = "is_default"
-    )]
     pub handover: Option<Box<Handover>>,
 }
 
@@ -41,7 +36,7 @@ pub struct Leader {
 
 /// A leader that was deposed while it may still hold a lease. The shard has no acting leader until the old one applies
 /// the change or its lease expires, so two brokers never lead at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Handover {
     /// The deposed leader.
     pub from: Leader,
@@ -50,7 +45,7 @@ pub struct Handover {
 }
 
 /// The address that a broker has published for one of its replicas.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaAddress {
     /// The broker epoch. A later run may use the port for another shard.
     pub epoch: NodeEpoch,

@@ -25,8 +25,8 @@ const STALE_INTERVALS: u64 = 3;
 pub struct Report {
     /// What it can sustain; 0 for a resource that it does not measure.
     pub capacity: Resources,
-    /// Bytes used on its disk, by anything.
-    pub disk_used: u64,
+    /// What is used of each size, by anything; 0 for the rates.
+    pub used: Resources,
     /// The load that each replica puts on it.
     pub shards: Vec<(ShardId, Resources)>,
     /// Whether the shards that are not listed have the load that was last reported, or none.
@@ -128,8 +128,8 @@ impl Reports {
         let mut disk = continued.map_or(Vec::new(), |known| known.disk.clone());
         disk.drain(..disk.len().saturating_sub(WARM_UP_REPORTS - 1));
         disk.push(DiskReading {
-            used: report.disk_used,
-            other: report.disk_used.saturating_sub(total.disk),
+            used: report.used.disk,
+            other: report.used.disk.saturating_sub(total.disk),
         });
         let reported = Reported {
             epoch,
@@ -198,7 +198,7 @@ fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(
         return Err(format!("a broker may report {BROKER_SHARDS_MAX} shards"));
     }
     // A disk can be used beyond its capacity, which may be a quota. It is then full, and that must not be ignored.
-    let (used, disk) = (report.disk_used, report.capacity.disk);
+    let (used, disk) = (report.used.disk, report.capacity.disk);
     if used > AMOUNT_MAX {
         return Err(format!("{used} bytes cannot be used on a disk of {disk}"));
     }

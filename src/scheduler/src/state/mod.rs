@@ -245,9 +245,6 @@ impl State {
             Key::DeletedGroup(cluster, group) => self
                 .was_deleted(cluster, group)
                 .then_some(Record::DeletedGroup(cluster, group))?,
-            Key::GroupOptions(id) => {
-                Record::GroupOptions(id, self.scheduling.options.get(&id)?.clone())
-            }
             Key::ClusterLoad(id) => Record::ClusterLoad(id, *self.cluster_load(id)?),
             Key::DiskPressure(key) => Record::DiskPressure(key, *self.scheduling.disks.get(&key)?),
             Key::PlanLoad(id) => Record::PlanLoad(id, self.plan_load(id)?.clone()),

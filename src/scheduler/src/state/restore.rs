@@ -97,10 +97,6 @@ impl State {
                 let deleted = self.identities.deleted.entry(cluster).or_default();
                 deleted.insert(group);
             }
-            Record::GroupOptions(group, options) => {
-                self.group(group)?;
-                self.scheduling.options.insert(group, options);
-            }
             Record::ClusterLoad(cluster, load) => {
                 self.cluster(cluster)?;
                 self.scheduling.clusters.insert(cluster, load);

@@ -1,5 +1,4 @@
-//! The records of group options and load balancing. Version 0.1.0 cannot decode them, so none is written until every
-//! member can.
+//! Queries about the options of groups, and the records of load balancing.
 
 use super::State;
 use crate::entity::*;
@@ -15,11 +14,9 @@ static DEFAULT_OPTIONS: GroupOptions = GroupOptions {
     },
 };
 
-/// The records of `entity::rules` and `entity::load`.
+/// The records of `entity::load`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Scheduling {
-    /// None is the default.
-    pub(crate) options: BTreeMap<GroupId, GroupOptions>,
     pub(crate) clusters: BTreeMap<ClusterId, ClusterLoad>,
     pub(crate) disks: BTreeMap<NodeKey, DiskPressure>,
     pub(crate) plans: BTreeMap<PlanId, LoadEffect>,
@@ -28,29 +25,28 @@ pub(crate) struct Scheduling {
 impl Scheduling {
     /// The records, in key order.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
-        let options = self.options.iter();
-        let options = options.map(|(id, options)| Record::GroupOptions(*id, options.clone()));
         let clusters = self.clusters.iter();
         let clusters = clusters.map(|(id, load)| Record::ClusterLoad(*id, *load));
         let disks = self.disks.iter();
         let disks = disks.map(|(key, pressure)| Record::DiskPressure(*key, *pressure));
         let plans = self.plans.iter();
         let plans = plans.map(|(id, effect)| Record::PlanLoad(*id, effect.clone()));
-        options.chain(clusters).chain(disks).chain(plans)
+        clusters.chain(disks).chain(plans)
     }
 }
 
 impl State {
-    /// Whether any of these records exists. If so, every member of the center understands them.
+    /// Whether any load record or group option exists. If so, every member of the center understands them.
     pub fn has_scheduling_records(&self) -> bool {
-        !self.scheduling.options.is_empty() || !self.scheduling.clusters.is_empty()
+        !self.scheduling.clusters.is_empty()
+            || self.groups().any(|group| group.options != DEFAULT_OPTIONS)
     }
 
     /// The mode and rules of a group; the defaults if it is unknown.
     #[inline]
     pub fn options(&self, group: GroupId) -> &GroupOptions {
-        let options = self.scheduling.options.get(&group);
-        options.unwrap_or(&DEFAULT_OPTIONS)
+        self.group(group)
+            .map_or(&DEFAULT_OPTIONS, |group| &group.options)
     }
 
     /// The groups of a cluster that have rules or are assignment groups.
@@ -58,9 +54,9 @@ impl State {
         &self,
         cluster: ClusterId,
     ) -> impl Iterator<Item = (&Group, &GroupOptions)> {
-        let options = self.scheduling.options.iter();
-        let groups = options.filter_map(|(id, options)| Some((self.group(*id)?, options)));
-        groups.filter(move |(group, _)| group.cluster == cluster)
+        self.groups()
+            .filter(move |group| group.cluster == cluster && group.options != DEFAULT_OPTIONS)
+            .map(|group| (group, &group.options))
     }
 
     /// The load balancing state of a cluster; `None` until a broker reports load or a setting is changed.

@@ -84,11 +84,11 @@ fn addresses_end_with_their_replicas() {
         replicas: 2,
         ..Policy::default()
     };
-    fixture.done(Command::UpdateGroup {
+    fixture.done(Command::UpdateGroup(GroupChange {
         group,
         policy: Some(policy),
-        shards: None,
-    });
+        ..GroupChange::default()
+    }));
     fixture.settle(20);
     assert_eq!(fixture.state.addresses.len(), 2);
     let changes = fixture

@@ -15,15 +15,16 @@ fn new_group(replicas: u8, shards: u32) -> Command {
         },
         shards,
         assignment: None,
+        ..NewGroup::default()
     };
     let mode = GroupMode::Assignment;
-    Command::CreateGroupWithOptions(
-        group,
-        GroupOptions {
+    Command::CreateGroup(NewGroup {
+        options: GroupOptions {
             mode,
             ..GroupOptions::default()
         },
-    )
+        ..group
+    })
 }
 
 const JOBS: GroupId = GroupId(1);
@@ -127,11 +128,11 @@ fn replicas_and_replica_moves_are_refused() {
             .contains("one owner")
     );
     fixture.done(new_group(1, 1));
-    let update = Command::UpdateGroup {
+    let update = Command::UpdateGroup(GroupChange {
         group: JOBS,
         policy: Some(Policy::default()),
-        shards: None,
-    };
+        ..GroupChange::default()
+    });
     assert!(fixture.refused(update).to_string().contains("one owner"));
     let shard = ShardId {
         group: JOBS,

@@ -9,11 +9,11 @@ fn adding_shards_publishes_the_group() {
     let mut cluster = Fixture::new(3);
     let group = cluster.group("orders", 2, Policy::default());
     let shards = Some(3);
-    let grown = cluster.apply(Command::UpdateGroup {
+    let grown = cluster.apply(Command::UpdateGroup(GroupChange {
         group,
-        policy: None,
         shards,
-    });
+        ..GroupChange::default()
+    }));
     // Watchers receive the shard count with the group, and route keys by it.
     assert!(grown.changes.contains(&Key::Group(group)), "{grown:?}");
 }

@@ -17,6 +17,7 @@ fn create_group(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> G
         policy,
         shards,
         assignment: Some(vec![nodes; shards as usize]),
+        ..NewGroup::default()
     }));
     match made {
         Reply::Group(id) => id,

@@ -37,6 +37,7 @@ pub fn registration(node: u32, incarnation: Incarnation, rack: &str) -> Registra
         caps: Caps::default(),
         clean_shutdown_of: None,
         run: Default::default(),
+        ..Registration::default()
     }
 }
 
@@ -109,6 +110,7 @@ impl Fixture {
             policy,
             shards,
             assignment: None,
+            ..NewGroup::default()
         };
         let command = Command::CreateGroup(group);
         match self.done(command) {

@@ -36,6 +36,7 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
         policy,
         shards: 1,
         assignment: Some(vec![vec![NodeId(1), NodeId(2), NodeId(4)]]),
+        ..NewGroup::default()
     };
     let refused = fixture.refused(Command::CreateGroup(named));
     let hidden = Rejection::Node {

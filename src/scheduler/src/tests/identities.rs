@@ -26,7 +26,10 @@ fn restart(center: &mut Fixture, node: u32, claim: IdentityClaim) -> Reply {
     }
     let registration = registration(node, center.index.into(), "a");
     center
-        .apply(Command::RegisterIdentified(claim.into(), registration))
+        .apply(Command::RegisterNode(Registration {
+            identity: Some(claim.into()),
+            ..registration
+        }))
         .reply
 }
 

@@ -96,11 +96,11 @@ fn more_replicas_than_brokers_are_blocked() {
         replicas: 5,
         ..Policy::default()
     });
-    center.done(Command::UpdateGroup {
+    center.done(Command::UpdateGroup(GroupChange {
         group,
         policy,
-        shards: None,
-    });
+        ..GroupChange::default()
+    }));
     let blocked = intent(&mut center, IntentKind::ReplicaCount, &[]);
     assert_blocked(&blocked, "every broker has one already", "--replicas 3");
     assert_eq!(blocked.remaining, 8);

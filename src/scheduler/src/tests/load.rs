@@ -226,7 +226,10 @@ fn implausible_reports_are_refused_and_partial_ones_need_a_full_one() {
     };
     let report = |shards: &[(ShardId, Resources)], disk_used, is_partial| Report {
         capacity: CAPACITY,
-        disk_used,
+        used: Resources {
+            disk: disk_used,
+            ..Resources::ZERO
+        },
         shards: shards.to_vec(),
         is_partial,
     };

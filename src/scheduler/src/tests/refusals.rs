@@ -18,6 +18,7 @@ fn new_group(shards: u32, policy: Policy) -> Command {
         policy,
         shards,
         assignment: None,
+        ..NewGroup::default()
     })
 }
 
@@ -144,11 +145,11 @@ fn raising_min_isr_rejects_stale_isr_reports() {
         shard_epoch: shard.shard_epoch,
         isr: vec![(leader.node, leader.epoch)],
     };
-    cluster.done(Command::UpdateGroup {
+    cluster.done(Command::UpdateGroup(GroupChange {
         group: id.group,
         policy: Some(policy(2)),
-        shards: None,
-    });
+        ..GroupChange::default()
+    }));
     // Otherwise it would commit alone while the other replica stayed eligible.
     let current = shard.shard_epoch + 1;
     assert_eq!(
@@ -173,6 +174,7 @@ fn unsatisfiable_policies_are_rejected() {
             policy,
             shards,
             assignment: None,
+            ..NewGroup::default()
         }))
     };
     let policy = |replicas, min_isr| Policy {
@@ -435,11 +437,12 @@ fn automatic_unclean_election_waits_for_the_last_known_isr() {
     for (policy, is_due) in [(ask, false), (allow, true)] {
         let (group, shards) = (id.group, None);
         let policy = Some(policy);
-        cluster.done(Command::UpdateGroup {
+        cluster.done(Command::UpdateGroup(GroupChange {
             group,
             policy,
             shards,
-        });
+            ..GroupChange::default()
+        }));
         assert_eq!(cluster.state.recovery(id, &all, true).is_some(), is_due);
     }
     cluster.done(Command::ApproveUnclean(due));

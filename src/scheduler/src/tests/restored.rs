@@ -79,13 +79,12 @@ proptest! {
         for group in world.state.groups().filter(|it| backup.group(it.id).is_none()) {
             let id = ShardId { group: group.id, number: 0 };
             prop_assert_eq!(center.state.classify_stray(key(1), id, 1), StrayAction::Keep);
-            center.done(Command::RecoverGroup(group.id, NewGroup {
+            center.done(Command::CreateGroup(NewGroup { origin: Origin::Recovered(group.id),
                 cluster: CLUSTER,
                 name: format!("recovered-{}", group.id.0),
                 policy: Policy { replicas: 1, min_isr: 1, ..Policy::default() },
                 shards: 2,
-                assignment: None,
-            }));
+                assignment: None, ..NewGroup::default() }));
         }
         for id in world.shard_ids() {
             let leader = elect(&mut center, &world, id);

@@ -79,7 +79,7 @@ fn malformed_rules_are_refused() {
         ),
         (rules(&[], &[], &["z"; 33]), "at most 32"),
     ] {
-        let reply = fleet.apply(Command::SetRules(group, rules));
+        let reply = fleet.apply(Command::UpdateGroup(GroupChange::of_rules(group, rules)));
         assert!(
             matches!(&reply, Reply::Refused(it) if it.to_string().contains(text)),
             "{reply:?}"
@@ -103,7 +103,10 @@ fn a_new_group_is_placed_by_its_rules_and_balanced_within_them() {
 #[test]
 fn violations_are_repaired() {
     let (mut fleet, group) = fleet(Rules::default());
-    fleet.apply(Command::SetRules(group, rules(&[], &["tier=ssd"], &["b"])));
+    fleet.apply(Command::UpdateGroup(GroupChange::of_rules(
+        group,
+        rules(&[], &["tier=ssd"], &["b"]),
+    )));
     assert_eq!(
         intent(&fleet).map(|it| it.state),
         Some(IntentState::Progressing)
@@ -138,7 +141,7 @@ fn violations_that_cannot_be_repaired_are_blocked_with_the_reason() {
         ),
     ] {
         let (mut fleet, group) = fleet(Rules::default());
-        fleet.apply(Command::SetRules(group, rules));
+        fleet.apply(Command::UpdateGroup(GroupChange::of_rules(group, rules)));
         fleet.run(30);
         let intent = intent(&fleet).expect("violations");
         assert_eq!((intent.state, intent.remaining), (IntentState::Blocked, 30));

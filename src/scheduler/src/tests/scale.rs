@@ -45,6 +45,7 @@ impl Large {
             policy,
             shards,
             assignment: None,
+            ..NewGroup::default()
         }))
     }
 

@@ -3,6 +3,7 @@
 //! it, so nothing else has to.
 
 use super::{encode, with_first_byte};
+use crate::placement::TAGGED_FORMAT;
 use bytes::Bytes;
 use protocol::placement::internal::v1::{LeaseCheckpoint, command};
 use storage::{FORMAT_MAX, FORMAT_MIN};
@@ -25,13 +26,13 @@ pub fn encode_raise_format(format: u8) -> Bytes {
     with_format(format, &encode(no_op))
 }
 
-/// Variants of the placement and of the registry command in format 1. The later ones are of format 2, which is
-/// closed: a further variant needs the next format.
+/// Variants of the placement and of the registry command in format 1. The later ones are of format 2, unless the
+/// command names a later format itself.
 const PLACEMENT_VARIANTS_V1: u8 = 49;
 const REGISTRY_VARIANTS_V1: u8 = 13;
 
-/// The format that a command needs because of its kind. A known kind with a new field or meaning needs
-/// [`with_format`].
+/// The format that a command needs because of its kind or, for placement, its fields. Any other new field or meaning
+/// needs [`with_format`].
 pub(super) fn of_kind(command: &command::Command) -> u8 {
     use command::Command::*;
     // The variant follows the version byte.
@@ -41,6 +42,7 @@ pub(super) fn of_kind(command: &command::Command) -> u8 {
         Put(_) | DeleteRange(_) | Txn(_) | Compact(_) | Forget(_) | Announce(_)
         | UpdateMember(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseExpire(_)
         | LeaseCheckpoint(_) | Auth(_) => true,
+        Placement(encoded) if encoded.first() >= Some(&TAGGED_FORMAT) => return encoded[0],
         Placement(encoded) => is_known(encoded, PLACEMENT_VARIANTS_V1),
         Registry(encoded) => is_known(encoded, REGISTRY_VARIANTS_V1),
     };
@@ -66,14 +68,10 @@ mod tests {
     }
 
     #[test]
-    fn format_2_gets_no_further_commands() {
-        const PLACEMENT_VARIANTS_V2: u8 = 51;
-        let placement = PLACEMENT_VARIANTS_V2..variants::<scheduler::Command>().unwrap();
+    fn format_2_gets_no_further_registry_commands() {
         let registry = REGISTRY_VARIANTS_V1..variants::<registry::Command>().unwrap();
-        assert!(placement.start <= placement.end && registry.start <= registry.end);
-        let placement = placement.map(variant).map(command::Command::Placement);
-        let registry = registry.map(variant).map(command::Command::Registry);
-        for added in placement.chain(registry) {
+        assert!(registry.start <= registry.end);
+        for added in registry.map(variant).map(command::Command::Registry) {
             assert!(of_kind(&added) > 2, "version 0.3.0 cannot apply {added:?}");
         }
     }

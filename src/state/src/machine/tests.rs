@@ -248,6 +248,7 @@ fn fenced_broker_write_is_rejected() {
         caps: Caps::default(),
         clean_shutdown_of: None,
         run: Default::default(),
+        ..Registration::default()
     });
     for command in [make, register] {
         node.apply(encode_placement(&command)).expect("applied");

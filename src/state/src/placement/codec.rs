@@ -1,33 +1,36 @@
-//! Encoding of placement commands, replies and records. Commands are stored in the log and records in the state store;
-//! golden tests pin their bytes, so reordering a variant or field fails a test.
+//! Encodes commands, replies, messages and rows by the layouts of `encoding`, and defines the keys of rows.
 
+pub(super) use super::encoding::released::decode_command;
+use super::encoding::released::{self, OptionsRow};
+use super::encoding::{Encodable, TAGGED_FORMAT, decode, encode, encode_reusing};
 use super::{PLACEMENT, PlacementReply};
-use crate::versioned::{DecodeError, decode, encode, encode_in};
+use crate::versioned::DecodeError;
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::encode_varint;
-use scheduler::entity::{GroupId, Shard, ShardId};
+use scheduler::entity::{GroupId, GroupOptions, Shard, ShardId};
 use scheduler::{Command, Key, Record};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use storage::Error;
 
 /// First byte of a page of shards. A record has its version there, so a binary without page support rejects a page.
 const PAGE: u8 = 2;
+/// First byte of the keys of the rows with the options of groups.
+pub(super) const OPTIONS_TABLE: u8 = 12;
 /// Generous estimate of the encoded size of a shard with three replicas.
 const SHARD_BYTES: usize = 40;
 
 /// Encodes a command for the log.
 pub fn encode_command(command: &Command) -> Bytes {
-    encode(command).into()
+    released::encode_command(command).into()
 }
 
-pub(super) fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
-    decode(bytes)
+/// The data format that a value needs for its added fields and variants; `None` if it uses none.
+pub fn added_format<T: Encodable>(value: &T) -> Option<u8> {
+    Some(encode(value)[0]).filter(|format| *format >= TAGGED_FORMAT)
 }
 
 /// Encodes the result of a command for the member that forwarded it.
 pub fn encode_placed(placed: &PlacementReply) -> Bytes {
-    encode(&(&placed.reply, placed.revision)).into()
+    encode(&(placed.reply.clone(), placed.revision)).into()
 }
 
 /// Decodes the result of a forwarded command; `None` if the bytes are malformed.
@@ -37,12 +40,12 @@ pub fn decode_placed(bytes: &[u8]) -> Option<PlacementReply> {
 }
 
 /// Encodes a message about brokers that is sent between members. Never stored.
-pub fn encode_peer_message<T: Serialize>(message: &T) -> Bytes {
+pub fn encode_peer_message<T: Encodable>(message: &T) -> Bytes {
     encode(message).into()
 }
 
 /// Decodes a message from another member; `None` if the bytes are malformed.
-pub fn decode_peer_message<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub fn decode_peer_message<T: Encodable>(bytes: &[u8]) -> Option<T> {
     decode(bytes).ok()
 }
 
@@ -51,7 +54,24 @@ pub(super) fn encode_record(record: &Record) -> Vec<u8> {
 }
 
 pub(super) fn decode_record(bytes: &[u8]) -> Result<Record, Error> {
-    decode(bytes).map_err(|error| Error::Corrupt(format!("{error}, in {}", PLACEMENT.0)))
+    decode(bytes).map_err(corrupt)
+}
+
+fn corrupt(error: DecodeError) -> Error {
+    Error::Corrupt(format!("{error}, in {}", PLACEMENT.0))
+}
+
+pub(super) fn encode_options(group: GroupId, options: GroupOptions) -> Vec<u8> {
+    encode(&OptionsRow::Of(group, options))
+}
+
+pub(super) fn decode_options(bytes: &[u8]) -> Result<(GroupId, GroupOptions), Error> {
+    let OptionsRow::Of(group, options) = decode(bytes).map_err(corrupt)?;
+    Ok((group, options))
+}
+
+pub(super) fn encode_options_key(group: GroupId) -> Vec<u8> {
+    [&[OPTIONS_TABLE][..], &group.0.to_be_bytes()].concat()
 }
 
 /// Encodes consecutive shards. Each is length-prefixed, because its trailing fields are optional.
@@ -62,7 +82,7 @@ pub(super) fn encode_page(first: ShardId, shards: &[Shard]) -> Vec<u8> {
     page.put_u32(first.number);
     let mut encoded = Vec::with_capacity(SHARD_BYTES);
     for shard in shards {
-        encoded = encode_in(shard, encoded);
+        encoded = encode_reusing(shard, encoded);
         encode_varint(encoded.len() as u64, &mut page);
         page.append(&mut encoded);
     }
@@ -127,7 +147,6 @@ pub(super) fn encode_key(key: Key) -> Vec<u8> {
         Key::ClusterIdentity(id) => table(9, &[id.0]),
         Key::NodeIdentity(key) => table(10, &[key.cluster.0, key.node.0]),
         Key::DeletedGroup(cluster, group) => table(11, &[cluster.0, group.0]),
-        Key::GroupOptions(id) => table(12, &[id.0]),
         Key::ClusterLoad(id) => table(13, &[id.0]),
         Key::DiskPressure(key) => table(14, &[key.cluster.0, key.node.0]),
         Key::Address(id, node) => table(16, &[id.group.0, id.number, node.0]),

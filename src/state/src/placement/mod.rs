@@ -3,7 +3,9 @@
 //! randomness enter only through the log.
 
 mod codec;
+mod encoding;
 mod journal;
+pub mod messages;
 mod raise;
 mod reader;
 mod recent;
@@ -12,8 +14,10 @@ mod scan;
 mod store;
 
 pub use codec::{
-    decode_peer_message, decode_placed, encode_command, encode_peer_message, encode_placed,
+    added_format, decode_peer_message, decode_placed, encode_command, encode_peer_message,
+    encode_placed,
 };
+pub use encoding::{Encodable, TAGGED_FORMAT};
 pub use journal::{Entry, Page};
 pub use raise::{raise_revision, skip_ids};
 pub use reader::PlacementReader;
@@ -27,10 +31,10 @@ use storage::Family;
 /// Column family of the placement records, in restore order; see `rows`.
 const PLACEMENT: Family = Family("placement");
 
-/// The name under which a member reports that it can apply `Command::IdentifyCluster` and the commands after it.
+/// The name under which a member reports that it can apply the commands about identities and restores.
 pub const IDENTITY_FEATURE: &str = "broker-identity";
 
-/// The same for `Command::CreateGroupWithOptions` and the commands after it: rules, assignment groups and load.
+/// The same for rules, assignment groups and load.
 pub const SCHEDULING_FEATURE: &str = "scheduling";
 
 /// The column families of this state machine.

@@ -130,7 +130,7 @@ impl PlacementReader {
             _ => None,
         };
         let registers = match &command {
-            Command::RegisterNode(it) | Command::RegisterIdentified(_, it) => Some(it.node),
+            Command::RegisterNode(registration) => Some(registration.node),
             _ => None,
         };
         let draft = Draft::of(&inner.state, &command);

@@ -125,7 +125,6 @@ impl ChangeHistory {
                 | Key::ClusterIdentity(_)
                 | Key::NodeIdentity(_)
                 | Key::DeletedGroup(..)
-                | Key::GroupOptions(_)
                 | Key::ClusterLoad(_)
                 | Key::DiskPressure(_)
                 | Key::PlanLoad(_) => continue,
@@ -414,6 +413,7 @@ mod tests {
                 caps: Caps::default(),
                 clean_shutdown_of: None,
                 run: Default::default(),
+                ..scheduler::Registration::default()
             }));
             let epoch = rig.state.node(node).expect("registered").epoch;
             rig.apply(Command::ServeNode(scheduler::Session { node, epoch }));
@@ -429,6 +429,7 @@ mod tests {
             policy,
             shards: 1,
             assignment: Some(vec![vec![NodeId(1)]]),
+            ..scheduler::NewGroup::default()
         }));
         let group = rig.state.groups().next().expect("just made").id;
         (rig, ShardId { group, number: 0 })

@@ -5,8 +5,11 @@
 //! shard is stored both ways, the version with the greater shard epoch wins.
 
 use super::PLACEMENT;
-use super::codec::{decode_row, encode_key, encode_page, encode_page_key, encode_record};
-use scheduler::entity::ShardId;
+use super::codec::{
+    OPTIONS_TABLE, decode_options, decode_row, encode_key, encode_options, encode_options_key,
+    encode_page, encode_page_key, encode_record,
+};
+use scheduler::entity::{GroupId, GroupOptions, ShardId};
 use scheduler::{Key, Record, State};
 use std::collections::BTreeMap;
 use storage::{ApplyBatch, Cursor, Error, Order, Read, Result};
@@ -34,12 +37,44 @@ pub(super) fn store(state: &State, changes: &[Key], batch: &mut ApplyBatch<'_>) 
             }
         }
         for key in neighbours {
-            match state.record(*key) {
+            let mut record = state.record(*key);
+            if let Key::Group(id) = key {
+                store_options(*id, record.as_mut(), batch);
+            }
+            match record {
                 Some(record) => store_alone(&record, batch),
                 None => batch.delete(PLACEMENT, &encode_key(*key)),
             }
         }
     }
+}
+
+/// Moves the options of a group into a row of their own, where the released versions have them.
+fn store_options(id: GroupId, record: Option<&mut Record>, batch: &mut ApplyBatch<'_>) {
+    let key = encode_options_key(id);
+    match record {
+        Some(Record::Group(group)) if group.options != GroupOptions::default() => {
+            let row = encode_options(id, std::mem::take(&mut group.options));
+            batch.put_shared(PLACEMENT, &key, row.into());
+        }
+        _ => batch.delete(PLACEMENT, &key),
+    }
+}
+
+fn load_options<R: Read>(reader: &R) -> Result<BTreeMap<GroupId, GroupOptions>> {
+    let mut all = BTreeMap::new();
+    let mut cursor = reader.scan(
+        PLACEMENT,
+        &[OPTIONS_TABLE],
+        Some(&[OPTIONS_TABLE + 1]),
+        Order::Forward,
+    )?;
+    while let Some((_, row)) = cursor.entry() {
+        let (group, options) = decode_options(row)?;
+        all.insert(group, options);
+        cursor.advance()?;
+    }
+    Ok(all)
 }
 
 /// Stores a record in a row of its own.
@@ -62,6 +97,12 @@ pub(super) fn load<R: Read>(reader: &R) -> Result<State> {
     let next = || records.next().map_err(|error| failed = Err(error)).ok()?;
     let state = State::restore(std::iter::from_fn(next));
     failed?;
+    if let Some(GroupId(group)) = records.options.keys().next().filter(|_| state.is_ok()) {
+        return Err(Error::Corrupt(format!(
+            "the options of group {group} refer to a missing record, in {}",
+            PLACEMENT.0
+        )));
+    }
     state.map_err(|error| Error::Corrupt(format!("{error}, in {}", PLACEMENT.0)))
 }
 
@@ -72,6 +113,8 @@ pub(super) struct Records<'a> {
     held: BTreeMap<Key, Record>,
     /// First key of the last row read. Later rows contain no smaller key.
     reached: Key,
+    /// The options of the groups that have not been read yet.
+    options: BTreeMap<GroupId, GroupOptions>,
 }
 
 impl<'a> Records<'a> {
@@ -80,14 +123,18 @@ impl<'a> Records<'a> {
             cursor: reader.scan(PLACEMENT, &[], None, Order::Forward)?,
             held: BTreeMap::new(),
             reached: Key::Counters,
+            options: load_options(reader)?,
         })
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Record>> {
         while self.held.range(..self.reached).next().is_none()
-            && let Some((_, row)) = self.cursor.entry()
+            && let Some((key, row)) = self.cursor.entry()
         {
-            let records = decode_row(row)?;
+            let records = match key {
+                [OPTIONS_TABLE, ..] => Vec::new(),
+                _ => decode_row(row)?,
+            };
             self.reached = records.first().map_or(self.reached, Record::key);
             for record in records {
                 self.hold(record);
@@ -97,7 +144,10 @@ impl<'a> Records<'a> {
         Ok(self.held.pop_first().map(|(_, record)| record))
     }
 
-    fn hold(&mut self, record: Record) {
+    fn hold(&mut self, mut record: Record) {
+        if let Record::Group(group) = &mut record {
+            group.options = self.options.remove(&group.id).unwrap_or_default();
+        }
         let key = record.key();
         match (self.held.get(&key), &record) {
             (Some(Record::Shard(_, held)), Record::Shard(_, read))

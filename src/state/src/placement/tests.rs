@@ -92,6 +92,7 @@ fn registration(node: u32) -> Registration {
         caps: Caps::default(),
         clean_shutdown_of: None,
         run: Default::default(),
+        ..Registration::default()
     }
 }
 
@@ -102,6 +103,7 @@ fn group(name: &str, shards: u32) -> NewGroup {
         policy: Policy::default(),
         shards,
         assignment: None,
+        ..NewGroup::default()
     }
 }
 
@@ -158,12 +160,13 @@ fn rejected_command_stores_nothing_and_does_not_notify() {
 fn revise_group_rejects_stale_shard_count() {
     let mut rig = Rig::populated();
     let more_than = |expected| {
-        Command::ReviseGroup(GroupChange {
+        Command::UpdateGroup(GroupChange {
             group: GroupId(1),
-            expected: Policy::default(),
+            expected: Some(Policy::default()),
             policy: None,
             shards: Some(6),
             expected_shards: Some(expected),
+            ..GroupChange::default()
         })
     };
     let stale = rig.apply(&more_than(3)).reply;
@@ -176,12 +179,13 @@ fn revise_group_rejects_stale_shard_count() {
 fn journal_records_group_updates_and_rebalances() {
     let mut rig = Rig::populated();
     let before = rig.store.published().revision();
-    rig.apply(&Command::ReviseGroup(GroupChange {
+    rig.apply(&Command::UpdateGroup(GroupChange {
         group: GroupId(1),
-        expected: Policy::default(),
+        expected: Some(Policy::default()),
         policy: None,
         shards: Some(5),
         expected_shards: None,
+        ..GroupChange::default()
     }));
     let shard = ShardId {
         group: GroupId(1),

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The data format of a new directory, which every release reads.
 pub const FORMAT_MIN: u8 = 1;
 /// The newest data format that this binary reads.
-pub const FORMAT_MAX: u8 = 2;
+pub const FORMAT_MAX: u8 = 3;
 
 const NAME: &str = "FORMAT";
 const PREFIX: &str = "placement-center data format ";

@@ -1,15 +1,12 @@
-//! Requests that only the Raft leader can handle, and that a follower forwards to it. Members of different versions
-//! exchange these enums, so their variants and nesting stay as they are.
+//! Handles the requests that only the Raft leader can handle, and that a follower forwards to it.
 
 use super::{Controller, Member};
 use bytes::Bytes;
-use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use scheduler::controller::readiness::{Readiness, ShardReport};
-use scheduler::controller::{Core, LogEnd, NotLeader};
-use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
-use scheduler::load::{LoadExplanation, Report, Summary};
-use scheduler::{Intent, LogReport, NewPlan, Rejection, Session, WhatIf};
-use serde::{Deserialize, Serialize};
+use scheduler::Rejection;
+use scheduler::controller::{Core, NotLeader};
+pub(crate) use state::placement::messages::{
+    BrokerRequest, BrokerResponse, LoadRequest, LoadResponse,
+};
 use state::placement::{decode_peer_message, encode_peer_message};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,73 +17,6 @@ use tokio::time::{sleep, timeout};
 const HEARTBEATS_MAX: usize = 1024;
 /// Time limit for handling a request. Callers also have their own deadlines.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// A request that only the leader can handle.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum BrokerRequest {
-    /// See [`Controller::renew_leases`].
-    Heartbeats(Vec<Heartbeat>),
-    /// See [`Core::contacts`].
-    Contacts(ClusterId),
-    /// See [`Core::record_log_ends`].
-    ReportLogEnds(Session, Vec<LogEnd>),
-    /// See [`Core::log_ends`].
-    LogEnds(ShardId),
-    /// See [`Core::expired_leases`]. A leader of version 0.1.0 sends an empty response.
-    ExpiredLeases(ClusterId),
-    /// Sent only once every member supports load reports.
-    Load(LoadRequest),
-    /// See [`Core::record_shards`]. To this and the following requests, version 0.2.0 sends an empty response.
-    ReportShards(Session, ShardReport),
-    /// See [`Core::readiness`]; if `complete`, after [`Core::reports_due_in`].
-    Readiness { cluster: ClusterId, complete: bool },
-}
-
-/// The response to the [`BrokerRequest`] in the same position.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum BrokerResponse {
-    Heartbeats(Vec<Option<HeartbeatAck>>),
-    Contacts(Vec<LastHeartbeat>),
-    Reported,
-    LogEnds(Vec<LogReport>),
-    ExpiredLeases(Vec<ExpiredLease>),
-    Load(Result<LoadResponse, Rejection>),
-    ShardsReported(Result<bool, Rejection>),
-    Readiness(Readiness),
-}
-
-/// A request about load.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum LoadRequest {
-    /// Records a broker's report.
-    Report(Session, Report),
-    /// Summarizes a cluster, with at most this many shards.
-    Summary(ClusterId, usize),
-    /// Explains a shard.
-    Explain(ClusterId, ShardId),
-    /// Computes a plan for approval.
-    Plan(ClusterId),
-    /// Simulates events, whose labels name this kind of failure domain.
-    Simulate(ClusterId, Domain, Vec<WhatIf>),
-    /// See [`Core::within_watermarks`].
-    WithinWatermarks(NewPlan),
-    /// See [`Core::intents`]; as of this revision or a later one. A leader of version 0.2.0 sends an empty response.
-    Intents(ClusterId, u64),
-}
-
-/// The response to the [`LoadRequest`] of the same name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum LoadResponse {
-    /// Whether the report was recorded; a partial one may need a full one first.
-    Report(bool),
-    /// `None` before the first sample.
-    Summary(Option<Summary>),
-    Explain(Option<LoadExplanation>),
-    Plan(Option<NewPlan>, LoadEffect),
-    Simulate(LoadEffect),
-    WithinWatermarks(Option<NewPlan>),
-    Intents(Vec<Intent>),
-}
 
 type Handled = Result<Result<LoadResponse, Rejection>, NotLeader>;
 

@@ -37,6 +37,7 @@ pub(super) async fn register_node(
             hidden: request.hidden,
             labels: None,
         },
+        identity: None,
     };
     let claim = claim(request.directory, user);
     let registering = (services.registration()).register(cluster, broker, claim, describe);

@@ -110,7 +110,10 @@ fn report_from(request: &wire::ReportLoadRequest) -> Result<Report> {
             bytes_out: capacity.bytes_out_per_second,
             requests: capacity.requests_per_second,
         },
-        disk_used: request.disk_used_bytes,
+        used: Resources {
+            disk: request.disk_used_bytes,
+            ..Resources::ZERO
+        },
         shards,
         is_partial: request.partial,
     })

@@ -141,6 +141,7 @@ mod tests {
             caps: Caps::default(),
             clean_shutdown_of: None,
             run: Default::default(),
+            ..Registration::default()
         };
         apply_ok(state, Command::RegisterNode(registration));
         let session = session(state, node);
@@ -164,6 +165,7 @@ mod tests {
             },
             shards: 1,
             assignment: Some(vec![vec![NodeId(1), NodeId(2)]]),
+            ..NewGroup::default()
         };
         apply_ok(&mut state, Command::CreateGroup(group));
         for node in [2, 1] {

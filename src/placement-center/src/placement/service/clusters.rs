@@ -2,18 +2,13 @@
 
 use super::leader::Leader;
 use super::names::{ClusterName, check_cluster};
-use super::store::Store;
+use super::store::{Store, VERSIONS_TIMEOUT};
 use super::{Result, Versioned};
 use crate::audit::{audit_change, wording};
 use scheduler::entity::*;
 use scheduler::{Command, ConfigChange, Rejection, ShardCounts, State};
 use state::placement::{Scan, count_shards};
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// How long a request waits for the members' versions before it continues without a cluster UUID. Asking
-/// for them takes up to three round trips.
-const VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cluster with its counts.
 pub(crate) struct Summary {

@@ -8,9 +8,9 @@ use super::{Page, Result, Versioned};
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
 use scheduler::entity::*;
-use scheduler::{Command, GroupChange, NewGroup, Rejection, SHARDS_MAX, ShardCounts, State};
+use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, ShardCounts, State};
 use serde::{Deserialize, Serialize};
-use state::placement::{Scan, count_shards};
+use state::placement::{Scan, TAGGED_FORMAT, count_shards};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use utoipa::ToSchema;
@@ -126,85 +126,89 @@ impl Groups<'_> {
         };
         let policy = new.policy.unwrap_or_default().new_policy(options.mode);
         let creating = async {
-            let group = NewGroup {
-                cluster: self.store.cluster(cluster).await?,
-                name: new.name,
-                policy: policy.clone(),
-                shards: new.shards,
-                assignment: new.assignment,
-            };
-            if let Some(source) = new.adopt_from {
-                if new.recover_id.is_some() || group.assignment.is_some() || options.is_assignment()
-                {
+            let cluster = self.store.cluster(cluster).await?;
+            let has_options = options != GroupOptions::default();
+            let origin = match (new.adopt_from, new.recover_id) {
+                (None, None) => Origin::Empty,
+                (None, Some(id)) if !has_options => Origin::Recovered(id),
+                (None, Some(_)) => {
+                    return Err(ServiceError::Invalid(
+                        "a group is recovered without a mode or rules; set its rules afterwards",
+                    ));
+                }
+                (Some(source), None) if new.assignment.is_none() && !options.is_assignment() => {
+                    Origin::Adopted(source)
+                }
+                (Some(_), _) => {
                     return Err(ServiceError::Invalid(
                         "only a replicated group adopts data, and without an assignment or a recover_id",
                     ));
                 }
-                return self.adopt(group, options, source).await;
+            };
+            if has_options {
+                self.store.require_scheduling().await?;
             }
-            if new.recover_id.is_none() {
-                self.store
-                    .local()
-                    .read(|state| check_addresses(state, &group))?;
-            }
-            if group.assignment.is_none()
-                && new.recover_id.is_none()
-                && let Some(assignment) = self.place_by_load(&group, &options).await?
-            {
-                let (assignment, group) = (Some(assignment), group.clone());
-                match self
-                    .propose(
-                        NewGroup {
-                            assignment,
-                            ..group
-                        },
-                        options.clone(),
-                        None,
-                    )
-                    .await
-                {
-                    // A broker has changed meanwhile.
-                    Err(ServiceError::Placement(Rejection::Node { .. })) => {}
-                    created => return created,
+            let group = NewGroup {
+                cluster,
+                name: new.name,
+                policy: policy.clone(),
+                shards: new.shards,
+                assignment: new.assignment,
+                options,
+                origin,
+            };
+            match origin {
+                Origin::Empty => self.create_empty(group).await,
+                Origin::Adopted(source) => self.adopt(group, source).await,
+                Origin::Recovered(_) => {
+                    self.store.require_identities().await?;
+                    self.propose(group).await
                 }
             }
-            self.propose(group, options, new.recover_id).await
         };
         let (id, revision) = audit_change(&what, creating).await?;
         Ok(((id, policy), revision))
     }
 
-    /// The replicas of a new shard all count as in sync, so an empty one could be elected and erase the data. An
-    /// adopted shard therefore starts with one replica, and gets the others like any group whose replica count is
-    /// raised.
-    async fn adopt(
-        self,
-        group: NewGroup,
-        options: GroupOptions,
-        source: NodeId,
-    ) -> Result<Versioned<GroupId>> {
-        let policy = group.policy.clone();
-        scheduler::check_policy(&policy, &options)?;
-        let expected = Policy {
-            replicas: 1,
-            min_isr: 1,
-            ..policy.clone()
-        };
-        let alone = NewGroup {
-            policy: expected.clone(),
-            assignment: Some(vec![vec![source]; group.shards.min(SHARDS_MAX) as usize]),
-            ..group
-        };
-        let (group, _) = self.propose(alone, options, None).await?;
+    async fn create_empty(self, group: NewGroup) -> Result<Versioned<GroupId>> {
+        self.store
+            .local()
+            .read(|state| check_addresses(state, &group))?;
+        if group.assignment.is_none()
+            && let Some(assignment) = self.place_by_load(&group).await?
+        {
+            let placed = NewGroup {
+                assignment: Some(assignment),
+                ..group.clone()
+            };
+            match self.propose(placed).await {
+                // A broker has changed meanwhile.
+                Err(ServiceError::Placement(Rejection::Node { .. })) => {}
+                created => return created,
+            }
+        }
+        self.propose(group).await
+    }
+
+    /// Adopts in one command, or in two while a member may run a version without that command.
+    async fn adopt(self, group: NewGroup, source: NodeId) -> Result<Versioned<GroupId>> {
+        let alone = group.clone().into_single_replica(source)?;
+        if alone.policy == group.policy {
+            return self.propose(alone).await;
+        }
+        if self.store.may_use_format(TAGGED_FORMAT).await {
+            return self.propose(group).await;
+        }
+        let expected = Some(alone.policy.clone());
+        let (id, _) = self.propose(alone).await?;
         let change = GroupChange {
-            group,
+            group: id,
             expected,
-            policy: Some(policy),
-            shards: None,
-            expected_shards: None,
+            policy: Some(group.policy),
+            ..GroupChange::default()
         };
-        match self.store.change(Command::ReviseGroup(change)).await {
-            Ok(revision) => Ok((group, revision)),
+        match self.store.change(Command::UpdateGroup(change)).await {
+            Ok(revision) => Ok((id, revision)),
             Err(error) => Err(Rejection::Waiting(format!(
                 "the group was created with one replica, but adding the others failed ({error}): update its replicas and min ISR"
             )).into()),
@@ -212,45 +216,20 @@ impl Groups<'_> {
     }
 
     /// See [`scheduler::place_by_load`].
-    async fn place_by_load(
-        self,
-        group: &NewGroup,
-        options: &GroupOptions,
-    ) -> Result<Option<Vec<Vec<NodeId>>>> {
+    async fn place_by_load(self, group: &NewGroup) -> Result<Option<Vec<Vec<NodeId>>>> {
         let (cluster, local) = (group.cluster, self.store.local());
         let summary = match local.read(|state| state.is_balanced_by_load(cluster)) {
             true => self.load.summary(cluster, 0).await?,
             false => None,
         };
-        let new = (cluster, &group.policy, options);
+        let new = (cluster, &group.policy, &group.options);
         let place =
             |state: &State| scheduler::place_by_load(state, new, group.shards, summary.as_ref());
         Ok(local.read(place)?)
     }
 
-    async fn propose(
-        self,
-        group: NewGroup,
-        options: GroupOptions,
-        recover_id: Option<GroupId>,
-    ) -> Result<Versioned<GroupId>> {
-        let command = match (recover_id, options == GroupOptions::default()) {
-            (None, true) => Command::CreateGroup(group),
-            (None, false) => {
-                self.store.require_scheduling().await?;
-                Command::CreateGroupWithOptions(group, options)
-            }
-            (Some(id), true) => {
-                self.store.require_identities().await?;
-                Command::RecoverGroup(id, group)
-            }
-            (Some(_), false) => {
-                return Err(ServiceError::Invalid(
-                    "a group is recovered without a mode or rules; set its rules afterwards",
-                ));
-            }
-        };
-        self.store.propose(command).await
+    async fn propose(self, group: NewGroup) -> Result<Versioned<GroupId>> {
+        self.store.propose(Command::CreateGroup(group)).await
     }
 
     pub(crate) async fn get<T>(
@@ -318,7 +297,8 @@ impl Groups<'_> {
             }
             Ok(GroupChange {
                 group: group.id,
-                expected: group.policy.clone(),
+                expected: Some(group.policy.clone()),
+                rules: None,
                 policy,
                 shards: update.shards,
                 expected_shards: precondition.as_ref().map(|_| shards),
@@ -328,7 +308,7 @@ impl Groups<'_> {
             for _ in 0..ATTEMPTS_MAX {
                 let change = self.get(cluster, name, decide).await?.0?;
                 let id = change.group;
-                let revision = match self.store.change(Command::ReviseGroup(change)).await {
+                let revision = match self.store.change(Command::UpdateGroup(change)).await {
                     Err(ServiceError::Placement(Rejection::StalePolicy)) => continue,
                     changed => changed?,
                 };
@@ -358,7 +338,9 @@ impl Groups<'_> {
         let changing = async {
             let (group, _) = self.get(cluster, name, |_, group| group.id).await?;
             self.store.require_scheduling().await?;
-            self.store.change(Command::SetRules(group, rules)).await
+            self.store
+                .change(Command::UpdateGroup(GroupChange::of_rules(group, rules)))
+                .await
         };
         audit_change(&what, changing).await
     }

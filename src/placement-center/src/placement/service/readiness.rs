@@ -12,7 +12,7 @@ use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The data format of [`Command::FinishHandoversOf`] and [`Command::PublishAddresses`].
+/// The data format of a partial [`Command::FinishHandovers`] and [`Command::PublishAddresses`].
 const FORMAT: u8 = 2;
 
 #[derive(Clone, Copy)]
@@ -119,10 +119,10 @@ impl ShardReports<'_> {
                 .require_format(FORMAT, Some(began), self.store.deadline)
                 .await?;
             self.store
-                .change(Command::FinishHandoversOf {
+                .change(Command::FinishHandovers {
                     from,
                     revision,
-                    shards,
+                    only: Some(shards),
                 })
                 .await?;
         }

@@ -87,11 +87,10 @@ impl Registration<'_> {
         } else {
             (self.store.local()).read(|state| state.cluster_uuid(cluster).to_owned())
         };
-        let registration = describe(NodeKey { cluster, node });
-        let command = match claim.filter(|_| !cluster_uuid.is_empty()) {
-            Some(claim) => Command::RegisterIdentified(claim.into(), registration),
-            None => Command::RegisterNode(registration),
-        };
+        let command = Command::RegisterNode(scheduler::Registration {
+            identity: claim.filter(|_| !cluster_uuid.is_empty()).map(Box::new),
+            ..describe(NodeKey { cluster, node })
+        });
         let ((epoch, liveness), _) = self.store.propose(command).await?;
         Ok(Registered {
             epoch,

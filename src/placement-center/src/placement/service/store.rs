@@ -7,10 +7,18 @@ use crate::error::{Outcome, ServiceError};
 use crate::members::service::MembersService;
 use crate::raft::reply::{FromReply, replies, typed};
 use crate::raft::{Deadline, Interrupted, Raft};
+use consensus::StateMachine;
 use scheduler::entity::*;
 use scheduler::{Command, Reply, Session, State};
-use state::machine;
-use state::placement::{IDENTITY_FEATURE, PlacementReader, PlacementReply, SCHEDULING_FEATURE};
+use state::machine::{self, Machine};
+use state::placement::{
+    IDENTITY_FEATURE, PlacementReader, PlacementReply, SCHEDULING_FEATURE, TAGGED_FORMAT,
+};
+use std::time::Duration;
+
+/// How long a request that can do without a feature waits for the members' versions. Asking for them takes up to three
+/// round trips.
+pub(super) const VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shards that still depend on a broker that shuts down.
 pub(crate) struct Dependents {
@@ -104,6 +112,12 @@ impl<'a> Store<'a> {
         command: Command,
     ) -> Result<Versioned<T>> {
         let encoded = machine::encode_placement(&command);
+        let format = Machine::data_format(&encoded);
+        if format >= TAGGED_FORMAT {
+            self.members
+                .require_format(format, None, self.deadline)
+                .await?;
+        }
         let PlacementReply { reply, revision } = self.raft.propose(encoded, self.deadline).await?;
         match reply {
             Reply::Refused(rejection) => Err(rejection.into()),
@@ -158,6 +172,13 @@ impl<'a> Store<'a> {
     pub(super) async fn require_scheduling(self) -> Result<()> {
         self.require(SCHEDULING_FEATURE, State::has_scheduling_records)
             .await
+    }
+
+    /// Whether every member is known to read a data format.
+    pub(super) async fn may_use_format(self, format: u8) -> bool {
+        let soon = self.deadline.no_later_than(VERSIONS_TIMEOUT);
+        let asking = self.members.require_format(format, None, soon);
+        matches!(soon.within(&self.raft.abort, asking).await, Ok(Ok(())))
     }
 
     async fn require(self, feature: &'static str, is_in_use: fn(&State) -> bool) -> Result<()> {

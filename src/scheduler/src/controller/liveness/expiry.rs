@@ -3,10 +3,9 @@
 use super::Sessions;
 use crate::Session;
 use crate::entity::{ClusterId, Liveness, NodeKey};
-use serde::{Deserialize, Serialize};
 
 /// A broker that serves according to the replicated state, and has stopped leading because its lease has expired.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiredLease {
     /// The broker.
     pub session: Session,

@@ -55,6 +55,7 @@ impl Rig {
             caps: Caps::default(),
             clean_shutdown_of: None,
             run: Default::default(),
+            ..Registration::default()
         }));
     }
 
@@ -91,6 +92,7 @@ impl Rig {
             },
             shards: 2,
             assignment: None,
+            ..scheduler::NewGroup::default()
         }));
     }
 
@@ -315,6 +317,7 @@ fn depose(rig: &mut Rig, now: u64) -> (Session, u64) {
         },
         shards: 1,
         assignment: Some(vec![vec![NodeId(1), NodeId(2)]]),
+        ..scheduler::NewGroup::default()
     }));
     let group = rig.state.groups().last().expect("made").id;
     let shard = scheduler::entity::ShardId { group, number: 0 };

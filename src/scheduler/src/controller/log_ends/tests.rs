@@ -40,6 +40,7 @@ fn start(state: &mut State, node: u32, run: u128) {
         caps: Caps::default(),
         clean_shutdown_of: None,
         run: Default::default(),
+        ..Registration::default()
     };
     done(state, Command::RegisterNode(registration));
     let session = session(state, node);
@@ -65,6 +66,7 @@ fn create(state: &mut State, policy: Policy, replicas: Vec<Vec<NodeId>>) {
         policy,
         shards: u32::try_from(replicas.len()).expect("a few"),
         assignment: Some(replicas),
+        ..NewGroup::default()
     };
     done(state, Command::CreateGroup(group));
 }

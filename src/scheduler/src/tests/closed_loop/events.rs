@@ -1,9 +1,9 @@
 //! Draws a fleet, and what happens to it.
 
-use crate::Command;
 use crate::entity::*;
 use crate::tests::fleet::{Fleet, Process, log_load, zipf};
 use crate::tests::load::CAPACITY;
+use crate::{Command, GroupChange};
 
 const BROKERS_MAX: usize = 10;
 
@@ -176,7 +176,9 @@ pub(super) fn happen(fleet: &mut Fleet) -> Event {
             let size = load.leader.disk * 3 / 2;
             (load.leader.disk, load.follower.disk) = (size, size);
         }
-        Event::RulesChange(group, rules) => drop(fleet.apply(Command::SetRules(group, rules))),
+        Event::RulesChange(group, rules) => {
+            drop(fleet.apply(Command::UpdateGroup(GroupChange::of_rules(group, rules))))
+        }
     }
     event
 }

@@ -29,7 +29,7 @@ fn a_rule_that_no_broker_meets_names_the_label() {
             require: vec!["tier=ssd".to_owned()],
             ..Rules::default()
         };
-        fleet.apply(Command::SetRules(group, rules));
+        fleet.apply(Command::UpdateGroup(GroupChange::of_rules(group, rules)));
         fleet.run(30);
         let intent = assert_blocked(&fleet, IntentKind::Rules, "tier=ssd");
         let remedy = intent.remedy.expect("a remedy");

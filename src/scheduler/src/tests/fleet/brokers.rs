@@ -61,6 +61,7 @@ impl Fleet {
             caps: Caps::default(),
             clean_shutdown_of: None,
             run: Run::default(),
+            ..Registration::default()
         };
         change(&mut registration);
         self.apply(Command::RegisterNode(registration.clone()));
@@ -243,7 +244,7 @@ impl Fleet {
         }
         Report {
             capacity: Resources::from_fn(|it| capacity[it] * u64::from(Some(it) != unmeasured)),
-            disk_used: used.disk,
+            used: used.only(Resource::is_size),
             shards,
             is_partial: false,
         }

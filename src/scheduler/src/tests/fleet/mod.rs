@@ -178,8 +178,9 @@ impl Fleet {
             policy,
             shards: loads.len() as u32,
             assignment,
+            ..NewGroup::default()
         };
-        let reply = self.apply(Command::CreateGroupWithOptions(new, options));
+        let reply = self.apply(Command::CreateGroup(NewGroup { options, ..new }));
         let Reply::Group(group) = reply else {
             return Err(reply);
         };

@@ -137,10 +137,12 @@ impl World {
         else {
             return;
         };
-        let set_min_isr = |min_isr| Command::UpdateGroup {
-            group: id.group,
-            policy: Some(policy(replicas, min_isr)),
-            shards: None,
+        let set_min_isr = |min_isr| {
+            Command::UpdateGroup(GroupChange {
+                group: id.group,
+                policy: Some(policy(replicas, min_isr)),
+                ..GroupChange::default()
+            })
         };
         self.apply(set_min_isr(1));
         self.deliver_all();
@@ -252,11 +254,11 @@ impl World {
             (98, _, Some(shard)) => {
                 let replicas = b / 4 % 3 + 1;
                 let policy = Some(policy(replicas, b / 16 % replicas + 1));
-                Command::UpdateGroup {
+                Command::UpdateGroup(GroupChange {
                     group: shard.group,
                     policy,
-                    shards: None,
-                }
+                    ..GroupChange::default()
+                })
             }
             (99, _, _) => match self.state.running().next() {
                 Some(operator) => Command::CancelOperator {

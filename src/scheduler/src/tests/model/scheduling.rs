@@ -18,12 +18,13 @@ pub fn run_with_scheduling(operations: &[Operation]) -> u64 {
         policy: super::world::policy(1, 1),
         shards: SHARDS,
         assignment: None,
+        ..NewGroup::default()
     };
     let options = GroupOptions {
         mode: GroupMode::Assignment,
         ..GroupOptions::default()
     };
-    world.apply(Command::CreateGroupWithOptions(group, options));
+    world.apply(Command::CreateGroup(NewGroup { options, ..group }));
     let epochs = |world: &World| -> u64 {
         let shards = world
             .assignment_ids()
@@ -75,7 +76,10 @@ impl World {
                     forbid: when(1, format!("rack={}", place(a >> 3))),
                     leader_zones: when(2, place(a >> 5)),
                 };
-                Command::SetRules(groups[usize::from(b) % groups.len()], rules)
+                Command::UpdateGroup(GroupChange::of_rules(
+                    groups[usize::from(b) % groups.len()],
+                    rules,
+                ))
             }
             5 | 6 => {
                 let tier = if b < 200 { "ssd" } else { "hdd" };

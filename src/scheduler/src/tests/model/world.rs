@@ -118,6 +118,7 @@ impl World {
             policy,
             shards,
             assignment,
+            ..NewGroup::default()
         }));
     }
 
@@ -270,7 +271,10 @@ impl World {
             ..registration(node.0, broker.incarnation, rack)
         };
         let command = match broker.claim.clone() {
-            Some(claim) => Command::RegisterIdentified(claim.into(), registration),
+            Some(claim) => Command::RegisterNode(Registration {
+                identity: Some(claim.into()),
+                ..registration
+            }),
             None => Command::RegisterNode(registration),
         };
         if let Reply::Registered { epoch, .. } = self.apply(command) {

@@ -3,7 +3,7 @@
 
 use super::Entry;
 use scheduler::entity::*;
-use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Outcome, Reply, State};
+use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Origin, Outcome, Reply, State};
 
 /// An entry whose command has not been applied yet.
 #[derive(Debug)]
@@ -39,10 +39,8 @@ impl Draft {
             Some(draft(node.cluster, kind, text))
         };
         match command {
-            RegisterNode(request) | RegisterIdentified(_, request) => {
-                broker(&request.node, "registered", "registered")
-                    .map(|draft| draft.with_suffix(Suffix::Epoch))
-            }
+            RegisterNode(request) => broker(&request.node, "registered", "registered")
+                .map(|draft| draft.with_suffix(Suffix::Epoch)),
             ServeNode(session) => broker(&session.node, "serving", "is serving"),
             FenceNode(session) => {
                 let NodeLoad { leaders, .. } = state.node_load(session.node);
@@ -130,7 +128,7 @@ impl Draft {
     fn of_shards(state: &State, command: &Command) -> Option<Draft> {
         use Command::*;
         match command {
-            CreateGroup(group) | CreateGroupWithOptions(group, _) => {
+            CreateGroup(group) if !matches!(group.origin, Origin::Recovered(_)) => {
                 let text = format!(
                     "group {} was created with {}",
                     group.name,
@@ -138,13 +136,11 @@ impl Draft {
                 );
                 Some(draft(group.cluster, "group", text))
             }
-            RecoverGroup(_, group) => {
+            CreateGroup(group) => {
                 let text = format!("group {} was recovered from the brokers' logs", group.name);
                 Some(draft(group.cluster, "group", text))
             }
-            UpdateGroup { group, .. }
-            | ReviseGroup(GroupChange { group, .. })
-            | SetRules(group, _) => {
+            UpdateGroup(GroupChange { group, .. }) => {
                 let group = state.group(*group)?;
                 let text = format!("group {} was changed", group.name);
                 Some(draft(group.cluster, "group", text))

@@ -1,7 +1,9 @@
 //! Golden bytes of every command and record. If a line here has to change, a member would misread its own log or state:
-//! append variants and fields at the end, or raise the version.
+//! additions are tagged, and leave these bytes as they are.
 
-use super::super::codec::{decode_command, decode_record, encode_command, encode_record};
+use super::super::codec::{
+    decode_command, decode_record, encode_command, encode_options, encode_record,
+};
 use super::{group, node_key, registration};
 use scheduler::entity::*;
 use scheduler::*;
@@ -51,7 +53,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::ExpireMaintenance { node }, "010c0101"),
         (Command::DescribeNode(Description { node, weight: Some(2), labels: Some(labels), caps: Some(caps) }), "010d01010102010172017a016801016b017601010500"),
         (Command::CreateGroup(NewGroup { assignment: Some(vec![vec![NodeId(1), NodeId(2)]]), ..group("g", 1) }), "010e010167030201010100010101020102"),
-        (Command::UpdateGroup { group: GroupId(2), policy: Some(Policy { spread: Domain::Zone, strictness: Strictness::Strict, unclean: Unclean::Allow, ..Policy::default() }), shards: Some(4) }, "010f02010302020002000104"),
+        (Command::UpdateGroup(GroupChange { group: GroupId(2), policy: Some(Policy { spread: Domain::Zone, strictness: Strictness::Strict, unclean: Unclean::Allow, ..Policy::default() }), shards: Some(4), ..GroupChange::default() }), "010f02010302020002000104"),
         (Command::DeleteGroup { group: GroupId(2) }, "011002"),
         (Command::ElectBatch { node, after: cursor }, "0111010101090203"),
         (Command::ShrinkBatch { node, after: None }, "0112010100"),
@@ -71,21 +73,21 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::CancelPlan { plan }, "012009"),
         (Command::SetBalance { cluster, balance: Balance::Manual }, "01210101"),
         (Command::Rebalance(NewPlan { cluster, base: 6, moves: vec![Move::Leader { shard: SHARD, to: NodeId(2) }], lower_bound: 1 }), "01220106010102030201"),
-        (Command::ReviseGroup(GroupChange { group: GroupId(2), expected: Policy::default(), policy: None, shards: Some(4), expected_shards: None }), "012302030201010100000104"),
-        (Command::FinishHandovers { from: session(), revision: 7 }, "01240101ac0207"),
+        (Command::UpdateGroup(GroupChange { group: GroupId(2), expected: Some(Policy::default()), policy: None, shards: Some(4), expected_shards: None, ..GroupChange::default() }), "012302030201010100000104"),
+        (Command::FinishHandovers { from: session(), revision: 7, only: None }, "01240101ac0207"),
         (Command::IdentifyCluster { cluster, uuid: "u".to_owned() }, "0125010175"),
-        (Command::RegisterIdentified(Box::new(claim), registration(1)), "012601640175070100010161010101066e6f64652d31010d31302e302e302e313a393039320000000064000000"),
+        (Command::RegisterNode(Registration { identity: Some(Box::new(claim)), ..registration(1) }), "012601640175070100010161010101066e6f64652d31010d31302e302e302e313a393039320000000064000000"),
         (Command::DeleteCluster { cluster, force: true }, "01270101"),
         (Command::MarkRestored, "0128"),
         (Command::ClaimReplicas { session: session(), shards: vec![SHARD] }, "01290101ac02010203"),
-        (Command::RecoverGroup(GroupId(2), NewGroup { cluster, name: "g".to_owned(), policy: Policy::default(), shards: 1, assignment: None }), "012a020101670302010101000100"),
-        (Command::CreateGroupWithOptions(group("g", 1), options()), "012b0101670302010101000100010103613d620103633d6401017a"),
-        (Command::SetRules(GroupId(2), options().rules), "012c020103613d620103633d6401017a"),
+        (Command::CreateGroup(NewGroup { origin: Origin::Recovered(GroupId(2)), cluster, name: "g".to_owned(), policy: Policy::default(), shards: 1, assignment: None, ..NewGroup::default() }), "012a020101670302010101000100"),
+        (Command::CreateGroup(NewGroup { options: options(), ..group("g", 1) }), "012b0101670302010101000100010103613d620103633d6401017a"),
+        (Command::UpdateGroup(GroupChange::of_rules(GroupId(2), options().rules)), "012c020103613d620103633d6401017a"),
         (Command::SetLoadSettings(cluster, change), "012d01010101020103010401050106010701080109"),
         (Command::StartLoadBalancing(cluster), "012e01"),
         (Command::SetWatermark(node, Watermark::High), "012f010102"),
         (Command::StoreLoadPlan(Box::new(LoadPlan { plan: NewPlan { cluster, base: 6, moves: Vec::new(), lower_bound: 0 }, effect: effect(), is_automatic: true })), "01300106000009080706010101101112132021222330313233010203404142435051525301020301"),
-        (Command::FinishHandoversOf { from: Session { node, epoch: 2 }, revision: 3, shards: vec![ShardId { group: GroupId(4), number: 5 }] }, "013101010203010405"),
+        (Command::FinishHandovers { from: Session { node, epoch: 2 }, revision: 3, only: Some(vec![ShardId { group: GroupId(4), number: 5 }]) }, "013101010203010405"),
         (Command::PublishAddresses { session: Session { node, epoch: 2 }, sequence: 3, addresses: vec![scheduler::NewAddress { shard: ShardId { group: GroupId(4), number: 5 }, leader_epoch: 6, address: "a:1".to_owned() }] }, "0132010102030104050603613a31"),
     ]
 }
@@ -98,79 +100,22 @@ fn options() -> GroupOptions {
 
 #[rustfmt::skip]
 fn effect() -> LoadEffect {
-    let from = |first: u64| Resources::from_fn(|resource| first + resource as u64);
+    let from = |first: u64| Resources::from_fn(|resource| first + resource as u64).only(|resource| resource <= Resource::Requests);
     let nodes = vec![NodeEffect { node: Some(NodeId(1)), capacity: from(0x10), before: from(0x20), after: from(0x30) }];
     let shards = [(SHARD, ShardLoad { leader: from(0x40), follower: from(0x50) })].into();
     LoadEffect { before_permille: 9, after_permille: 8, lower_bound_permille: 7, bytes_moved: 6, nodes, shards, too_hot: vec![SHARD] }
-}
-
-/// Index of a command in the list. Has no wildcard arm, so a new command does not compile without golden bytes.
-fn variant_index(command: &Command) -> usize {
-    match command {
-        Command::CreateCluster { .. } => 0,
-        Command::SetLimits { .. } => 1,
-        Command::SetConfig(_) => 2,
-        Command::RegisterNode(_) => 3,
-        Command::ServeNode(_) => 4,
-        Command::FenceNode(_) => 5,
-        Command::RequestShutdown(_) => 6,
-        Command::Unregister { .. } => 7,
-        Command::Forget(_) => 8,
-        Command::Cordon { .. } => 9,
-        Command::Drain { .. } => 10,
-        Command::Maintenance { .. } => 11,
-        Command::ExpireMaintenance { .. } => 12,
-        Command::DescribeNode(_) => 13,
-        Command::CreateGroup(_) => 14,
-        Command::UpdateGroup { .. } => 15,
-        Command::DeleteGroup { .. } => 16,
-        Command::ElectBatch { .. } => 17,
-        Command::ShrinkBatch { .. } => 18,
-        Command::Elect { .. } => 19,
-        Command::ReportIsr(_) => 20,
-        Command::ReportReplica(_) => 21,
-        Command::TransferLeader { .. } => 22,
-        Command::ApproveUnclean(_) => 23,
-        Command::Recovered { .. } => 24,
-        Command::StartMove(_) => 25,
-        Command::StepOperator { .. } => 26,
-        Command::CancelOperator { .. } => 27,
-        Command::ExpireOperator { .. } => 28,
-        Command::StorePlan(_) => 29,
-        Command::ApprovePlan { .. } => 30,
-        Command::AdvancePlan { .. } => 31,
-        Command::CancelPlan { .. } => 32,
-        Command::SetBalance { .. } => 33,
-        Command::Rebalance(_) => 34,
-        Command::ReviseGroup(_) => 35,
-        Command::FinishHandovers { .. } => 36,
-        Command::IdentifyCluster { .. } => 37,
-        Command::RegisterIdentified(..) => 38,
-        Command::DeleteCluster { .. } => 39,
-        Command::MarkRestored => 40,
-        Command::ClaimReplicas { .. } => 41,
-        Command::RecoverGroup(..) => 42,
-        Command::CreateGroupWithOptions(..) => 43,
-        Command::SetRules(..) => 44,
-        Command::SetLoadSettings(..) => 45,
-        Command::StartLoadBalancing(_) => 46,
-        Command::SetWatermark(..) => 47,
-        Command::StoreLoadPlan(_) => 48,
-        Command::FinishHandoversOf { .. } => 49,
-        Command::PublishAddresses { .. } => 50,
-    }
 }
 
 #[test]
 fn command_encoding_is_stable() {
     let (mut wrong, mut count) = (Vec::new(), 0);
     for (at, (command, golden)) in commands().into_iter().enumerate() {
+        let bytes = encode_command(&command);
         assert_eq!(
-            variant_index(&command),
+            usize::from(bytes[1]),
             at,
             "one line for each command, in their order"
         );
-        let bytes = encode_command(&command);
         if hex(&bytes) != golden {
             wrong.push(format!("{}\t{command:?}", hex(&bytes)));
         }
@@ -346,8 +291,8 @@ fn identity_record_encoding_is_stable() {
 fn scheduling_record_encoding_is_stable() {
     let settings = LoadSettings { cooldown_ms: 6, report_interval_ms: 7, node_in_bytes: 8, cluster_bytes: 9, idle_percent: 5, ..LoadSettings::default() };
     let pressure = DiskPressure { watermark: Watermark::Low, since: 7 };
+    assert_eq!(hex(&encode_options(GroupId(2), options())), "010c02010103613d620103633d6401017a");
     for (record, golden) in [
-        (Record::GroupOptions(GroupId(2), options()), "010c02010103613d620103633d6401017a"),
         (Record::ClusterLoad(ClusterId(1), ClusterLoad { settings, by_load: false }), "010d0101505a0a050607080900"),
         (Record::DiskPressure(node_key(2), pressure), "010e01020107"),
         (Record::Address(ShardId { group: GroupId(4), number: 5 }, NodeId(1), ReplicaAddress { epoch: 2, sequence: 3, address: "a:1".to_owned() }), "0110040501020303613a31"),

@@ -45,11 +45,12 @@ impl Rig {
             min_isr: 3,
             ..Policy::default()
         };
-        self.change(&Command::UpdateGroup {
+        self.change(&Command::UpdateGroup(GroupChange {
             group: GROUP,
             policy: Some(policy),
             shards,
-        });
+            ..GroupChange::default()
+        }));
     }
 
     fn rows(&self) -> usize {

@@ -35,6 +35,7 @@ fn commands() -> Vec<Bytes> {
         caps: Caps::default(),
         clean_shutdown_of: None,
         run: Default::default(),
+        ..Registration::default()
     };
     let commands = [
         Command::CreateCluster {
@@ -49,6 +50,7 @@ fn commands() -> Vec<Bytes> {
             policy,
             shards: 2,
             assignment: None,
+            ..NewGroup::default()
         }),
         Command::SetConfig(ConfigChange {
             scope: SCOPE,

@@ -136,7 +136,7 @@ mod tests {
     use crate::placement::grpc::translate;
     use proptest::prelude::*;
     use proptest::sample::select;
-    use scheduler::entity::GroupId;
+    use scheduler::entity::{GroupId, Handover, Leader, NodeId};
     use serde_json::json;
 
     /// Numbers of every varint length.
@@ -168,18 +168,17 @@ mod tests {
             [is_led, waits, recovering] in any::<[bool; 3]>(),
             slots in prop::collection::vec(slot(), 0..50),
         ) -> (ShardId, Shard) {
-            let leader = json!({"node": node, "epoch": epoch});
-            let shard = json!({
-                "slots": slots,
-                "leader": is_led.then_some(&leader),
-                "leader_epoch": leader_epoch,
-                "shard_epoch": shard_epoch,
-                "preferred": preferred,
-                "recovering": recovering,
-                "handover": waits.then(|| json!({"from": leader, "revision": 1})),
-            });
-            let id = ShardId { group: GroupId(group), number };
-            (id, serde_json::from_value(shard).expect("a shard"))
+            let leader = Leader { node: NodeId(node), epoch };
+            let shard = Shard {
+                slots: serde_json::from_value(slots.into()).expect("slots"),
+                leader: is_led.then_some(leader),
+                leader_epoch,
+                shard_epoch,
+                preferred: NodeId(preferred),
+                recovering,
+                handover: waits.then(|| Box::new(Handover { from: leader, revision: 1 })),
+            };
+            (ShardId { group: GroupId(group), number }, shard)
         }
     }
 

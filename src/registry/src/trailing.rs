@@ -1,6 +1,7 @@
 //! Trailing fields that were added to a stored record after its first release. They come last and are omitted while
 //! they have their default value, so older records stay readable and records without them are written as before.
 
+pub(crate) use scheduler::entity::is_default;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
@@ -38,9 +39,4 @@ impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for Trailing<T> {
         rest.next_element()?
             .ok_or_else(|| A::Error::invalid_length(0, &self))
     }
-}
-
-/// Whether a trailing field has its default value, and so is omitted.
-pub fn is_default<T: Default + PartialEq>(field: &T) -> bool {
-    *field == T::default()
 }

@@ -1,0 +1,236 @@
+//! The layout of every type. Released positions, indexes and tags are frozen, and so are the types of their values.
+//!
+//! A new field goes after `since FORMAT` with the next tag, and its default must mean what its absence meant. A new
+//! variant is `INDEX @ FORMAT`, with an index above all others: the gaps belong to `released`.
+
+use super::macros::{enums, structs};
+use crate::placement::messages::*;
+use scheduler::controller::LogEnd;
+use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
+use scheduler::controller::readiness::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
+use scheduler::entity::*;
+use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
+use scheduler::*;
+
+// Entities and records.
+structs! {
+    NodeKey { cluster, node };
+    ShardId { group, number };
+    Cluster { id, name, kind, limits, layout };
+    Limits { node_in, node_out, rack_in, cluster, replace_after, operator_timeout };
+    ConfigScope { cluster, node };
+    Config { version, values };
+    Node {
+        id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
+        unclean, maintenance; run
+    };
+    Run { process_id, started, hidden; labels };
+    Labels { rack, zone, host, others };
+    Caps { replicas, leaders };
+    ClusterIdentity { uuid, restored_at };
+    NodeIdentity { directory, durable, served_epoch, user };
+    IdentityClaim { directory, cluster_uuid, last_epoch, has_replicas, durable, adopt, user };
+    Group { id, cluster, name, policy } since 3 { 1: options };
+    Policy { replicas, min_isr, spread, strictness, unclean, priority };
+    GroupOptions { mode, rules };
+    Rules { require, forbid, leader_zones };
+    Shard { slots, leader, leader_epoch, shard_epoch, preferred, recovering; handover };
+    Leader { node, epoch };
+    Handover { from, revision };
+    ReplicaAddress { epoch, sequence, address };
+    Slot { node, role, sync };
+    Operator { id, shard, kind, plan, from, to, steps, created, deadline, progress };
+    Plan { id, cluster, base, moves, lower_bound, created, state; started };
+    StartedMove { plan_move, leader };
+    Resources { disk, bytes_in, bytes_out, requests };
+    ShardLoad { leader, follower };
+    ClusterLoad { settings, by_load };
+    LoadSettings {
+        enabled, low_watermark_percent, high_watermark_percent, tolerance_percent, idle_percent, cooldown_ms,
+        report_interval_ms, node_in_bytes, cluster_bytes
+    };
+    LoadSettingsChange {
+        enabled, low_watermark_percent, high_watermark_percent, tolerance_percent, idle_percent, cooldown_ms,
+        report_interval_ms, node_in_bytes, cluster_bytes
+    };
+    DiskPressure { watermark, since };
+    LoadEffect { before_permille, after_permille, lower_bound_permille, bytes_moved, nodes, shards, too_hot };
+    NodeEffect { node, capacity, before, after };
+    Counters { revision, time, clusters, groups, operators, plans };
+}
+
+enums! {
+    Balance { 0 Automatic, 1 Manual }
+    Liveness { 0 Registered, 1 Serving, 2 Fenced, 3 Removed }
+    NodeState { 0 Registered, 1 Serving, 2 Draining, 3 Fenced, 4 Removed }
+    Domain { 0 Host, 1 Rack, 2 Zone }
+    Strictness { 0 Strict, 1 Preferred }
+    Unclean { 0 Never, 1 Ask, 2 Allow }
+    GroupMode { 0 Replicated, 1 Assignment }
+    Role { 0 Member, 1 Learner, 2 Adding, 3 Removing }
+    InSync { 0 No, 1 Yes, 2 Eligible, 3 Formerly, 4 Unverified }
+    Kind { 0 Repair, 1 Spread, 2 Drain, 3 Balance, 4 Manual, 5 Rule, 6 Disk }
+    Step { 0 CatchUp, 1 TransferLeader, 2 RemoveReplica }
+    Progress { 0 Running, 1 Done, 2 Cancelled(text), 3 Expired, 4 Obsolete(text) }
+    Move { 0 Replica { shard, from, to }, 1 Leader { shard, to } }
+    PlanState { 0 Proposed, 1 Approved, 2 Done, 3 Cancelled, 4 Automatic }
+    Resource { 0 Disk, 1 BytesIn, 2 BytesOut, 3 Requests }
+    Watermark { 0 None, 1 Low, 2 High }
+    Record {
+        0 Counters(counters),
+        1 Cluster(cluster),
+        2 Config(scope, config),
+        3 Node(cluster, broker),
+        4 Group(group),
+        5 Shard(id, shard),
+        6 Operator(operator),
+        7 Plan(plan),
+        8 Balance(cluster, balance),
+        9 ClusterIdentity(cluster, identity),
+        10 NodeIdentity(broker, identity),
+        11 DeletedGroup(cluster, group),
+        13 ClusterLoad(cluster, load),
+        14 DiskPressure(broker, pressure),
+        15 PlanLoad(plan, effect),
+        16 Address(id, broker, address),
+    }
+}
+
+// Commands and their replies.
+structs! {
+    NewAddress { shard, leader_epoch, address };
+    LoadPlan { plan, effect, is_automatic };
+    ConfigChange { scope, expected, values };
+    Description { node, weight, labels, caps };
+    NewGroup { cluster, name, policy, shards, assignment } since 3 { 1: options, 2: origin };
+    GroupChange { group, policy, shards } since 3 { 1: expected, 2: expected_shards, 3: rules };
+    ReplicaReport { leader, shard, leader_epoch, replica, replica_epoch };
+    MoveRequest { shard, expected, kind, from, to, plan };
+    NewPlan { cluster, base, moves, lower_bound };
+    Cursor { priority, shard };
+    Session { node, epoch };
+    Registration {
+        node, incarnation, alias, addresses, labels, weight, caps, clean_shutdown_of; run
+    } since 3 { 1: identity };
+    IsrReport { leader, shard, leader_epoch, shard_epoch, isr };
+    Recovery { shard, expected, reports, waited, approved };
+    LogReport { node, node_epoch, last_epoch, end };
+}
+
+enums! {
+    Command {
+        0 CreateCluster { name, kind },
+        1 SetLimits { cluster, limits },
+        2 SetConfig(change),
+        3 RegisterNode(registration),
+        4 ServeNode(session),
+        5 FenceNode(session),
+        6 RequestShutdown(session),
+        7 Unregister { node, force },
+        8 Forget(session),
+        9 Cordon { node, on },
+        10 Drain { node, on },
+        11 Maintenance { node, until },
+        12 ExpireMaintenance { node },
+        13 DescribeNode(description),
+        14 CreateGroup(group),
+        15 UpdateGroup(change),
+        16 DeleteGroup { group },
+        17 ElectBatch { node, after },
+        18 ShrinkBatch { node, after },
+        19 Elect { shards },
+        20 ReportIsr(report),
+        21 ReportReplica(report),
+        22 TransferLeader { shard, to, expected },
+        23 ApproveUnclean(recovery),
+        24 Recovered { leader, shard, leader_epoch },
+        25 StartMove(request),
+        26 StepOperator { operator, expected },
+        27 CancelOperator { operator, reason },
+        28 ExpireOperator { operator },
+        29 StorePlan(plan),
+        30 ApprovePlan { plan },
+        31 AdvancePlan { plan },
+        32 CancelPlan { plan },
+        33 SetBalance { cluster, balance },
+        34 Rebalance(plan),
+        36 FinishHandovers { from, revision } since 3 { 1: only },
+        37 IdentifyCluster { cluster, uuid },
+        39 DeleteCluster { cluster, force },
+        40 MarkRestored,
+        41 ClaimReplicas { session, shards },
+        45 SetLoadSettings(cluster, change),
+        46 StartLoadBalancing(cluster),
+        47 SetWatermark(broker, watermark),
+        48 StoreLoadPlan(plan),
+        50 PublishAddresses { session, sequence, addresses },
+    }
+    Reply {
+        0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },
+        4 Shutdown { leaders, in_sync }, 5 Group(group), 6 Batch { changed, unavailable, next },
+        7 Shard { leader_epoch, shard_epoch }, 8 Operator(operator), 9 Plan(plan),
+    }
+    Rejection {
+        0 Invalid(text), 1 NameTaken(text), 2 Unknown(missing), 3 AlreadyAlive(broker),
+        4 StaleNodeEpoch { node, current }, 5 NotServing { node, liveness }, 6 ElectionsPending { node, shards },
+        7 EpochAhead { claimed, current }, 8 StaleLeaderEpoch { current }, 9 StaleShardEpoch { current },
+        10 StaleConfig { claimed, current }, 11 NotLeader(broker), 12 Node { node, constraint },
+        13 TooFewNodes { wanted, eligible }, 14 TooFewDomains { wanted, possible, domains, domain },
+        15 CapsReached(number), 16 Limit(text), 17 Busy(operator), 18 Ended, 19 Waiting(text),
+        20 MaintenanceTaken(broker), 21 NotEmpty { node, replicas }, 22 TooFewInSync { left, needed }, 23 NotLost,
+        24 UncleanForbidden(unclean), 25 ReportMissing(broker), 26 StalePlan { base, layout }, 27 StalePolicy,
+        28 Automatic, 29 Hidden(broker), 30 IdentityMismatch(text), 31 ClusterNotEmpty(text),
+    }
+    Missing { 0 Cluster(cluster), 1 Node(broker), 2 Group(group), 3 Shard(id), 4 Operator(operator), 5 Plan(plan) }
+    Constraint {
+        0 Unknown, 1 NotServing, 2 StaleEpoch, 3 Stopping, 4 Draining, 5 Cordoned, 6 Maintenance, 7 HasReplica,
+        8 NoReplica, 9 NotInSync, 10 Leads, 11 LeadsAlready, 12 ReplicaCap, 13 LeaderCap, 14 Domain, 15 Recovering,
+        16 Hidden, 17 Labels, 18 LeaderZone, 19 DiskFull,
+    }
+    Origin { 0 Empty, 1 Adopted(broker), 2 Recovered(group) }
+}
+
+// Requests to the Raft leader and its responses.
+structs! {
+    Heartbeat { session, applied_revision, config_version, load };
+    Load { cpu_percent, disk_used_bytes, disk_total_bytes, bytes_in_per_second, bytes_out_per_second };
+    HeartbeatAck { lease_ms, state, leaders, config_version };
+    LastHeartbeat { silent_ms, heartbeat };
+    ExpiredLease { session, frozen };
+    LogEnd { shard, leader_epoch, last_epoch, end };
+    ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms };
+    ShardReport { sequence, revision, shards };
+    Readiness { reporting, unready, taken_from };
+    Unready { shard, node, leads, state, detail };
+    Summary { waiting, peak_permille, lower_bound_permille, nodes, hottest, too_hot };
+    NodeUsage { node, reports, watermark, capacity, used };
+    HotShard { shard, leader, load, resource, permille, too_hot };
+    LoadExplanation { load, too_hot, cooling, nodes };
+    Intent { kind, id, node, title, state, remaining, unit, reason, remedy };
+}
+
+enums! {
+    ShardState { 0 Ready, 1 Starting, 2 Failing }
+    Freshness { 0 Fresh, 1 WarmingUp, 2 Stale, 3 Missing }
+    IntentKind {
+        0 Drain, 1 Maintenance, 2 Repair, 3 ReplicaCount, 4 Rebalance, 5 Move, 6 RollingRestart, 7 Rules, 8 Disk,
+    }
+    IntentState { 0 Progressing, 1 Blocked, 2 Done, 3 Cancelled }
+    WhatIf { 0 LoseNode(broker), 1 LoseDomain(text), 2 AddNode { label, weight } }
+    BrokerRequest {
+        0 Heartbeats(heartbeats), 1 Contacts(cluster), 2 ReportLogEnds(session, logs), 3 LogEnds(id),
+        4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },
+    }
+    BrokerResponse {
+        0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
+        5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
+    }
+    LoadRequest {
+        0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),
+        4 Simulate(cluster, domain, events), 5 WithinWatermarks(plan), 6 Intents(cluster, revision),
+    }
+    LoadResponse {
+        0 Report(is_recorded), 1 Summary(summary), 2 Explain(explanation), 3 Plan(plan, effect), 4 Simulate(effect),
+        5 WithinWatermarks(plan), 6 Intents(intents),
+    }
+}
