@@ -18,6 +18,7 @@ mod availability;
 mod checkers;
 mod command;
 mod constraints;
+mod edit;
 mod explain;
 mod intents;
 mod mutation;
@@ -36,6 +37,7 @@ pub use availability::{Availability, DownNodes, ShardCounts};
 pub use checkers::{Observations, checkers};
 pub use command::*;
 pub use constraints::{Spread, place, place_by_load};
+pub use edit::{BrokerEdit, LimitsChange, PartialUpdate};
 pub use explain::{Explanation, Reason};
 pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]

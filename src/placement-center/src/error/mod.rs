@@ -119,6 +119,8 @@ pub enum ServiceError {
     Propose(ProposeError),
     /// The read barrier failed.
     Read(ReadError),
+    /// A step of a request failed after earlier steps were applied.
+    Partial(Box<ServiceError>),
     /// The deadline passed.
     TimedOut(Outcome),
     /// The member is shutting down and aborted the request.
@@ -174,6 +176,7 @@ impl ServiceError {
             ServiceError::Refused(refusal) => store::refused(*refusal),
             ServiceError::Placement(refusal) => placement::refused(refusal),
             ServiceError::Registry(refusal) => registry::refused(refusal),
+            ServiceError::Partial(cause) => placement::partial(cause.info()),
             ServiceError::NotFound(message) => placement::not_found(message.clone()),
             ServiceError::Invalid(message) => row(
                 Code::InvalidArgument,

@@ -119,3 +119,16 @@ mod tests {
         }
     }
 }
+
+/// Keeps the cause of a failed step, but must not say that the request had no effect.
+pub(super) fn partial(cause: ErrorInfo) -> ErrorInfo {
+    ErrorInfo {
+        message: format!(
+            "{}; the earlier changes of the request were applied",
+            cause.message
+        )
+        .into(),
+        outcome: super::Outcome::Unknown,
+        ..cause
+    }
+}

@@ -310,3 +310,17 @@ fn retry_metadata_agrees_with_the_texts_that_released_clients_match() {
         assert_eq!(retry.and_then(|it| it.to_str().ok()), expected, "{error:?}");
     }
 }
+
+#[test]
+fn a_partial_update_gives_its_reason_and_an_unknown_outcome() {
+    let cause = ServiceError::NotFound("there is no broker 1".to_owned());
+    let info = ServiceError::Partial(Box::new(cause)).info();
+    assert_eq!(
+        (info.code, info.outcome),
+        (Code::NotFound, Outcome::Unknown)
+    );
+    assert!(
+        info.message.starts_with("there is no broker 1; "),
+        "{info:?}"
+    );
+}

@@ -115,9 +115,18 @@ impl Raft {
         if !self.auth().is_enforced() && !machine::is_trusted_unsigned(&command) {
             return command;
         }
-        match Caller::current() {
-            Some(caller) => machine::signed(&command, caller.author.clone().unwrap_or_default()),
-            None => command,
-        }
+        signed_by_caller(command)
+    }
+
+    /// The bytes that sign a placement command in the caller's name when they are appended to it.
+    pub(crate) fn signature(&self) -> Vec<u8> {
+        signed_by_caller(Bytes::new()).into()
+    }
+}
+
+fn signed_by_caller(command: Bytes) -> Bytes {
+    match Caller::current() {
+        Some(caller) => machine::signed(&command, caller.author.clone().unwrap_or_default()),
+        None => command,
     }
 }

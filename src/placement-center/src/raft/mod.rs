@@ -9,7 +9,7 @@ pub(crate) mod peers;
 mod read;
 pub(crate) mod reply;
 pub mod session;
-mod write;
+pub(crate) mod write;
 
 pub(crate) use caller::{Caller, Client};
 pub(crate) use deadline::{Deadline, Interrupted};

@@ -159,7 +159,7 @@ pub(crate) fn permitted(reply: Reply) -> Result<Reply, ServiceError> {
 }
 
 /// Whether the command was not applied and can be retried with another leader.
-fn is_between_leaders(error: &ProposeError) -> bool {
+pub(crate) fn is_between_leaders(error: &ProposeError) -> bool {
     matches!(
         error,
         ProposeError::NotLeader { .. } | ProposeError::Superseded { .. }

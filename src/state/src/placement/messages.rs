@@ -8,7 +8,7 @@ use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, Las
 use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::load::{LoadExplanation, Report, Summary};
-use scheduler::{Intent, LogReport, NewPlan, Rejection, Session, WhatIf};
+use scheduler::{Intent, LogReport, NewPlan, PartialUpdate, Rejection, Session, WhatIf};
 
 /// A request that only the leader can handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,10 @@ pub enum BrokerRequest {
     ReportShards(Session, ShardReport),
     /// See [`Core::readiness`]; if `complete`, after [`Core::reports_due_in`].
     Readiness { cluster: ClusterId, complete: bool },
+    /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
+    TakesUpdates,
+    /// Proposes a partial update, with the bytes that sign its command.
+    Update(Box<PartialUpdate>, Vec<u8>),
 }
 
 /// The response to the [`BrokerRequest`] in the same position.
@@ -42,6 +46,9 @@ pub enum BrokerResponse {
     Load(Result<LoadResponse, Rejection>),
     ShardsReported(Result<bool, Rejection>),
     Readiness(Readiness),
+    TakesUpdates,
+    /// See [`crate::machine::encode_reply`].
+    Updated(Vec<u8>),
 }
 
 /// A request about load.

@@ -4,6 +4,7 @@ use super::{Controller, Member};
 use bytes::Bytes;
 use scheduler::Rejection;
 use scheduler::controller::{Core, NotLeader};
+use state::machine::encode_reply;
 pub(crate) use state::placement::messages::{
     BrokerRequest, BrokerResponse, LoadRequest, LoadResponse,
 };
@@ -48,6 +49,10 @@ impl Controller {
                 Request::Load(request) => Response::Load(self.handle_load(request.clone()).await?),
                 Request::ReportShards(session, report) => {
                     Response::ShardsReported(core.record_shards(*session, report.clone())?)
+                }
+                Request::TakesUpdates => Response::TakesUpdates,
+                Request::Update(update, signature) => {
+                    Response::Updated(encode_reply(self.update(update, signature).await).into())
                 }
                 &Request::Readiness { cluster, complete } => {
                     core.term().ok_or(NotLeader)?;

@@ -18,6 +18,7 @@ mod probe;
 mod proof;
 mod reconcile;
 mod throttle;
+mod updates;
 
 pub use balancing::{run_balancer, run_load_balancer};
 pub(crate) use forwarded::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
@@ -25,7 +26,7 @@ pub use proof::run_proof_renewal;
 pub use reconcile::run_controller;
 
 use crate::config::PlacementConfig;
-use consensus::{Handle, ReadError, Role};
+use consensus::{Handle, PendingReply, ReadError, Role};
 use parking_lot::Mutex;
 use proof::Proof;
 use scheduler::State;
@@ -95,6 +96,8 @@ pub struct Controller {
     pub(super) frozen: Mutex<BTreeMap<ClusterId, usize>>,
     /// Allows one request at a time to plan, simulate or explain by load, since each occupies a whole core.
     load_planning: Arc<Semaphore>,
+    /// Locked while a partial update is proposed.
+    update_in_flight: tokio::sync::Mutex<Option<PendingReply<Reply>>>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
     /// Wakes the controller when a deposed shard leader reports that it has stepped down.
@@ -127,6 +130,7 @@ impl Controller {
             handle,
             frozen: Mutex::default(),
             load_planning: Arc::new(Semaphore::new(1)),
+            update_in_flight: tokio::sync::Mutex::default(),
             proof: Mutex::default(),
             lease: config.lease,
             stepped_down: Notify::new(),

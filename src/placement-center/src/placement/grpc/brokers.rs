@@ -6,6 +6,7 @@ use crate::placement::service::brokers::{BrokerChange, BrokerInfo};
 use crate::placement::service::names::broker_id;
 use crate::placement::service::{Result, Services, WEIGHT};
 use protocol::placement::v1::*;
+use scheduler::BrokerEdit;
 use scheduler::Registration;
 use scheduler::entity::{IdentityClaim, Run};
 
@@ -122,11 +123,15 @@ pub(super) async fn update_node(
     request: UpdateNodeRequest,
 ) -> Result<UpdateNodeResponse> {
     let broker = broker_id(request.node)?;
-    let (labels, caps) = (request.labels.map(labels_from), request.caps.map(caps_from));
-    let is_described = request.weight.is_some() || labels.is_some() || caps.is_some();
+    let edit = BrokerEdit {
+        weight: request.weight,
+        labels: request.labels.map(labels_from),
+        caps: request.caps.map(caps_from),
+        ..BrokerEdit::default()
+    };
     // Changes that can be rejected come first, so that a rejection changes nothing.
     let changes = [
-        is_described.then_some(BrokerChange::Describe(request.weight, labels, caps)),
+        (edit != BrokerEdit::default()).then_some(BrokerChange::Edit(edit)),
         request.maintenance_ms.map(BrokerChange::Maintenance),
         request.cordoned.map(BrokerChange::Cordon),
         request.draining.map(BrokerChange::Drain),

@@ -166,7 +166,17 @@ async fn describe(
             HINT_CHANGE,
         ));
     }
-    change_broker(&shared, name, BrokerChange::Describe(weight, labels, caps)).await
+    change_broker(
+        &shared,
+        name,
+        BrokerChange::Edit(scheduler::BrokerEdit {
+            weight,
+            labels,
+            caps,
+            ..Default::default()
+        }),
+    )
+    .await
 }
 
 async fn mark(

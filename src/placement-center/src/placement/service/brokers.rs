@@ -4,12 +4,13 @@ use super::leader::{ExpiredLeases, Leader};
 use super::names::{ClusterName, missing};
 use super::store::Store;
 use super::{Result, Versioned};
-use crate::audit::wording;
-use crate::error::{Outcome, ServiceError};
+use crate::audit::{audit_change, wording};
+use crate::error::ServiceError;
 use scheduler::controller::liveness::LastHeartbeat;
 use scheduler::entity::*;
-use scheduler::{Command, Description, NodeLoad, State};
+use scheduler::{BrokerEdit, Command, NodeLoad, PartialUpdate};
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
 
 /// `state` of a broker, refined by its lease and by how it stopped.
@@ -66,8 +67,7 @@ pub(crate) struct BrokerInfo<'a> {
 
 /// A change of one broker.
 pub(crate) enum BrokerChange {
-    /// Replaces the weight, labels and caps that are given.
-    Describe(Option<u32>, Option<Labels>, Option<Caps>),
+    Edit(BrokerEdit),
     Cordon(bool),
     Drain(bool),
     /// Starts maintenance for this long; 0 ends it.
@@ -81,9 +81,27 @@ impl BrokerChange {
     /// The words before the broker in the audit log.
     fn wording(&self) -> String {
         match self {
-            BrokerChange::Describe(weight, labels, caps) => {
-                let fields =
-                    serde_json::json!({ "weight": weight, "labels": labels, "caps": caps });
+            BrokerChange::Edit(edit) => {
+                let labels = edit
+                    .set_labels
+                    .iter()
+                    .map(|(name, value)| (format!("label {name}"), json!(value)));
+                let caps = [
+                    ("replica cap", edit.replica_cap),
+                    ("leader cap", edit.leader_cap),
+                ];
+                let caps = caps
+                    .into_iter()
+                    .filter_map(|(name, cap)| Some((name.to_owned(), json!(cap?))));
+                let mut fields =
+                    json!({ "weight": edit.weight, "labels": edit.labels, "caps": edit.caps });
+                for (name, value) in labels.chain(caps) {
+                    fields[name] = if value.is_null() {
+                        json!("none")
+                    } else {
+                        value
+                    };
+                }
                 return format!("set {} for", wording::value(&fields));
             }
             BrokerChange::Cordon(true) => "cordon",
@@ -98,24 +116,6 @@ impl BrokerChange {
             BrokerChange::Remove { force: false } => "remove",
         }
         .to_owned()
-    }
-
-    fn command(self, node: NodeKey, now: Millis) -> Command {
-        match self {
-            BrokerChange::Describe(weight, labels, caps) => Command::DescribeNode(Description {
-                node,
-                weight,
-                labels,
-                caps,
-            }),
-            BrokerChange::Cordon(on) => Command::Cordon { node, on },
-            BrokerChange::Drain(on) => Command::Drain { node, on },
-            BrokerChange::Maintenance(time) => Command::Maintenance {
-                node,
-                until: (time > 0).then(|| now.saturating_add(time)),
-            },
-            BrokerChange::Remove { force } => Command::Unregister { node, force },
-        }
     }
 }
 
@@ -164,43 +164,42 @@ impl Brokers<'_> {
         node: NodeId,
         changes: impl IntoIterator<Item = BrokerChange>,
     ) -> Result<u64> {
-        let (mut revision, now) = (None, self.store.raft.handle.time_ms());
+        let mut revision = None;
         for change in changes {
             let what = format!("{} node {node} of {cluster}", change.wording());
-            let command = |_: &State, cluster| Ok(change.command(NodeKey { cluster, node }, now));
-            revision = match self.store.administer(what, cluster, command).await {
-                Err(failure) if revision.is_some() => return Err(after_partial_update(failure)),
+            revision = match audit_change(&what, self.change_once(cluster, node, change)).await {
+                Err(failure) if revision.is_some() => {
+                    return Err(ServiceError::Partial(Box::new(failure)));
+                }
                 changed => Some(changed?),
             };
         }
         revision.ok_or(ServiceError::Invalid("the request changes nothing"))
     }
-}
 
-/// Converts an error after a partial update, which must not be reported as "not applied".
-fn after_partial_update(failure: ServiceError) -> ServiceError {
-    match failure.info().outcome {
-        Outcome::NotApplied => ServiceError::TimedOut(Outcome::Unknown),
-        Outcome::Unknown | Outcome::Applied => failure,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partial_update_reports_an_unknown_outcome() {
-        let missing = ServiceError::NotFound("there is no node 1".to_owned());
-        for failure in [
-            ServiceError::NoLeader,
-            missing,
-            ServiceError::internal("a test"),
-        ] {
-            assert_eq!(
-                after_partial_update(failure).info().outcome,
-                Outcome::Unknown
-            );
-        }
+    async fn change_once(
+        &self,
+        cluster: &ClusterName,
+        node: NodeId,
+        change: BrokerChange,
+    ) -> Result<u64> {
+        let cluster = self.store.cluster(cluster).await?;
+        let node = NodeKey { cluster, node };
+        let command = match change {
+            BrokerChange::Edit(edit) => {
+                return self
+                    .store
+                    .update(self.leader, cluster, PartialUpdate::Broker(node, edit))
+                    .await;
+            }
+            BrokerChange::Cordon(on) => Command::Cordon { node, on },
+            BrokerChange::Drain(on) => Command::Drain { node, on },
+            BrokerChange::Maintenance(time) => Command::Maintenance {
+                node,
+                until: (time > 0).then(|| self.store.raft.handle.time_ms().saturating_add(time)),
+            },
+            BrokerChange::Remove { force } => Command::Unregister { node, force },
+        };
+        self.store.change(command).await
     }
 }

@@ -6,7 +6,9 @@ use super::store::{Store, VERSIONS_TIMEOUT};
 use super::{Result, Versioned};
 use crate::audit::{audit_change, wording};
 use scheduler::entity::*;
-use scheduler::{Command, ConfigChange, Rejection, ShardCounts, State};
+use scheduler::{
+    Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, ShardCounts, State,
+};
 use state::placement::{Scan, count_shards};
 use std::collections::BTreeMap;
 
@@ -113,9 +115,22 @@ impl Clusters<'_> {
     }
 
     pub(crate) async fn set_limits(self, name: &ClusterName, limits: Limits) -> Result<u64> {
-        let what = format!("set the limits of {name} to {}", wording::value(&limits));
-        let command = |_: &State, cluster| Ok(Command::SetLimits { cluster, limits });
-        self.store.administer(what, name, command).await
+        self.change_limits(name, limits.into()).await
+    }
+
+    pub(crate) async fn change_limits(
+        self,
+        name: &ClusterName,
+        change: LimitsChange,
+    ) -> Result<u64> {
+        let what = format!("set the limits of {name} to {}", wording::value(&change));
+        let changing = async {
+            let cluster = self.store.cluster(name).await?;
+            self.store
+                .update(self.leader, cluster, PartialUpdate::Limits(cluster, change))
+                .await
+        };
+        audit_change(&what, changing).await
     }
 
     pub(crate) async fn set_balance(self, name: &ClusterName, balance: Balance) -> Result<u64> {

@@ -2,16 +2,18 @@
 
 use super::Result;
 use crate::config::PlacementConfig;
-use crate::error::ServiceError;
+use crate::error::{Outcome, ServiceError};
 use crate::placement::controller::{BrokerRequest, BrokerResponse, Controller};
 use crate::raft::peers::BROKERS;
 use crate::raft::reply::{FromReply, replies, typed};
+use crate::raft::write::{is_between_leaders, permitted};
 use crate::raft::{Deadline, Raft, not_applied};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::Readiness;
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, ShardId};
-use scheduler::{DownNodes, LogReport, Rejection, State};
-use state::placement::{decode_peer_message, encode_peer_message};
+use scheduler::{DownNodes, LogReport, PartialUpdate, Rejection, State};
+use state::machine::decode_reply;
+use state::placement::{PlacementReply, decode_peer_message, encode_peer_message};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -20,7 +22,7 @@ use tokio::time::timeout;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 replies! { BrokerResponse:
-    () { BrokerResponse::Reported => () }
+    () { BrokerResponse::Reported | BrokerResponse::TakesUpdates => () }
     Vec<Option<HeartbeatAck>> { BrokerResponse::Heartbeats(acks) => acks }
     Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
     Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
@@ -126,6 +128,31 @@ impl Leader<'_> {
         self.ask_once(&request).await?.map(typed).transpose()
     }
 
+    /// Lets the leader propose an update; `None` if it is of a version that cannot.
+    pub(super) async fn update(
+        self,
+        cluster: ClusterId,
+        update: &PartialUpdate,
+    ) -> Result<Option<PlacementReply>> {
+        let request = BrokerRequest::Update(Box::new(update.clone()), self.raft.signature());
+        let leader_deadline = self.deadline.no_later_than(self.raft.leader_wait);
+        // Asked first, because a missing response to the update itself may also mean that it was applied.
+        while let Some(()) = self
+            .ask_if_supported(cluster, BrokerRequest::TakesUpdates)
+            .await?
+        {
+            let reply = match self.ask_once(&request).await {
+                Ok(Some(BrokerResponse::Updated(reply))) => decode_reply(reply.into()).ok(),
+                _ => None,
+            };
+            match reply.ok_or(ServiceError::TimedOut(Outcome::Unknown))? {
+                Err(error) if is_between_leaders(&error) => self.pause(leader_deadline).await?,
+                reply => return typed(permitted(reply?)?).map(Some),
+            }
+        }
+        Ok(None)
+    }
+
     /// The log ends reported for a leaderless shard.
     pub(super) async fn log_ends(self, shard: ShardId) -> Result<Vec<LogReport>> {
         self.ask(BrokerRequest::LogEnds(shard)).await
@@ -141,10 +168,15 @@ impl Leader<'_> {
             if let Some(response) = self.ask_once(&request).await? {
                 return typed(response);
             }
-            let next_leader = timeout(RETRY_PAUSE, self.raft.handle.leader_changed());
-            let waited = leader_deadline.within(&self.raft.abort, next_leader).await;
-            let _ = waited.map_err(|_| ServiceError::NoLeader)?;
+            self.pause(leader_deadline).await?;
         }
+    }
+
+    /// Waits before a retry.
+    async fn pause(self, leader_deadline: Deadline) -> Result<()> {
+        let next_leader = timeout(RETRY_PAUSE, self.raft.handle.leader_changed());
+        let waited = leader_deadline.within(&self.raft.abort, next_leader).await;
+        waited.map(drop).map_err(|_| ServiceError::NoLeader)
     }
 
     /// `None` if there is no leader or it fails.

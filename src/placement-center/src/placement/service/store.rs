@@ -1,5 +1,6 @@
 //! Access to the placement state. Commands go through the leader like other writes; reads use this member's state.
 
+use super::leader::Leader;
 use super::names::{ClusterName, SessionName, ShardName};
 use super::{Result, Versioned};
 use crate::audit::audit_change;
@@ -9,7 +10,7 @@ use crate::raft::reply::{FromReply, replies, typed};
 use crate::raft::{Deadline, Interrupted, Raft};
 use consensus::StateMachine;
 use scheduler::entity::*;
-use scheduler::{Command, Reply, Session, State};
+use scheduler::{Command, PartialUpdate, Reply, Session, State};
 use state::machine::{self, Machine};
 use state::placement::{
     IDENTITY_FEATURE, PlacementReader, PlacementReply, SCHEDULING_FEATURE, TAGGED_FORMAT,
@@ -118,10 +119,22 @@ impl<'a> Store<'a> {
                 .require_format(format, None, self.deadline)
                 .await?;
         }
-        let PlacementReply { reply, revision } = self.raft.propose(encoded, self.deadline).await?;
-        match reply {
-            Reply::Refused(rejection) => Err(rejection.into()),
-            reply => Ok((typed(reply)?, revision)),
+        accepted(self.raft.propose(encoded, self.deadline).await?)
+    }
+
+    /// Makes a partial update, and returns its revision. It is atomic unless the leader runs version 0.3.0 or older.
+    pub(super) async fn update(
+        self,
+        leader: Leader<'_>,
+        cluster: ClusterId,
+        update: PartialUpdate,
+    ) -> Result<u64> {
+        match leader.update(cluster, &update).await? {
+            Some(reply) => Ok(accepted::<()>(reply)?.1),
+            None => {
+                let (command, _) = self.read(|state| Ok(update.command(state)?)).await?;
+                self.change(command).await
+            }
         }
     }
 
@@ -186,5 +199,12 @@ impl<'a> Store<'a> {
             return Ok(());
         }
         self.members.require_feature(feature, self.deadline).await
+    }
+}
+
+fn accepted<T: FromReply<Reply>>(placed: PlacementReply) -> Result<Versioned<T>> {
+    match placed.reply {
+        Reply::Refused(rejection) => Err(rejection.into()),
+        reply => Ok((typed(reply)?, placed.revision)),
     }
 }

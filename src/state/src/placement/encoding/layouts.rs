@@ -207,6 +207,8 @@ structs! {
     HotShard { shard, leader, load, resource, permille, too_hot };
     LoadExplanation { load, too_hot, cooling, nodes };
     Intent { kind, id, node, title, state, remaining, unit, reason, remedy };
+    BrokerEdit { weight, labels, caps, set_labels, replica_cap, leader_cap };
+    LimitsChange { node_in, node_out, rack_in, cluster, replace_after, operator_timeout };
 }
 
 enums! {
@@ -217,13 +219,16 @@ enums! {
     }
     IntentState { 0 Progressing, 1 Blocked, 2 Done, 3 Cancelled }
     WhatIf { 0 LoseNode(broker), 1 LoseDomain(text), 2 AddNode { label, weight } }
+    PartialUpdate { 0 Broker(broker, edit), 1 Limits(cluster, change) }
     BrokerRequest {
         0 Heartbeats(heartbeats), 1 Contacts(cluster), 2 ReportLogEnds(session, logs), 3 LogEnds(id),
         4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },
+        8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
         5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
+        8 @ 3 TakesUpdates, 9 @ 3 Updated(reply),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),
