@@ -15,13 +15,16 @@ const ETCD: [&str; 4] = [
     "proto/etcd/rpc.proto",
 ];
 
-/// The native client API.
+/// The pinned files hide the current ones of the same name.
+const INCLUDES: [&str; 2] = ["pinned", "proto"];
+
+/// The native client API of version 0.3.0. The crate `wire` has the current one.
 const NATIVE: [&str; 5] = [
-    "proto/placement/v1/coordination.proto",
-    "proto/placement/v1/kv.proto",
-    "proto/placement/v1/placement.proto",
-    "proto/placement/v1/scheduling.proto",
-    "proto/placement/v1/shards.proto",
+    "pinned/placement/v1/coordination.proto",
+    "pinned/placement/v1/kv.proto",
+    "pinned/placement/v1/placement.proto",
+    "pinned/placement/v1/scheduling.proto",
+    "pinned/placement/v1/shards.proto",
 ];
 
 /// Messages that only members exchange or store. Not exposed by reflection.
@@ -86,17 +89,17 @@ fn builder() -> tonic_prost_build::Builder {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    builder().compile_protos(&INTERNAL, &["proto"])?;
+    builder().compile_protos(&INTERNAL, &INCLUDES)?;
     builder()
         .file_descriptor_set_path(out.join("peer_api.bin"))
-        .compile_protos(&PEER, &["proto"])?;
+        .compile_protos(&PEER, &INCLUDES)?;
     builder()
         .file_descriptor_set_path(out.join("public_api.bin"))
-        .compile_protos(&[&ETCD[..], &NATIVE, &ETCD_QUEUES].concat(), &["proto"])?;
+        .compile_protos(&[&ETCD[..], &NATIVE, &ETCD_QUEUES].concat(), &INCLUDES)?;
     let native = || builder().codec_path("crate::codec::Contiguous");
     native()
         .build_server(false)
-        .compile_protos(&NATIVE, &["proto"])?;
+        .compile_protos(&NATIVE, &INCLUDES)?;
     // Servers are generated separately from clients because they send `WatchClusterResponse` as pre-encoded bytes.
     let servers = out.join("servers");
     std::fs::create_dir_all(&servers)?;
@@ -111,7 +114,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .out_dir(servers)
         .extern_path(".placement.v1", "crate::placement::v1")
         .extern_path(".placement.v1.WatchClusterResponse", "crate::Encoded")
-        .compile_with_config(config, &NATIVE, &["proto"])?;
+        .compile_with_config(config, &NATIVE, &INCLUDES)?;
     println!("cargo:rerun-if-changed=proto");
+    println!("cargo:rerun-if-changed=pinned");
     Ok(())
 }

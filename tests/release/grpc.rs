@@ -1,5 +1,5 @@
 //! Released protobuf definitions keep their names, numbers and types, and the server serves every released RPC.
-//! The public ones get no additions either, which would break Rust programs.
+//! Those of the crate `protocol` get no additions either, which would break Rust programs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,12 +7,12 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::{Server, binary, client};
-use prost_reflect::{DescriptorPool, FileDescriptor, Kind};
+use prost_reflect::{DescriptorPool, Kind};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use crate::pinned::{self, NEWEST, Release};
+use crate::pinned::{self, NEWEST, Release, V0_3};
 
 /// Served RPCs whose definitions come from libraries.
 const STANDARD: [&str; 4] = [
@@ -37,7 +37,7 @@ fn compile(root: &Path) -> Result<DescriptorPool> {
     let output = tempfile::NamedTempFile::new()?;
     // protoc 3.12 to 3.14 refuse `optional` without this flag.
     protoc.arg("--experimental_allow_proto3_optional");
-    protoc.args(["--include_imports", "--include_source_info", "-I"]);
+    protoc.args(["--include_imports", "-I"]);
     protoc.arg(root);
     protoc.arg("-o").arg(output.path());
     add_files(root, &mut protoc)?;
@@ -57,23 +57,10 @@ fn add_files(directory: &Path, protoc: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// A service, message or enum.
-struct Definition {
-    /// Its methods, fields or values.
-    members: BTreeSet<String>,
-    comment: String,
-}
-
-/// All definitions by their full names.
-fn definitions(pool: &DescriptorPool) -> BTreeMap<String, Definition> {
+/// The methods, fields or values of every service, message and enum, by its full name.
+fn definitions(pool: &DescriptorPool) -> BTreeMap<String, BTreeSet<String>> {
     let mut found = BTreeMap::new();
-    let mut add = |name: &str, file: FileDescriptor, path: &[i32], members| {
-        let source = file.file_descriptor_proto().source_code_info.iter();
-        let mut locations = source.flat_map(|source| &source.location);
-        let own = locations.find(|location| location.path == path);
-        let comment = own.map_or("", |own| own.leading_comments()).to_owned();
-        found.insert(name.to_owned(), Definition { members, comment });
-    };
+    let mut add = |name: &str, members| found.insert(name.to_owned(), members);
     for service in pool.services() {
         let methods = service.methods().map(|method| {
             let (input, output) = (method.input(), method.output());
@@ -81,12 +68,7 @@ fn definitions(pool: &DescriptorPool) -> BTreeMap<String, Definition> {
             let (name, input, output) = (method.full_name(), input.full_name(), output.full_name());
             format!("rpc {name}({input}) returns {output}, streaming {streams:?}")
         });
-        add(
-            service.full_name(),
-            service.parent_file(),
-            service.path(),
-            methods.collect(),
-        );
+        add(service.full_name(), methods.collect());
     }
     for message in pool.all_messages() {
         let fields = message.fields().map(|field| {
@@ -101,23 +83,13 @@ fn definitions(pool: &DescriptorPool) -> BTreeMap<String, Definition> {
             let json = field.json_name();
             format!("{cardinality:?} {kind} {name} = {number}, JSON {json}, oneof {oneof:?}")
         });
-        add(
-            message.full_name(),
-            message.parent_file(),
-            message.path(),
-            fields.collect(),
-        );
+        add(message.full_name(), fields.collect());
     }
     for enumeration in pool.all_enums() {
         let name = enumeration.full_name();
         let values = enumeration.values();
         let values = values.map(|value| format!("{name}.{} = {}", value.name(), value.number()));
-        add(
-            name,
-            enumeration.parent_file(),
-            enumeration.path(),
-            values.collect(),
-        );
+        add(name, values.collect());
     }
     // These belong to the installed protoc.
     found.retain(|name, _| !name.starts_with("google.protobuf."));
@@ -126,8 +98,7 @@ fn definitions(pool: &DescriptorPool) -> BTreeMap<String, Definition> {
 
 fn facts(pool: &DescriptorPool) -> BTreeSet<String> {
     let definitions = definitions(pool).into_iter();
-    let facts =
-        definitions.flat_map(|(name, definition)| definition.members.into_iter().chain([name]));
+    let facts = definitions.flat_map(|(name, definition)| definition.into_iter().chain([name]));
     facts.collect()
 }
 
@@ -137,20 +108,15 @@ fn released_messages_keep_their_fields_and_numbers() -> Result<()> {
     pinned::each(|release| pinned::all_kept(&facts(&released(release)?), &current))
 }
 
-/// Fails if a public definition of `frozen` has grown. Only an extensible service may: its trait has default methods.
-fn only_extensible_additions(frozen: &DescriptorPool, current: &DescriptorPool) -> Result<()> {
+/// Fails if a public definition of `frozen` has grown.
+fn no_additions(frozen: &DescriptorPool, current: &DescriptorPool) -> Result<()> {
     let frozen = definitions(frozen);
     for (name, definition) in definitions(current) {
-        if name.starts_with("placement.internal.") || name.starts_with("placement.peer.") {
-            continue;
-        }
-        let may_grow = current.get_service_by_name(&name).is_some()
-            && definition.comment.contains("Extensible.");
-        if let Some(released) = frozen.get(&name).filter(|_| !may_grow) {
-            let added: Vec<_> = definition.members.difference(&released.members).collect();
+        if let Some(released) = frozen.get(&name) {
+            let added: Vec<_> = definition.difference(released).collect();
             ensure!(
                 added.is_empty(),
-                "{name} is frozen; put these into a new definition: {added:#?}"
+                "{name} is pinned, but has grown: {added:#?}"
             );
         }
     }
@@ -158,8 +124,11 @@ fn only_extensible_additions(frozen: &DescriptorPool, current: &DescriptorPool) 
 }
 
 #[test]
-fn released_public_definitions_do_not_grow() -> Result<()> {
-    only_extensible_additions(&released(NEWEST)?, &current()?)
+fn the_definitions_of_the_rust_api_do_not_grow() -> Result<()> {
+    no_additions(
+        &released(V0_3)?,
+        &DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET)?,
+    )
 }
 
 #[test]
@@ -177,20 +146,9 @@ fn additions_that_break_rust_programs_are_detected() -> Result<()> {
         ("/*field*/", "bool b = 1;", false),
         ("/*value*/", "B = 1;", false),
         ("/*method*/", "rpc R(M) returns (M);", false),
-        (
-            "message M {",
-            "// Extensible.\nmessage M { bool b = 1;",
-            false,
-        ),
-        (
-            "service S {",
-            "\n// Extensible.\nservice S { rpc R(M) returns (M);",
-            true,
-        ),
         ("/*new*/", "message N {} service T {}", true),
     ] {
-        let verdict =
-            only_extensible_additions(&frozen, &pool(&original.replace(place, addition))?);
+        let verdict = no_additions(&frozen, &pool(&original.replace(place, addition))?);
         ensure!(verdict.is_ok() == is_compatible, "{addition}: {verdict:?}");
     }
     Ok(())

@@ -6,13 +6,14 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 15] = [
+const DIRECTION: [(&str, &[&str]); 16] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
     ("network", &[]),
     ("input", &[]),
-    ("placement-client", &["network", "protocol"]),
+    ("wire", &["protocol"]),
+    ("placement-client", &["network", "protocol", "wire"]),
     ("registry", &["scheduler"]),
     ("consensus", &["storage"]),
     ("replica", &["consensus", "network", "protocol", "storage"]),
@@ -28,6 +29,7 @@ const DIRECTION: [(&str, &[&str]); 15] = [
             "scheduler",
             "state",
             "storage",
+            "wire",
         ],
     ),
     (

@@ -2,8 +2,9 @@
 
 use crate::session::Session;
 use placement_client::broker::LoadReport;
-use placement_client::cluster::{Load, Resources};
+use placement_client::cluster::{Load, Resource};
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use tokio::time::sleep;
 
@@ -18,14 +19,31 @@ pub struct BrokerLoad {
     bytes_out_per_second: u64,
 }
 
-/// The program's capacity, or the load of one shard.
+/// The program's capacity, or the load of one shard, with a key such as `disk_bytes` for each resource.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Amounts {
-    disk_bytes: u64,
-    bytes_in_per_second: u64,
-    bytes_out_per_second: u64,
-    requests_per_second: u64,
+#[serde(try_from = "BTreeMap<String, u64>")]
+pub struct Amounts([u64; Resource::ALL.len()]);
+
+impl Amounts {
+    fn each(self) -> impl Iterator<Item = (Resource, u64)> {
+        Resource::ALL.iter().copied().zip(self.0)
+    }
+}
+
+impl TryFrom<BTreeMap<String, u64>> for Amounts {
+    type Error = String;
+
+    fn try_from(mut fields: BTreeMap<String, u64>) -> Result<Amounts, String> {
+        let known = std::array::from_fn(|at| Resource::ALL[at].field());
+        let amounts = known.map(|field| fields.remove(field).unwrap_or(0));
+        match fields.keys().next() {
+            Some(unknown) => Err(format!(
+                "unknown field `{unknown}`, expected one of `{}`",
+                known.join("`, `")
+            )),
+            None => Ok(Amounts(amounts)),
+        }
+    }
 }
 
 /// Reports the latest status as often as the center asks, if it has a capacity.
@@ -39,7 +57,7 @@ pub async fn report(session: &Session) -> Infallible {
         };
         let error = reporter.send(&report).await.err();
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-            log::warn!("the load was not reported: {error}");
+            log::warn!("the load was not fully reported: {error}");
         }
         last_error = error;
     }
@@ -49,22 +67,30 @@ fn latest(session: &Session) -> Option<LoadReport> {
     // The figures of a program that does not respond are unknown.
     let sample = Some(session.status.borrow().clone())
         .filter(|_| session.status_error.borrow().is_none())?;
-    let mut report = LoadReport::new(sample.status.capacity?.into());
-    let slots = session.slots.borrow();
-    report.shards.extend(slots.values().filter_map(|slot| {
-        let load = sample.status.shard(&slot.name)?.load?;
-        Some((slot.id.get()?, load.into()))
-    }));
-    // Without a figure for the whole disk, it holds at least the shards.
-    let sizes = slots
-        .keys()
-        .filter_map(|name| Some(sample.status.shard(name)?.load?.disk_bytes));
-    let reported = sample
-        .status
-        .load
-        .map(|it| it.disk_used_bytes)
-        .filter(|used| *used > 0);
-    report.disk_used_bytes = reported.unwrap_or_else(|| sizes.fold(0, u64::saturating_add));
+    let mut report = LoadReport::default();
+    for (resource, amount) in sample.status.capacity?.each() {
+        report.set_capacity(resource, amount);
+    }
+    let mut totals = Amounts::default().0;
+    for slot in session.slots.borrow().values() {
+        let load = sample.status.shard(&slot.name).and_then(|shard| shard.load);
+        for (resource, amount) in load.into_iter().flat_map(Amounts::each) {
+            totals[resource as usize] = totals[resource as usize].saturating_add(amount);
+            if let Some(id) = slot.id.get() {
+                report.set_load(id, resource, amount);
+            }
+        }
+    }
+    // Without a figure for the whole broker, it holds at least the shards.
+    let used = |size: Resource, reported| {
+        if reported > 0 {
+            reported
+        } else {
+            totals[size as usize]
+        }
+    };
+    let whole = sample.status.load.unwrap_or_default();
+    report.disk_used_bytes = used(Resource::Disk, whole.disk_used_bytes);
     Some(report)
 }
 
@@ -76,17 +102,6 @@ impl From<BrokerLoad> for Load {
             disk_total_bytes: load.disk_total_bytes,
             bytes_in_per_second: load.bytes_in_per_second,
             bytes_out_per_second: load.bytes_out_per_second,
-        }
-    }
-}
-
-impl From<Amounts> for Resources {
-    fn from(amounts: Amounts) -> Resources {
-        Resources {
-            disk_bytes: amounts.disk_bytes,
-            bytes_in_per_second: amounts.bytes_in_per_second,
-            bytes_out_per_second: amounts.bytes_out_per_second,
-            requests_per_second: amounts.requests_per_second,
         }
     }
 }

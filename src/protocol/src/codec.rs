@@ -13,7 +13,7 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 const COPIED_BYTES_MAX: usize = 256 << 10;
 
 /// Sends `T` and receives `U`.
-pub(crate) struct Contiguous<T, U>(PhantomData<(T, U)>);
+pub struct Contiguous<T, U>(PhantomData<(T, U)>);
 
 impl<T, U> Default for Contiguous<T, U> {
     fn default() -> Self {

@@ -6,14 +6,15 @@
 //!
 //! # Compatibility
 //!
-//! Released messages, enums and services are frozen: they get no further fields, values or methods, so struct literals,
-//! exhaustive matches and trait implementations keep compiling. Only a service whose documentation says "Extensible."
-//! may grow, because the methods of its trait have default bodies.
+//! [`placement::v1`] is generated from `pinned/`, the definitions of version 0.3.0, so struct literals, exhaustive
+//! matches and trait implementations keep compiling. They work with every later center. For later fields, use
+//! `placement-client`, or generate your own code from `proto/`.
 //!
 //! [`placement::internal`], [`placement::peer`] and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
 //! in any release.
 
-mod codec;
+#[doc(hidden)]
+pub mod codec;
 mod encoded;
 mod secret;
 mod watch;
@@ -69,7 +70,7 @@ pub mod placement {
     }
 }
 
-/// Encoded `FileDescriptorSet` of the client APIs, for gRPC reflection.
+/// Encoded `FileDescriptorSet` of the client APIs as this crate defines them.
 pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("public_api");
 
 /// Encoded `FileDescriptorSet` of the peer service, for gRPC reflection on the peer port.

@@ -1,13 +1,14 @@
 //! Load reports. After a full report, only the shards whose load has changed most are sent.
 
 use super::Broker;
-use crate::Error;
+use super::load_report::{LoadReport, is_always_recorded};
 use crate::client::{CallOptions, Client};
-use crate::cluster::{Resources, ShardId, scheduling};
-use protocol::placement::v1::{GroupLoad, ReportLoadRequest, Session};
+use crate::cluster::{Resource, ShardId, scheduling};
+use crate::{Code, Error};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
+use wire::{Amounts, GroupLoad, ReportLoadRequest, Session};
 
 /// The interval until the center has named one, which is also its default.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -18,29 +19,6 @@ const CHANGES_MAX: usize = 1_000;
 /// While changes are left out, every this many reports a full one is sent.
 const FULL_EVERY: u32 = 12;
 
-/// A broker's capacities and the load of its replicas.
-#[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
-pub struct LoadReport {
-    /// What the broker can sustain. With 0 for a resource that others measure, plans give it no more of that.
-    pub capacity: Resources,
-    /// Bytes used on the disk that holds the replicas, by anything.
-    pub disk_used_bytes: u64,
-    /// The load that each shard puts on this broker, replication included. Include replicas that are no longer assigned
-    /// until they are deleted.
-    pub shards: HashMap<ShardId, Resources>,
-}
-
-impl LoadReport {
-    /// A report without any load.
-    pub fn new(capacity: Resources) -> LoadReport {
-        LoadReport {
-            capacity,
-            ..LoadReport::default()
-        }
-    }
-}
-
 /// Sends a broker's load reports. See [`Broker::load_reporter`].
 #[derive(Debug)]
 pub struct LoadReporter {
@@ -48,9 +26,11 @@ pub struct LoadReporter {
     session: Session,
     interval: Duration,
     /// The loads that the center has; `None` if that is unknown.
-    sent: Option<HashMap<ShardId, Resources>>,
+    sent: Option<HashMap<ShardId, Amounts>>,
     /// Consecutive reports that left out changes.
     incomplete: u32,
+    /// The resources that the center has ignored in any request of the current report.
+    ignored: BTreeSet<Resource>,
 }
 
 impl Broker {
@@ -75,6 +55,7 @@ impl Broker {
             interval: INTERVAL,
             sent: None,
             incomplete: 0,
+            ignored: BTreeSet::new(),
         }
     }
 }
@@ -89,8 +70,30 @@ impl LoadReporter {
     ///
     /// # Errors
     /// [`Error::Refused`] for an implausible report, or while a member of the center is too old; otherwise as for any
-    /// request. No error is fatal: send the next report as usual.
+    /// request. No error is fatal: send the next report as usual. A center that does not know some of the resources has
+    /// recorded the others.
     pub async fn send(&mut self, report: &LoadReport) -> Result<(), Error> {
+        self.ignored.clear();
+        self.send_changes(report).await?;
+        if self.ignored.is_empty() {
+            return Ok(());
+        }
+        self.sent = None;
+        let names: Vec<_> = self
+            .ignored
+            .iter()
+            .map(|resource| resource.name())
+            .collect();
+        Err(Error::Refused {
+            code: Code::FailedPrecondition,
+            message: format!(
+                "the center ignores {} until all its members are upgraded and running",
+                names.join(" and ")
+            ),
+        })
+    }
+
+    async fn send_changes(&mut self, report: &LoadReport) -> Result<(), Error> {
         if let Some(mut sent) = self.sent.take().filter(|_| self.incomplete < FULL_EVERY) {
             let mut changes = changes(&sent, report);
             self.incomplete = if changes.len() > CHANGES_MAX {
@@ -101,16 +104,15 @@ impl LoadReporter {
             changes.truncate(CHANGES_MAX);
             if self.request(report, &changes, true).await? {
                 sent.extend(changes);
-                sent.retain(|_, load| *load != Resources::default());
+                sent.retain(|_, load| *load != Amounts::default());
                 self.sent = Some(sent);
                 return Ok(());
             }
         }
-        let loaded = report
-            .shards
-            .iter()
-            .filter(|(_, load)| **load != Resources::default());
-        let loaded: Vec<_> = loaded.map(|(id, load)| (*id, *load)).collect();
+        let loaded: Vec<_> = report
+            .loads()
+            .filter(|(_, load)| *load != Amounts::default())
+            .collect();
         let (first, rest) = loaded.split_at(loaded.len().min(REQUEST_SHARDS_MAX));
         let mut is_complete = self.request(report, first, false).await?;
         for shards in rest.chunks(REQUEST_SHARDS_MAX) {
@@ -125,12 +127,13 @@ impl LoadReporter {
     async fn request(
         &mut self,
         report: &LoadReport,
-        shards: &[(ShardId, Resources)],
+        shards: &[(ShardId, Amounts)],
         partial: bool,
     ) -> Result<bool, Error> {
+        let capacities = report.capacities();
         let message = ReportLoadRequest {
             session: Some(self.session.clone()),
-            capacity: Some(report.capacity),
+            capacity: Some(wire::resources(capacities)),
             disk_used_bytes: report.disk_used_bytes,
             groups: columns(shards),
             partial,
@@ -142,33 +145,31 @@ impl LoadReporter {
         );
         let response = pending.await?;
         self.interval = Duration::from_millis(response.interval_ms.into());
+        self.ignored
+            .extend(Resource::ALL.iter().copied().filter(|resource| {
+                capacities[*resource as usize] > 0
+                    && !is_always_recorded(*resource)
+                    && !response.recorded.iter().any(|name| name == resource.name())
+            }));
         Ok(!response.needs_full)
     }
 }
 
-fn amounts(load: Resources) -> [u64; 4] {
-    [
-        load.disk_bytes,
-        load.bytes_in_per_second,
-        load.bytes_out_per_second,
-        load.requests_per_second,
-    ]
-}
-
 /// The shards whose load differs from what was `sent`, by descending change of the broker's utilization.
-fn changes(sent: &HashMap<ShardId, Resources>, report: &LoadReport) -> Vec<(ShardId, Resources)> {
+fn changes(sent: &HashMap<ShardId, Amounts>, report: &LoadReport) -> Vec<(ShardId, Amounts)> {
     let gone = sent.keys().filter(|id| !report.shards.contains_key(id));
-    let gone = gone.map(|id| (*id, Resources::default()));
-    let current = report.shards.iter().map(|(id, load)| (*id, *load));
+    let gone = gone.map(|id| (*id, Amounts::default()));
+    let capacities = report.capacities();
     let old = |id: &ShardId| sent.get(id).copied().unwrap_or_default();
-    let mut changes: Vec<_> = current
+    let mut changes: Vec<_> = report
+        .loads()
         .chain(gone)
         .filter(|(id, new)| old(id) != *new)
         .collect();
     changes.sort_by_cached_key(|(id, new)| {
-        let pairs = amounts(old(id)).into_iter().zip(amounts(*new));
+        let pairs = old(id).into_iter().zip(*new);
         let differences = pairs.map(|(old, new)| u128::from(old.abs_diff(new)) << 64);
-        let shares = differences.zip(amounts(report.capacity));
+        let shares = differences.zip(capacities);
         Reverse(
             shares
                 .filter_map(|(difference, capacity)| difference.checked_div(capacity.into()))
@@ -178,16 +179,20 @@ fn changes(sent: &HashMap<ShardId, Resources>, report: &LoadReport) -> Vec<(Shar
     changes
 }
 
-fn columns(shards: &[(ShardId, Resources)]) -> Vec<GroupLoad> {
+fn columns(shards: &[(ShardId, Amounts)]) -> Vec<GroupLoad> {
     let mut groups: BTreeMap<u32, GroupLoad> = BTreeMap::new();
     for (id, load) in shards {
         let group = groups.entry(id.group).or_default();
         group.group = id.group;
         group.numbers.push(id.number);
-        group.disk_bytes.push(load.disk_bytes);
-        group.bytes_in_per_second.push(load.bytes_in_per_second);
-        group.bytes_out_per_second.push(load.bytes_out_per_second);
-        group.requests_per_second.push(load.requests_per_second);
+        for (column, amount) in wire::columns(group).into_iter().zip(load) {
+            column.push(*amount);
+        }
+    }
+    for column in groups.values_mut().flat_map(wire::columns) {
+        if column.iter().all(|amount| *amount == 0) {
+            column.clear();
+        }
     }
     groups.into_values().collect()
 }
@@ -195,6 +200,7 @@ fn columns(shards: &[(ShardId, Resources)]) -> Vec<GroupLoad> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::Resources;
     use prost::Message;
 
     fn id(number: u32) -> ShardId {
@@ -210,18 +216,22 @@ mod tests {
         }
     }
 
+    fn amounts(bytes_in_per_second: u64) -> Amounts {
+        LoadReport::new(load(bytes_in_per_second)).capacities()
+    }
+
     #[test]
     fn changes_are_ordered_by_their_effect_and_include_removals() {
-        let sent = (0..4).map(|number| (id(number), load(100))).collect();
+        let sent = (0..4).map(|number| (id(number), amounts(100))).collect();
         let mut report = LoadReport::new(Resources {
             bytes_in_per_second: 1_000,
             ..Resources::default()
         });
         report.shards = [(id(0), load(100)), (id(1), load(110)), (id(2), load(900))].into();
         let expected = [
-            (id(2), load(900)),
-            (id(3), Resources::default()),
-            (id(1), load(110)),
+            (id(2), amounts(900)),
+            (id(3), Amounts::default()),
+            (id(1), amounts(110)),
         ];
         assert_eq!(changes(&sent, &report), expected);
     }
@@ -229,7 +239,7 @@ mod tests {
     #[test]
     fn a_shard_takes_at_most_fifteen_bytes() {
         let shards: Vec<_> = (0..10_000)
-            .map(|number| (id(number), load(100_000)))
+            .map(|number| (id(number), amounts(100_000)))
             .collect();
         let bytes: usize = columns(&shards).iter().map(Message::encoded_len).sum();
         assert!(bytes <= 15 * shards.len(), "{bytes}");

@@ -1,9 +1,9 @@
 //! Creating and deleting clusters and shard groups, as a broker does when its clients create a topic or queue.
 
-use super::{ClusterName, Group, Policy, placement};
+use super::{ClusterName, Group, NewGroup, Policy, placement};
 use crate::client::{CallOptions, Client};
 use crate::{Code, Error};
-use protocol::placement::v1::{CreateClusterRequest, CreateGroupRequest, DeleteGroupRequest};
+use protocol::placement::v1::{CreateClusterRequest, DeleteGroupRequest};
 
 impl Client {
     /// Creates a cluster if it does not exist. The first broker registration also creates it.
@@ -38,22 +38,8 @@ impl Client {
         policy: Policy,
         shards: u32,
     ) -> Result<Group, Error> {
-        let message = CreateGroupRequest {
-            cluster: Some(cluster.clone()),
-            name: name.to_owned(),
-            policy: Some(policy),
-            shards,
-            assignment: Vec::new(),
-        };
-        let pending = self.call(
-            CallOptions::AT_MOST_ONCE,
-            message,
-            |channel, request| async move { placement(channel).create_group(request).await },
-        );
-        pending
-            .await?
-            .group
-            .ok_or_else(|| Error::missing_field("group"))
+        self.create(cluster, NewGroup::new(name, shards).policy(policy))
+            .await
     }
 
     /// Removes a group and its shards.

@@ -4,17 +4,20 @@
 mod groups;
 mod layout;
 mod leaders;
+mod new_group;
 mod scheduling;
 
 pub use layout::{Layout, shard_of};
 pub use leaders::Leaders;
+pub use new_group::NewGroup;
 pub use protocol::placement::v1::{
-    Caps, ClusterName, Config, GetLoadResponse, Group, IsrMember, Labels, Load, LoadSettings, Node,
-    NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLeader, ShardLogEnd, ShardState,
-    ShardStatus,
+    Caps, ClusterName, Config, GetLoadResponse, Group, GroupMode, IsrMember, Labels, Load,
+    LoadSettings, Node, NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLeader,
+    ShardLogEnd, ShardState, ShardStatus,
 };
-pub use scheduling::is_assignment_group;
 pub(crate) use scheduling::scheduling;
+pub use scheduling::{BrokerLoad, is_assignment_group};
+pub use wire::Resource;
 
 use crate::Error;
 use crate::backoff::Backoff;

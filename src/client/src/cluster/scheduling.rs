@@ -1,22 +1,53 @@
 //! Groups with rules, assignment groups, and the load of a cluster.
 
-use super::{ClusterName, GetLoadResponse, Group, LoadSettings, Policy, Rules};
+use super::{ClusterName, GetLoadResponse, Group, LoadSettings, NewGroup, Policy, Resource, Rules};
 use crate::Error;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
-use protocol::placement::v1::scheduling_service_client::SchedulingServiceClient;
+use protocol::placement::v1::scheduling_service_client::SchedulingServiceClient as PinnedClient;
 use protocol::placement::v1::{
-    CreateGroupRequest, CreateGroupWithRulesRequest, GetLoadRequest, GetRulesRequest, GroupMode,
-    SetLoadSettingsRequest, SetRulesRequest,
+    GetLoadRequest, GetRulesRequest, GroupMode, SetLoadSettingsRequest, SetRulesRequest,
 };
 use tonic::transport::Channel;
+use wire::Amounts;
+use wire::scheduling_service_client::SchedulingServiceClient;
 
 pub(crate) fn scheduling(channel: Channel) -> SchedulingServiceClient<Channel> {
     SchedulingServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
+/// For the RPCs that every center has, with the types of the public API.
+fn pinned_scheduling(channel: Channel) -> PinnedClient<Channel> {
+    PinnedClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+}
+
+/// The load of a broker. See [`Client::broker_loads`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerLoad {
+    /// The broker's id.
+    pub broker: u32,
+    /// Whether its reports are recent, and enough to decide by.
+    pub is_fresh: bool,
+    capacity: Amounts,
+    used: Amounts,
+}
+
+impl BrokerLoad {
+    /// How much of a resource it can sustain; `None` if the center does not know.
+    pub fn capacity(&self, resource: Resource) -> Option<u64> {
+        Some(self.capacity[resource as usize]).filter(|capacity| *capacity > 0)
+    }
+
+    /// How much of a resource it uses; `None` if the center knows no capacity for it.
+    pub fn used(&self, resource: Resource) -> Option<u64> {
+        self.capacity(resource)
+            .map(|_| self.used[resource as usize])
+    }
+}
+
 /// Whether the shards of a group are work with one owner, and not replicated logs.
 pub fn is_assignment_group(group: &Group) -> bool {
-    // Only an assignment group has no ISR.
+    // The pinned `Group` has no mode, but only an assignment group has no ISR.
     group.policy.is_some_and(|policy| policy.min_isr == 0)
 }
 
@@ -33,9 +64,13 @@ impl Client {
         shards: u32,
         rules: Rules,
     ) -> Result<Group, Error> {
-        let group = new_group(cluster, name, Policy::default(), shards);
-        self.create_group_in_mode(group, GroupMode::Assignment, rules)
-            .await
+        self.create(
+            cluster,
+            NewGroup::new(name, shards)
+                .mode(GroupMode::Assignment)
+                .rules(rules),
+        )
+        .await
     }
 
     /// [`Client::create_group`] on the brokers that `rules` allow.
@@ -50,32 +85,11 @@ impl Client {
         shards: u32,
         rules: Rules,
     ) -> Result<Group, Error> {
-        let group = new_group(cluster, name, policy, shards);
-        self.create_group_in_mode(group, GroupMode::Replicated, rules)
-            .await
-    }
-
-    async fn create_group_in_mode(
-        &self,
-        group: CreateGroupRequest,
-        mode: GroupMode,
-        rules: Rules,
-    ) -> Result<Group, Error> {
-        let message = CreateGroupWithRulesRequest {
-            group: Some(group),
-            mode: mode.into(),
-            rules: Some(rules),
-        };
-        let pending =
-            self.call(
-                CallOptions::AT_MOST_ONCE,
-                message,
-                |channel, request| async move {
-                    scheduling(channel).create_group_with_rules(request).await
-                },
-            );
-        let group = pending.await?.group;
-        group.ok_or_else(|| Error::missing_field("group"))
+        self.create(
+            cluster,
+            NewGroup::new(name, shards).policy(policy).rules(rules),
+        )
+        .await
     }
 
     /// The rules of a group.
@@ -90,7 +104,7 @@ impl Client {
         let pending = self.call(
             CallOptions::IDEMPOTENT,
             message,
-            |channel, request| async move { scheduling(channel).get_rules(request).await },
+            |channel, request| async move { pinned_scheduling(channel).get_rules(request).await },
         );
         Ok(pending.await?.rules.unwrap_or_default())
     }
@@ -113,7 +127,7 @@ impl Client {
         let pending = self.call(
             CallOptions::AT_MOST_ONCE,
             message,
-            |channel, request| async move { scheduling(channel).set_rules(request).await },
+            |channel, request| async move { pinned_scheduling(channel).set_rules(request).await },
         );
         pending.await.map(drop)
     }
@@ -130,9 +144,32 @@ impl Client {
         let pending = self.call(
             CallOptions::IDEMPOTENT,
             message,
-            |channel, request| async move { scheduling(channel).get_load(request).await },
+            |channel, request| async move { pinned_scheduling(channel).get_load(request).await },
         );
         pending.await
+    }
+
+    /// The capacity and the use of every [`Resource`] on each serving broker.
+    ///
+    /// # Errors
+    /// As [`Client::load`].
+    pub async fn broker_loads(&self, cluster: &ClusterName) -> Result<Vec<BrokerLoad>, Error> {
+        let message = wire::GetLoadRequest {
+            cluster: Some(cluster.clone()),
+            limit: 1,
+        };
+        let pending = self.call(
+            CallOptions::IDEMPOTENT,
+            message,
+            |channel, request| async move { scheduling(channel).get_load(request).await },
+        );
+        let loads = pending.await?.nodes.into_iter().map(|usage| BrokerLoad {
+            broker: usage.node,
+            is_fresh: usage.reports == "fresh",
+            capacity: wire::amounts(usage.capacity.unwrap_or_default()),
+            used: wire::amounts(usage.used.unwrap_or_default()),
+        });
+        Ok(loads.collect())
     }
 
     /// Changes the load settings of a cluster. Fields that are `None` are unchanged.
@@ -154,15 +191,5 @@ impl Client {
             |channel, request| async move { scheduling(channel).set_load_settings(request).await },
         );
         pending.await.map(drop)
-    }
-}
-
-fn new_group(cluster: &ClusterName, name: &str, policy: Policy, shards: u32) -> CreateGroupRequest {
-    CreateGroupRequest {
-        cluster: Some(cluster.clone()),
-        name: name.to_owned(),
-        policy: Some(policy),
-        shards,
-        assignment: Vec::new(),
     }
 }

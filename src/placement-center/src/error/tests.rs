@@ -88,6 +88,7 @@ fn table() -> Vec<Expected> {
         (AdminError::Busy.into(), Unavailable, "etcdserver: another membership change is in progress", 503, "change_pending", NotApplied, None),
         (AdminError::NoLeader.into(), Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
         (AdminError::Unknown("lost".to_owned()).into(), Unavailable, "etcdserver: request timed out", 504, "timed_out", Outcome::Unknown, None),
+        (ServiceError::Partial(Box::new(ServiceError::Invalid("no"))), InvalidArgument, "etcdserver: no; the earlier changes of the request were applied", 400, "invalid_argument", Outcome::Unknown, None),
         (ServiceError::NoDowngrade, FailedPrecondition, "etcdserver: no inflight downgrade job", 409, "refused", NotApplied, None),
         (ServiceError::NotLeading, FailedPrecondition, "etcdserver: not leader", 409, "not_leader", NotApplied, None),
         (ProposeError::Overloaded.into(), ResourceExhausted, "etcdserver: too many requests", 429, "overloaded", NotApplied, None),
@@ -170,6 +171,7 @@ fn kind(failure: &ServiceError) -> &'static str {
             AdminError::NoLeader => "admin: no leader",
             AdminError::Unknown(_) => "admin: unknown",
         },
+        ServiceError::Partial(_) => "partial",
         ServiceError::NoDowngrade => "no downgrade",
         ServiceError::NotLeading => "not leading",
         ServiceError::Propose(error) => match error {
@@ -309,18 +311,4 @@ fn retry_metadata_agrees_with_the_texts_that_released_clients_match() {
         let retry = status.metadata().get(RETRY_METADATA);
         assert_eq!(retry.and_then(|it| it.to_str().ok()), expected, "{error:?}");
     }
-}
-
-#[test]
-fn a_partial_update_gives_its_reason_and_an_unknown_outcome() {
-    let cause = ServiceError::NotFound("there is no broker 1".to_owned());
-    let info = ServiceError::Partial(Box::new(cause)).info();
-    assert_eq!(
-        (info.code, info.outcome),
-        (Code::NotFound, Outcome::Unknown)
-    );
-    assert!(
-        info.message.starts_with("there is no broker 1; "),
-        "{info:?}"
-    );
 }

@@ -30,17 +30,17 @@ use protocol::etcdserverpb::kv_server::KvServer;
 use protocol::etcdserverpb::lease_server::LeaseServer;
 use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
 use protocol::etcdserverpb::watch_server::WatchServer;
-use protocol::placement::v1::coordination_service_server::CoordinationServiceServer;
-use protocol::placement::v1::kv_service_server::KvServiceServer;
-use protocol::placement::v1::placement_service_server::PlacementServiceServer;
-use protocol::placement::v1::scheduling_service_server::SchedulingServiceServer;
-use protocol::placement::v1::shard_service_server::ShardServiceServer;
 use protocol::v3electionpb::election_server::ElectionServer;
 use protocol::v3lockpb::lock_server::LockServer;
 use state::watch::Hub;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::service::Routes;
+use wire::coordination_service_server::CoordinationServiceServer;
+use wire::kv_service_server::KvServiceServer;
+use wire::placement_service_server::PlacementServiceServer;
+use wire::scheduling_service_server::SchedulingServiceServer;
+use wire::shard_service_server::ShardServiceServer;
 
 /// What the services are built on.
 pub(crate) struct Parts {
@@ -90,6 +90,7 @@ impl Services {
             leases: Arc::clone(&lease),
         });
         let placement = Arc::new(Placement {
+            raise_failed: tokio::sync::Mutex::default(),
             raft: raft(),
             members: Arc::clone(&members),
             controller: parts.brokers,

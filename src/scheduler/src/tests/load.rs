@@ -13,6 +13,7 @@ pub(super) const CAPACITY: Resources = Resources {
     bytes_in: 100 * MB,
     bytes_out: 100 * MB,
     requests: 100_000,
+    ..Resources::ZERO
 };
 pub(super) const FIRST: NodeId = NodeId(1);
 

@@ -14,17 +14,17 @@ use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request::RequestDeleteRange;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
 use protocol::placement::internal::v1::Fence;
-use protocol::placement::v1::kv_service_server::KvService as Service;
-use protocol::placement::v1::{
-    DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
-    ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
-    SetResponse,
-};
 use state::auth::AccessRequest;
 use state::{kv, machine};
 use std::sync::Arc;
 use storage::View;
 use tonic::{Request, Response, Status, Streaming};
+use wire::kv_service_server::KvService as Service;
+use wire::{
+    DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
+    ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
+    SetResponse,
+};
 
 impl KvService {
     pub(crate) async fn list(

@@ -14,8 +14,6 @@ use crate::raft::Raft;
 use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use futures::Stream;
-use protocol::placement::v1::operation::Operation as Kind;
-use protocol::placement::v1::{Operation, OperationResult, PipelineRequest, PipelineResponse};
 use queue::{Queue, Slot, WriteKind, failed};
 use reads::Reads;
 use std::pin::Pin;
@@ -26,6 +24,8 @@ use timer::Timer;
 use tokio::time::Instant;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Code, Status, Streaming};
+use wire::operation::Operation as Kind;
+use wire::{Operation, OperationResult, PipelineRequest, PipelineResponse};
 
 use super::translate;
 

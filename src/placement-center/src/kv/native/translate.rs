@@ -12,13 +12,13 @@ use protocol::etcdserverpb::{
     ResponseHeader, TxnRequest, TxnResponse,
 };
 use protocol::mvccpb::KeyValue;
-use protocol::placement::v1::{
-    Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
-    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
-};
 use state::kv::prefix_end;
 use state::kv::{self, PageRequest};
 use state::machine::{self, Reply};
+use wire::{
+    Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
+    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
+};
 
 /// Default keys per page.
 const PAGE_KEYS_DEFAULT: u32 = 1000;

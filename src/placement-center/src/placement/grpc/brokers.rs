@@ -5,10 +5,10 @@ use crate::error::ServiceError;
 use crate::placement::service::brokers::{BrokerChange, BrokerInfo};
 use crate::placement::service::names::broker_id;
 use crate::placement::service::{Result, Services, WEIGHT};
-use protocol::placement::v1::*;
 use scheduler::BrokerEdit;
 use scheduler::Registration;
 use scheduler::entity::{IdentityClaim, Run};
+use wire::*;
 
 pub(super) async fn register_node(
     services: Services<'_>,
@@ -123,10 +123,16 @@ pub(super) async fn update_node(
     request: UpdateNodeRequest,
 ) -> Result<UpdateNodeResponse> {
     let broker = broker_id(request.node)?;
+    let removed = request.remove_labels.into_iter().map(|name| (name, None));
+    let set = request
+        .set_labels
+        .into_iter()
+        .map(|(name, value)| (name, Some(value)));
     let edit = BrokerEdit {
         weight: request.weight,
         labels: request.labels.map(labels_from),
         caps: request.caps.map(caps_from),
+        set_labels: removed.chain(set).collect(),
         ..BrokerEdit::default()
     };
     // Changes that can be rejected come first, so that a rejection changes nothing.

@@ -4,8 +4,15 @@ use super::translate::{self, cluster_from, narrow};
 use crate::error::ServiceError;
 use crate::placement::service::names::any_broker;
 use crate::placement::service::{Result, Services};
-use protocol::placement::v1::*;
 use std::collections::BTreeMap;
+use wire::*;
+
+pub(super) async fn get_api_level(
+    _: Services<'_>,
+    _: GetApiLevelRequest,
+) -> Result<GetApiLevelResponse> {
+    Ok(GetApiLevelResponse { level: API_LEVEL })
+}
 
 pub(super) async fn create_cluster(
     services: Services<'_>,

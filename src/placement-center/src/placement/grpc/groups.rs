@@ -3,51 +3,42 @@
 use super::translate::{self, cluster_from, policy_from};
 use crate::error::ServiceError;
 use crate::placement::service::groups::{Creation, Update};
+use crate::placement::service::names::any_broker;
 use crate::placement::service::{Result, Services};
-use protocol::placement::v1::*;
 use scheduler::State;
 use scheduler::entity::{self, NodeId};
+use wire::*;
 
 pub(super) async fn create_group(
     services: Services<'_>,
     request: CreateGroupRequest,
 ) -> Result<CreateGroupResponse> {
-    let request = CreateGroupWithRulesRequest {
-        group: Some(request),
-        ..Default::default()
-    };
-    create_group_with_rules(services, request).await
-}
-
-pub(super) async fn create_group_with_rules(
-    services: Services<'_>,
-    request: CreateGroupWithRulesRequest,
-) -> Result<CreateGroupResponse> {
-    let group = (request.group).ok_or(ServiceError::Invalid("group is required"))?;
     let mode = match GroupMode::try_from(request.mode) {
         Ok(GroupMode::Replicated) => entity::GroupMode::Replicated,
         Ok(GroupMode::Assignment) => entity::GroupMode::Assignment,
         Err(_) => return Err(ServiceError::Invalid("unknown group mode")),
     };
-    let assignment = (group.assignment.into_iter())
+    let assignment = (request.assignment.into_iter())
         .map(|replicas| replicas.nodes.into_iter().map(NodeId).collect());
     let creation = Creation {
-        name: group.name.clone(),
-        shards: group.shards,
-        policy: Some(policy_from(group.policy.unwrap_or_default())?),
+        name: request.name.clone(),
+        shards: request.shards,
+        policy: Some(policy_from(request.policy.unwrap_or_default())?),
         mode: Some(mode),
-        rules: Some(rules_from(request.rules)),
+        rules: request.rules.clone().map(rules_from),
         assignment: (assignment.len() > 0).then(|| assignment.collect()),
         recover_id: None,
-        adopt_from: None,
+        adopt_from: any_broker(request.adopt_from),
     };
-    let cluster = cluster_from(group.cluster)?;
+    let cluster = cluster_from(request.cluster)?;
     let ((id, policy), revision) = services.groups().create(&cluster, creation).await?;
     let group = Some(Group {
-        name: group.name,
+        name: request.name,
         id: id.0,
         policy: Some(translate::policy(&policy, mode)),
-        shards: group.shards,
+        shards: request.shards,
+        mode: Some(request.mode),
+        rules: Some(request.rules.unwrap_or_default()),
     });
     Ok(CreateGroupResponse { group, revision })
 }
@@ -85,6 +76,7 @@ pub(super) async fn update_group(
     let update = Update {
         shards: request.shards,
         policy: request.policy.map(whole).transpose()?,
+        rules: request.rules.map(rules_from),
         expected: request.expected_policy.map(whole).transpose()?,
     };
     let (cluster, name) = (cluster_from(request.cluster)?, request.name);
@@ -104,43 +96,7 @@ pub(super) async fn delete_group(
     Ok(DeleteGroupResponse { revision })
 }
 
-pub(super) async fn get_rules(
-    services: Services<'_>,
-    request: GetRulesRequest,
-) -> Result<GetRulesResponse> {
-    let cluster = cluster_from(request.cluster)?;
-    let view = |state: &State, group: &entity::Group| state.options(group.id).clone();
-    let (options, revision) = services
-        .groups()
-        .get(&cluster, &request.group, view)
-        .await?;
-    let mode = match options.mode {
-        entity::GroupMode::Replicated => GroupMode::Replicated,
-        entity::GroupMode::Assignment => GroupMode::Assignment,
-    };
-    Ok(GetRulesResponse {
-        mode: mode.into(),
-        rules: Some(Rules {
-            require: options.rules.require,
-            forbid: options.rules.forbid,
-            leader_zones: options.rules.leader_zones,
-        }),
-        revision,
-    })
-}
-
-pub(super) async fn set_rules(
-    services: Services<'_>,
-    request: SetRulesRequest,
-) -> Result<SetRulesResponse> {
-    let (cluster, name) = (cluster_from(request.cluster)?, request.group);
-    let rules = rules_from(request.rules);
-    let revision = services.groups().set_rules(&cluster, &name, rules).await?;
-    Ok(SetRulesResponse { revision })
-}
-
-fn rules_from(rules: Option<Rules>) -> entity::Rules {
-    let rules = rules.unwrap_or_default();
+pub(super) fn rules_from(rules: Rules) -> entity::Rules {
     entity::Rules {
         require: rules.require,
         forbid: rules.forbid,

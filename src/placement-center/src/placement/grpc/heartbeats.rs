@@ -9,13 +9,13 @@ use crate::placement::service::Placement;
 use crate::raft::Deadline;
 use crate::server::grpc::call::Call;
 use futures::{Stream, StreamExt, stream};
-use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse};
 use scheduler::Session;
 use scheduler::controller::liveness::Heartbeat;
 use state::auth;
 use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Code, Status, Streaming};
+use wire::{HeartbeatRequest, HeartbeatResponse};
 
 /// The response stream of `Heartbeat`.
 pub type Heartbeats = Pin<Box<dyn Stream<Item = Result<HeartbeatResponse, Status>> + Send>>;

@@ -1,25 +1,28 @@
 //! The RPCs for load reports, load settings and queries about load.
 
-use super::plans::simulation_from;
 use super::translate::{self, cluster_from, shard_id};
 use crate::error::ServiceError;
 use crate::placement::service::load::LoadStatus;
 use crate::placement::service::{Result, Services};
-use protocol::placement::v1 as wire;
 use scheduler::State;
 use scheduler::entity::*;
 use scheduler::load::{HOTTEST_MAX, REPORT_SHARDS_MAX, Report};
 
 pub(super) async fn report_load(
     services: Services<'_>,
-    request: wire::ReportLoadRequest,
+    mut request: wire::ReportLoadRequest,
 ) -> Result<wire::ReportLoadResponse> {
-    let report = report_from(&request)?;
+    let report = report_from(&mut request)?;
     let session = translate::session_from(request.session)?;
-    let (needs_full, interval) = services.load().report(&session, report).await?;
+    let receipt = services.load().report(&session, report).await?;
     Ok(wire::ReportLoadResponse {
-        interval_ms: translate::narrow(interval),
-        needs_full,
+        interval_ms: translate::narrow(receipt.interval),
+        needs_full: receipt.needs_full,
+        recorded: receipt
+            .recorded
+            .iter()
+            .map(|resource| resource.name().to_owned())
+            .collect(),
     })
 }
 
@@ -46,26 +49,7 @@ pub(super) async fn set_load_settings(
     Ok(wire::SetLoadSettingsResponse { revision })
 }
 
-pub(super) async fn get_plan_load(
-    services: Services<'_>,
-    request: wire::GetPlanRequest,
-) -> Result<wire::LoadEffect> {
-    let (cluster, id) = (cluster_from(request.cluster)?, PlanId(request.id));
-    let view = |state: &State, _: &Plan| state.plan_load(id).map(effect);
-    let (effect, _) = services.plans().get(&cluster, id, view).await?;
-    effect.ok_or_else(|| ServiceError::NotFound(format!("plan {} does not balance load", id.0)))
-}
-
-pub(super) async fn simulate_load(
-    services: Services<'_>,
-    request: wire::SimulateRequest,
-) -> Result<wire::LoadEffect> {
-    let events = simulation_from(request.spread, request.events)?;
-    let cluster = cluster_from(request.cluster)?;
-    Ok(effect(&services.load().simulate(&cluster, events).await?))
-}
-
-fn report_from(request: &wire::ReportLoadRequest) -> Result<Report> {
+fn report_from(request: &mut wire::ReportLoadRequest) -> Result<Report> {
     let capacity = request
         .capacity
         .ok_or(ServiceError::Invalid("capacity is required"))?;
@@ -76,13 +60,8 @@ fn report_from(request: &wire::ReportLoadRequest) -> Result<Report> {
         ));
     }
     let mut shards = Vec::with_capacity(count);
-    for group in &request.groups {
-        let columns = [
-            &group.disk_bytes,
-            &group.bytes_in_per_second,
-            &group.bytes_out_per_second,
-            &group.requests_per_second,
-        ];
+    for group in &mut request.groups {
+        let columns = wire::columns(group).map(std::mem::take);
         if columns
             .iter()
             .any(|column| !column.is_empty() && column.len() != group.numbers.len())
@@ -104,12 +83,7 @@ fn report_from(request: &wire::ReportLoadRequest) -> Result<Report> {
         }));
     }
     Ok(Report {
-        capacity: Resources {
-            disk: capacity.disk_bytes,
-            bytes_in: capacity.bytes_in_per_second,
-            bytes_out: capacity.bytes_out_per_second,
-            requests: capacity.requests_per_second,
-        },
+        capacity: Resources::from_fn(|resource| wire::amounts(capacity)[resource as usize]),
         used: Resources {
             disk: request.disk_used_bytes,
             ..Resources::ZERO
@@ -120,12 +94,9 @@ fn report_from(request: &wire::ReportLoadRequest) -> Result<Report> {
 }
 
 fn resources(amount: Resources) -> Option<wire::Resources> {
-    Some(wire::Resources {
-        disk_bytes: amount.disk,
-        bytes_in_per_second: amount.bytes_in,
-        bytes_out_per_second: amount.bytes_out,
-        requests_per_second: amount.requests,
-    })
+    Some(wire::resources(
+        Resource::ALL.map(|resource| amount[resource]),
+    ))
 }
 
 fn settings_from(settings: wire::LoadSettings) -> LoadSettingsChange {
@@ -183,7 +154,7 @@ fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> wire::Get
     }
 }
 
-fn effect(effect: &LoadEffect) -> wire::LoadEffect {
+pub(super) fn effect(effect: &LoadEffect) -> wire::LoadEffect {
     let nodes = effect.nodes.iter().map(|broker| wire::NodeEffect {
         node: broker.node.map_or(0, |node| node.0),
         capacity: resources(broker.capacity),
@@ -197,5 +168,19 @@ fn effect(effect: &LoadEffect) -> wire::LoadEffect {
         bytes_moved: effect.bytes_moved,
         nodes: nodes.collect(),
         too_hot: effect.too_hot.iter().copied().map(shard_id).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wire_lists_the_resources_in_the_order_of_the_model() {
+        let on_wire: Vec<_> = wire::Resource::ALL
+            .iter()
+            .map(|resource| resource.name())
+            .collect();
+        assert_eq!(on_wire, Resource::ALL.map(Resource::name));
     }
 }

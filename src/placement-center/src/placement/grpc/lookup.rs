@@ -5,8 +5,8 @@ use crate::placement::service::following::{CONFIRM_INTERVAL, Follower, Position}
 use crate::placement::service::lookup::{Located, shard_count};
 use crate::placement::service::{Placement, Result, Services};
 use crate::server::grpc::feed::Source;
-use protocol::placement::v1::*;
 use std::sync::Arc;
+use wire::*;
 
 pub(super) async fn locate(services: Services<'_>, request: LocateKeyRequest) -> Result<Location> {
     let view = |found: &Located<'_>| {

@@ -2,6 +2,7 @@
 
 mod brokers;
 mod clusters;
+mod deprecated;
 mod groups;
 mod heartbeats;
 mod load;
@@ -22,14 +23,14 @@ use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::Streamed;
 use heartbeats::Heartbeats;
 use protocol::Encoded;
-use protocol::placement::v1::placement_service_server::PlacementService;
-use protocol::placement::v1::scheduling_service_server::SchedulingService;
-use protocol::placement::v1::shard_service_server::ShardService;
-use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
+use wire::placement_service_server::PlacementService;
+use wire::scheduling_service_server::SchedulingService;
+use wire::shard_service_server::ShardService;
+use wire::*;
 
 native_service! {
     impl PlacementService for Grpc<Placement> {
@@ -78,6 +79,7 @@ native_service! {
     }
 
     unary {
+        GetApiLevel: clusters::get_api_level(GetApiLevelRequest) -> GetApiLevelResponse;
         CreateCluster: clusters::create_cluster(CreateClusterRequest) -> CreateClusterResponse;
         DeleteCluster: clusters::delete_cluster(DeleteClusterRequest) -> DeleteClusterResponse;
         ListClusters: clusters::list_clusters(ListClustersRequest) -> ListClustersResponse;
@@ -123,15 +125,15 @@ native_service! {
     impl SchedulingService for Grpc<Placement> {}
 
     unary {
-        CreateGroupWithRules: groups::create_group_with_rules(CreateGroupWithRulesRequest)
+        CreateGroupWithRules: deprecated::create_group_with_rules(CreateGroupWithRulesRequest)
             -> CreateGroupResponse;
-        GetRules: groups::get_rules(GetRulesRequest) -> GetRulesResponse;
-        SetRules: groups::set_rules(SetRulesRequest) -> SetRulesResponse;
+        GetRules: deprecated::get_rules(GetRulesRequest) -> GetRulesResponse;
+        SetRules: deprecated::set_rules(SetRulesRequest) -> SetRulesResponse;
         ReportLoad: load::report_load(ReportLoadRequest) -> ReportLoadResponse;
         GetLoad: load::get_load(GetLoadRequest) -> GetLoadResponse;
         SetLoadSettings: load::set_load_settings(SetLoadSettingsRequest) -> SetLoadSettingsResponse;
-        GetPlanLoad: load::get_plan_load(GetPlanRequest) -> LoadEffect;
-        SimulateLoad: load::simulate_load(SimulateRequest) -> LoadEffect;
+        GetPlanLoad: deprecated::get_plan_load(GetPlanRequest) -> LoadEffect;
+        SimulateLoad: deprecated::simulate_load(SimulateRequest) -> LoadEffect;
     }
 }
 

@@ -1,14 +1,15 @@
 //! The RPCs for moves, operators, plans and simulations.
 
+use super::load::effect;
 use super::translate::{self, cluster_from, domain_from};
 use crate::error::ServiceError;
 use crate::placement::service::names::broker_id;
 use crate::placement::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use crate::placement::service::{Result, Services, WEIGHT};
-use protocol::placement::v1::*;
 use scheduler::entity::{self, OperatorId, PlanId, PlanState};
 use scheduler::planner::{self, Score};
 use scheduler::{PlannerInput, State, WhatIf as Event};
+use wire::*;
 
 pub(super) async fn move_replica(
     services: Services<'_>,
@@ -53,7 +54,10 @@ pub(super) async fn make_plan(
     let view = |_: &State, made: PlanResult| made;
     let (made, revision) = services.planner().plan(&cluster, spread, view).await?;
     Ok(MakePlanResponse {
-        plan: made.stored.map(|stored| plan(&stored, false)),
+        plan: made.stored.map(|stored| Plan {
+            load: made.load.as_ref().map(effect),
+            ..plan(&stored, false)
+        }),
         outcome: Some(outcome(&made.outline, &made.plan)),
         revision,
         left: scheduler::omitted_moves(&made.plan) as u64,
@@ -81,7 +85,12 @@ pub(super) async fn get_plan(
     request: GetPlanRequest,
 ) -> Result<GetPlanResponse> {
     let (cluster, id) = (cluster_from(request.cluster)?, PlanId(request.id));
-    let view = |_: &State, stored: &_| Some(plan(stored, true));
+    let view = |state: &State, stored: &_| {
+        Some(Plan {
+            load: state.plan_load(id).map(effect),
+            ..plan(stored, true)
+        })
+    };
     let (plan, revision) = services.plans().get(&cluster, id, view).await?;
     Ok(GetPlanResponse { plan, revision })
 }
@@ -122,7 +131,9 @@ pub(super) async fn simulate(
     let cluster = cluster_from(request.cluster)?;
     let view = |state: &State,
                 Simulation {
-                    outline, forecast, ..
+                    outline,
+                    forecast,
+                    load,
                 }| {
         let known = outline.nodes.iter().map(|broker| broker.0);
         let nodes = forecast.loads.iter().zip(known.chain(std::iter::repeat(0)));
@@ -141,11 +152,12 @@ pub(super) async fn simulate(
             survivor_permille: failover.thousandths,
             leaderless: failover.leaderless,
             revision: state.revision(),
+            load: load.as_ref().map(effect),
         }
     };
     services
         .planner()
-        .simulate(&cluster, events, false, view)
+        .simulate(&cluster, events, request.with_load, view)
         .await
 }
 
@@ -239,5 +251,6 @@ fn plan(plan: &entity::Plan, with_moves: bool) -> Plan {
         lower_bound: plan.lower_bound,
         base: plan.base,
         created_ms: plan.created,
+        load: None,
     }
 }

@@ -4,7 +4,6 @@ use super::translate;
 use crate::config::check_reachable;
 use crate::error::ServiceError;
 use crate::placement::service::{Result, Services};
-use protocol::placement::v1 as wire;
 use scheduler::NewAddress;
 use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
 use scheduler::entity::ShardId;

@@ -8,8 +8,8 @@ use crate::placement::service::recovery::{Candidate, Election};
 use crate::placement::service::shard_problems::ShardProblem;
 use crate::placement::service::shards::{Cursor, Selection};
 use crate::placement::service::{Result, Services};
-use protocol::placement::v1::*;
 use scheduler::{Command, IsrReport, ReplicaReport, State, controller, entity};
+use wire::*;
 
 fn view(_: &State, id: entity::ShardId, shard: &entity::Shard) -> Shard {
     translate::shard(id, shard)

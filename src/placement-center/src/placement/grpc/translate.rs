@@ -5,11 +5,11 @@ use crate::placement::service::Result;
 use crate::placement::service::groups::PolicyPatch;
 use crate::placement::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
-use protocol::placement::v1::{self as wire, Unclean as WireUnclean};
 use scheduler::State;
 use scheduler::controller::liveness::{LastHeartbeat, Load};
 use scheduler::entity::*;
 use sha2::{Digest, Sha256};
+use wire::Unclean as WireUnclean;
 
 /// Default and maximum page size.
 const PAGE: usize = 1_000;
@@ -266,11 +266,22 @@ pub(super) fn policy_from(policy: wire::Policy) -> Result<PolicyPatch> {
 }
 
 pub(crate) fn group(state: &State, group: &Group) -> wire::Group {
+    let mode = match group.options.mode {
+        GroupMode::Replicated => wire::GroupMode::Replicated,
+        GroupMode::Assignment => wire::GroupMode::Assignment,
+    };
+    let rules = group.options.rules.clone();
     wire::Group {
         name: group.name.clone(),
         id: group.id.0,
-        policy: Some(policy(&group.policy, state.options(group.id).mode)),
+        policy: Some(policy(&group.policy, group.options.mode)),
         shards: narrow(state.shards(group.id).len()),
+        mode: Some(mode.into()),
+        rules: Some(wire::Rules {
+            require: rules.require,
+            forbid: rules.forbid,
+            leader_zones: rules.leader_zones,
+        }),
     }
 }
 

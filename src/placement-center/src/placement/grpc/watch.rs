@@ -12,7 +12,6 @@ use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Source, feed};
 use crate::server::grpc::streaming::Streamed;
 use protocol::Encoded;
-use protocol::placement::v1::change::Change;
 use response::ResponseBuilder;
 use scheduler::State;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, Shard};
@@ -21,6 +20,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use wire::change::Change;
 
 /// Approximate number of changes per message. The changes of one command stay together unless there are very many.
 const CHANGES_MAX: usize = 1_000;

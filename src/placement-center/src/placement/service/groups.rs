@@ -95,6 +95,8 @@ pub(crate) struct Update {
     /// New number of shards; it cannot decrease.
     pub(crate) shards: Option<u32>,
     pub(crate) policy: Option<PolicyPatch>,
+    /// Replaces the rules.
+    pub(crate) rules: Option<Rules>,
     /// Precondition: values that the current policy must have.
     pub(crate) expected: Option<PolicyPatch>,
 }
@@ -295,16 +297,27 @@ impl Groups<'_> {
                 let clashes = state.address_clashes(group.cluster);
                 refuse_clash(clashes.into_iter().find(|(node, first)| node != first))?;
             }
+            let is_unconditional = precondition.is_none() && update.expected.is_none();
+            if is_unconditional
+                && policy.is_none()
+                && update.shards.is_none()
+                && let Some(rules) = &update.rules
+            {
+                return Ok(GroupChange::of_rules(group.id, rules.clone()));
+            }
             Ok(GroupChange {
                 group: group.id,
                 expected: Some(group.policy.clone()),
-                rules: None,
+                rules: update.rules.clone(),
                 policy,
                 shards: update.shards,
                 expected_shards: precondition.as_ref().map(|_| shards),
             })
         };
         let updating = async {
+            if update.rules.is_some() {
+                self.store.require_scheduling().await?;
+            }
             for _ in 0..ATTEMPTS_MAX {
                 let change = self.get(cluster, name, decide).await?.0?;
                 let id = change.group;
@@ -317,7 +330,7 @@ impl Groups<'_> {
             }
             Err(ServiceError::from(Rejection::StalePolicy).into())
         };
-        let changes = serde_json::json!({ "shards": update.shards, "policy": update.policy });
+        let changes = serde_json::json!({ "shards": update.shards, "policy": update.policy, "rules": update.rules });
         let what = format!(
             "change group {name:?} of {cluster}: {}",
             wording::value(&changes)

@@ -5,19 +5,25 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::audit::{audit_change, wording};
+use crate::error::ServiceError;
 use crate::placement::controller::{
     BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports,
 };
 use crate::raft::reply::{FromReply, replies, typed};
 use scheduler::entity::*;
 use scheduler::load::{Figures, LoadExplanation, Report, Summary};
-use scheduler::{Command, Intent, NewPlan, State, WhatIf};
+use scheduler::{Command, Intent, NewPlan, Session, State, WhatIf};
+use state::placement::added_format;
 use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 /// Hottest shards in a summary, unless the request gives a number.
 const HOTTEST_DEFAULT: usize = 20;
 /// How long an explanation waits for the Raft leader. It is useful without the load.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The least time between two attempts to raise the data format, each of which asks every member.
+const RAISE_INTERVAL: Duration = Duration::from_secs(5);
 
 replies! { BrokerResponse: LoadResponse { BrokerResponse::Load(response) => response? } }
 replies! { LoadResponse:
@@ -27,6 +33,16 @@ replies! { LoadResponse:
     (Option<NewPlan>, LoadEffect) { LoadResponse::Plan(plan, effect) => (plan, effect) }
     LoadEffect { LoadResponse::Simulate(effect) => effect }
     Option<NewPlan> { LoadResponse::WithinWatermarks(kept) => kept }
+}
+
+/// The response to a report.
+pub(crate) struct Receipt {
+    /// The report was partial, and a full one is needed first.
+    pub(crate) needs_full: bool,
+    /// The time between reports.
+    pub(crate) interval: Millis,
+    /// The other resources were ignored.
+    pub(crate) recorded: Vec<Resource>,
 }
 
 /// The load of a cluster with its replicated settings.
@@ -40,15 +56,12 @@ pub(crate) struct LoadStatus {
 pub(crate) struct Load<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
+    pub(super) raise_failed: &'a Mutex<Option<Instant>>,
 }
 
 impl Load<'_> {
-    /// Records a broker's report. Returns whether a full one is needed first, and the interval between reports.
-    pub(crate) async fn report(
-        self,
-        session: &SessionName,
-        report: Report,
-    ) -> Result<(bool, Millis)> {
+    /// Records a broker's report.
+    pub(crate) async fn report(self, session: &SessionName, report: Report) -> Result<Receipt> {
         let session = self.store.session(session).await?;
         let cluster = session.node.cluster;
         if !self.has_load_state(cluster) {
@@ -58,6 +71,43 @@ impl Load<'_> {
                 .await?;
             self.store.read_at(revision, |_| ()).await?;
         }
+        let format = self.format()?;
+        let total = report
+            .shards
+            .iter()
+            .fold(report.capacity + report.used, |total, (_, load)| {
+                total + *load
+            });
+        let Some(needed) = added_format(&total).filter(|needed| *needed > format) else {
+            return self.record(session, report, format).await;
+        };
+        // Recorded first, so that a report with a stale session raises no format.
+        let receipt = self.record(session, report.clone(), format).await?;
+        match self.raise_format(needed).await {
+            true => self.record(session, report, needed).await,
+            false => Ok(receipt),
+        }
+    }
+
+    fn format(self) -> Result<u8> {
+        self.store
+            .raft
+            .state
+            .format()
+            .map_err(ServiceError::internal)
+    }
+
+    /// Records the resources that a data format has. Others must not reach the leader, whose plans and responses
+    /// would then be unreadable for older members.
+    async fn record(self, session: Session, mut report: Report, format: u8) -> Result<Receipt> {
+        let cluster = session.node.cluster;
+        let mut recorded = Resource::ALL.to_vec();
+        recorded.retain(|resource| added_format(resource) <= Some(format));
+        let is_known = Resource::ALL.map(|resource| recorded.contains(&resource));
+        let loads = report.shards.iter_mut().map(|(_, load)| load);
+        for amounts in loads.chain([&mut report.capacity, &mut report.used]) {
+            *amounts = amounts.only(|resource| is_known[resource as usize]);
+        }
         let is_recorded = self
             .ask(cluster, LoadRequest::Report(session, report))
             .await?;
@@ -65,7 +115,33 @@ impl Load<'_> {
             .store
             .local()
             .read(|state| state.load_settings(cluster));
-        Ok((is_recorded != Some(true), settings.report_interval_ms))
+        Ok(Receipt {
+            needs_full: is_recorded != Some(true),
+            interval: settings.report_interval_ms,
+            recorded,
+        })
+    }
+
+    /// Returns whether the center has a data format, after raising it if every member reads it.
+    async fn raise_format(self, format: u8) -> bool {
+        let mut failed = self.raise_failed.lock().await;
+        if self.format().is_ok_and(|current| current >= format) {
+            return true;
+        }
+        if failed.is_some_and(|time| time.elapsed() < RAISE_INTERVAL) {
+            return false;
+        }
+        *failed = Some(Instant::now());
+        // Asked first, to keep the refusals during a rolling upgrade out of the audit log.
+        let is_raised = self.store.may_use_format(format).await
+            && self
+                .store
+                .members
+                .raise_format(format, self.store.deadline)
+                .await
+                .is_ok();
+        failed.take_if(|_| is_raised);
+        is_raised
     }
 
     pub(crate) async fn change_settings(

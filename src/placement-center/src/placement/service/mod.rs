@@ -28,7 +28,8 @@ use crate::error::ServiceError;
 use crate::members::service::MembersService;
 use crate::raft::{Deadline, Raft};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
 
 pub(crate) type Result<T> = std::result::Result<T, ServiceError>;
 
@@ -46,6 +47,8 @@ pub(crate) struct Placement {
     pub(crate) config: PlacementConfig,
     /// Allows one planner run at a time, since it occupies a whole core.
     pub(crate) planning: Arc<Semaphore>,
+    /// When a load report last failed to raise the data format. Locked during an attempt.
+    pub(crate) raise_failed: Mutex<Option<Instant>>,
 }
 
 impl Placement {
@@ -87,7 +90,7 @@ services! {
     moves: moves::Moves { store, load }
     plans: plans::Plans { store }
     planner: planning::Planner { store, load, planning }
-    load: load::Load { store, leader }
+    load: load::Load { store, leader, raise_failed }
     health: health::Health { store, leader, load }
 }
 
@@ -107,6 +110,10 @@ impl<'a> Services<'a> {
             config: &self.placement.config,
             deadline: self.deadline,
         }
+    }
+
+    fn raise_failed(self) -> &'a Mutex<Option<Instant>> {
+        &self.placement.raise_failed
     }
 
     fn planning(self) -> &'a Arc<Semaphore> {

@@ -6,8 +6,8 @@ use crate::placement::grpc::translate::{cluster_from, limit_from, session_from};
 use crate::placement::service::{Result, Services};
 use crate::registry::service::claims::Bid;
 use crate::registry::service::{Registry, discovery};
-use protocol::placement::v1::*;
 use registry::entity::{Ack, Process};
+use wire::*;
 
 pub(super) async fn acquire(
     services: Services<'_>,

@@ -13,11 +13,11 @@ use crate::server::grpc::call::Call;
 use crate::server::grpc::native::native_service;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::Streamed;
-use protocol::placement::v1::coordination_service_server::CoordinationService;
-use protocol::placement::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
+use wire::coordination_service_server::CoordinationService;
+use wire::*;
 
 native_service! {
     impl CoordinationService for Grpc<Placement> {

@@ -6,9 +6,9 @@ use crate::raft::Caller;
 use crate::registry::service::discovery;
 use crate::registry::service::filter::{self, Filter};
 use bytes::Bytes;
-use protocol::placement::v1::{self as wire, Kind, check, owner, receipt, restart};
 use registry::Event;
 use registry::entity::*;
+use wire::{Kind, check, owner, receipt, restart};
 
 /// Each kind of entry on the wire and in the registry.
 const KINDS: [(Kind, filter::Kind); 9] = [

@@ -9,12 +9,12 @@ use crate::registry::service::filter::Filter;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Source, feed};
 use crate::server::grpc::streaming::Streamed;
-use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::entity::ClusterId;
 use state::registry::{Follower, Part, Payload, RegistryReader};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use wire::{RegistryEvent, WatchRegistryResponse, registry_event};
 
 /// Approximate size limit of a message.
 const MESSAGE_BYTES: usize = 256 * 1024;

@@ -88,6 +88,7 @@ rpcs! {
         ReportStrayReplicas: Broker, Unary;
         ReportRecovered: Broker, Unary;
         GetConfig: User, Unary;
+        GetApiLevel: User, Unary;
         ListClusters: User, Unary;
         ListNodes: User, Unary;
         GetGroup: User, Unary;
@@ -246,7 +247,7 @@ mod tests {
     fn every_rpc_has_a_row() {
         let mut count = 0;
         for set in [
-            protocol::FILE_DESCRIPTOR_SET,
+            wire::FILE_DESCRIPTOR_SET,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,

@@ -27,8 +27,8 @@ pub fn log_load(rate: u64, size: u64) -> ShardLoad {
     let follower = Resources {
         disk: size,
         bytes_in: rate,
-        bytes_out: 0,
         requests: rate / 10_000,
+        ..Resources::ZERO
     };
     let leader = Resources {
         bytes_out: 3 * rate,

@@ -7,9 +7,6 @@ use crate::kv::native::translate;
 use crate::raft::Raft;
 use crate::raft::reply::typed;
 use crate::raft::{PendingWrite, permitted};
-use protocol::placement::v1 as pb;
-use protocol::placement::v1::operation_result::Result as Answer;
-use protocol::placement::v1::{OperationError, OperationResult};
 use state::auth::AccessRequest;
 use state::kv;
 use state::machine::Reply;
@@ -18,6 +15,9 @@ use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
 use storage::View;
 use tokio::time::Instant;
+use wire as pb;
+use wire::operation_result::Result as Answer;
+use wire::{OperationError, OperationResult};
 
 /// Maximum results per message.
 const RESULTS_MAX: usize = 256;

@@ -6,8 +6,8 @@
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, message};
 use protocol::Encoded;
-use protocol::placement::v1::{Change, WatchClusterResponse, change};
 use scheduler::entity::{NodeId, Shard, ShardId};
+use wire::{Change, WatchClusterResponse, change};
 
 /// A message is full at this size. A configuration adds at most 1 MiB, and many clients accept only 4 MiB.
 const BYTES_MAX: usize = 1024 * 1024;

@@ -1,0 +1,132 @@
+//! Creates a group so that no member can ignore a part of the request.
+
+use super::{ClusterName, Group, GroupMode, Policy, Rules, scheduling};
+use crate::client::{CallOptions, Client};
+use crate::{Code, Error};
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+use wire::placement_service_client::PlacementServiceClient;
+use wire::{
+    CreateGroupRequest, CreateGroupResponse, CreateGroupWithRulesRequest, GetApiLevelRequest,
+};
+
+/// A group to create with [`Client::create`].
+#[derive(Clone, Debug, PartialEq)]
+#[must_use]
+pub struct NewGroup {
+    request: CreateGroupRequest,
+    source: Option<u32>,
+}
+
+impl NewGroup {
+    /// A replicated group with the default policy and without rules.
+    pub fn new(name: impl Into<String>, shards: u32) -> NewGroup {
+        let request = CreateGroupRequest {
+            name: name.into(),
+            shards,
+            ..CreateGroupRequest::default()
+        };
+        NewGroup {
+            request,
+            source: None,
+        }
+    }
+
+    /// Sets the policy. Fields that are 0 use the defaults: three replicas, and a majority as the minimum ISR.
+    pub fn policy(mut self, policy: Policy) -> NewGroup {
+        self.request.policy = Some(policy);
+        self
+    }
+
+    /// Sets whether the shards are replicated logs, or work with one owner.
+    pub fn mode(mut self, mode: GroupMode) -> NewGroup {
+        self.request.set_mode(mode);
+        self
+    }
+
+    /// Sets where the shards may be.
+    pub fn rules(mut self, rules: Rules) -> NewGroup {
+        self.request.rules = Some(rules);
+        self
+    }
+
+    /// Names the broker that already has the data. It leads every shard, and the other replicas are copied from it.
+    /// Needs version 0.4.0 of the center.
+    pub fn adopt_from(mut self, broker: u32) -> NewGroup {
+        self.source = Some(broker);
+        self
+    }
+}
+
+impl Client {
+    /// Creates a group and places its shards on serving brokers.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with [`Code::AlreadyExists`] if the group exists, or with [`Code::FailedPrecondition`] if the
+    /// brokers cannot host it or the center is too old for it. Retry after [`Error::OutcomeUnknown`].
+    pub async fn create(&self, cluster: &ClusterName, group: NewGroup) -> Result<Group, Error> {
+        if group.source == Some(0) {
+            return Err(Error::Invalid(
+                "adopt_from needs a broker id, and those begin at 1".to_owned(),
+            ));
+        }
+        let message = CreateGroupRequest {
+            cluster: Some(cluster.clone()),
+            adopt_from: group.source.unwrap_or_default(),
+            ..group.request
+        };
+        let response = self.call(CallOptions::AT_MOST_ONCE, message, send).await?;
+        let created = response
+            .group
+            .ok_or_else(|| Error::missing_field("group"))?;
+        // A proxy may have sent the two calls to members of different versions.
+        if group.source.is_some() && created.mode.is_none() {
+            let message =
+                "an older member created the group with empty shards, and adopted no data"
+                    .to_owned();
+            return Err(Error::OutcomeUnknown {
+                message,
+                leader: None,
+            });
+        }
+        Ok(Group {
+            name: created.name,
+            id: created.id,
+            policy: created.policy,
+            shards: created.shards,
+        })
+    }
+}
+
+async fn send(
+    channel: Channel,
+    request: Request<CreateGroupRequest>,
+) -> Result<Response<CreateGroupResponse>, Status> {
+    let mut placement = PlacementServiceClient::new(channel.clone());
+    let group = request.get_ref();
+    if group.adopt_from != 0 {
+        let mut question = Request::new(GetApiLevelRequest {});
+        question.metadata_mut().clone_from(request.metadata());
+        placement
+            .get_api_level(question)
+            .await
+            .map_err(|status| match status.code() {
+                Code::Unimplemented => {
+                    Status::failed_precondition("adopt_from needs version 0.4.0 of the center")
+                }
+                _ => status,
+            })?;
+    } else if group.rules.is_some() || group.mode() != GroupMode::Replicated {
+        let request = request.map(|group| CreateGroupWithRulesRequest {
+            mode: group.mode,
+            rules: group.rules.clone(),
+            group: Some(group),
+        });
+        #[expect(
+            deprecated,
+            reason = "no member ignores the mode and the rules of this RPC"
+        )]
+        return scheduling(channel).create_group_with_rules(request).await;
+    }
+    placement.create_group(request).await
+}
