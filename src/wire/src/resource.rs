@@ -55,4 +55,6 @@ resources! {
     BytesOut: "bytes_out", bytes_out_per_second;
     /// Requests per second.
     Requests: "requests", requests_per_second;
+    /// CPU time, in thousandths of a core.
+    Cpu: "cpu", cpu_millicores;
 }

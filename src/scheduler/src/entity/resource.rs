@@ -91,6 +91,8 @@ resources! {
     BytesOut: bytes_out, "out", BytesPerSecond;
     /// Requests per second.
     Requests: requests, "requests", PerSecond;
+    /// CPU time, in thousandths of a core.
+    Cpu: cpu, "CPU", Millicores;
 }
 
 /// The unit of a resource.
