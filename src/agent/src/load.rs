@@ -15,6 +15,7 @@ pub struct BrokerLoad {
     cpu_percent: u32,
     disk_used_bytes: u64,
     disk_total_bytes: u64,
+    memory_used_bytes: u64,
     bytes_in_per_second: u64,
     bytes_out_per_second: u64,
 }
@@ -91,6 +92,7 @@ fn latest(session: &Session) -> Option<LoadReport> {
     };
     let whole = sample.status.load.unwrap_or_default();
     report.disk_used_bytes = used(Resource::Disk, whole.disk_used_bytes);
+    report.memory_used_bytes = used(Resource::Memory, whole.memory_used_bytes);
     Some(report)
 }
 

@@ -57,4 +57,6 @@ resources! {
     Requests: "requests", requests_per_second;
     /// CPU time, in thousandths of a core.
     Cpu: "cpu", cpu_millicores;
+    /// Memory, in bytes.
+    Memory: "memory", memory_bytes;
 }

@@ -135,6 +135,7 @@ impl LoadReporter {
             session: Some(self.session.clone()),
             capacity: Some(wire::resources(capacities)),
             disk_used_bytes: report.disk_used_bytes,
+            memory_used_bytes: report.memory_used_bytes,
             groups: columns(shards),
             partial,
         };

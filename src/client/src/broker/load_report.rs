@@ -13,6 +13,8 @@ pub struct LoadReport {
     pub capacity: Resources,
     /// Bytes used on the disk that holds the replicas, by anything.
     pub disk_used_bytes: u64,
+    /// Bytes of its memory that are used, by anything. 0 means those of the shards.
+    pub memory_used_bytes: u64,
     /// The load that each shard puts on this broker, replication included. Include replicas that are no longer assigned
     /// until they are deleted.
     pub shards: HashMap<ShardId, Resources>,

@@ -93,6 +93,8 @@ resources! {
     Requests: requests, "requests", PerSecond;
     /// CPU time, in thousandths of a core.
     Cpu: cpu, "CPU", Millicores;
+    /// Memory, in bytes.
+    Memory: memory, "memory", Bytes;
 }
 
 /// The unit of a resource.

@@ -86,6 +86,7 @@ fn report_from(request: &mut wire::ReportLoadRequest) -> Result<Report> {
         capacity: Resources::from_fn(|resource| wire::amounts(capacity)[resource as usize]),
         used: Resources {
             disk: request.disk_used_bytes,
+            memory: request.memory_used_bytes,
             ..Resources::ZERO
         },
         shards,

@@ -42,7 +42,7 @@ structs! {
     Operator { id, shard, kind, plan, from, to, steps, created, deadline, progress };
     Plan { id, cluster, base, moves, lower_bound, created, state; started };
     StartedMove { plan_move, leader };
-    Resources { disk, bytes_in, bytes_out, requests } since 3 { 1: cpu };
+    Resources { disk, bytes_in, bytes_out, requests } since 3 { 1: cpu, 2: memory };
     ShardLoad { leader, follower };
     ClusterLoad { settings, by_load };
     LoadSettings {
@@ -74,7 +74,7 @@ enums! {
     Progress { 0 Running, 1 Done, 2 Cancelled(text), 3 Expired, 4 Obsolete(text) }
     Move { 0 Replica { shard, from, to }, 1 Leader { shard, to } }
     PlanState { 0 Proposed, 1 Approved, 2 Done, 3 Cancelled, 4 Automatic }
-    Resource { 0 Disk, 1 BytesIn, 2 BytesOut, 3 Requests, 4 @ 3 Cpu }
+    Resource { 0 Disk, 1 BytesIn, 2 BytesOut, 3 Requests, 4 @ 3 Cpu, 5 @ 3 Memory }
     Watermark { 0 None, 1 Low, 2 High }
     Record {
         0 Counters(counters),
