@@ -3,31 +3,44 @@
 use serde_json::{Value, json};
 
 use super::administration::Server;
+use super::brokers::{CLUSTER, NODE};
 use super::process::text;
 
 /// A center with open access and these brokers in the second of its clusters; `null` makes the node list fail.
 fn center(nodes: Value) -> Server {
     Server::start(move |request| {
         let body = match request {
-            "GET /v1/access" => json!({ "restricted": false }),
+            "GET /v1/access" => json!({ "restricted": false, "revision": 1 }),
             "PUT /v1/access" => json!({ "restricted": true }),
             "GET /v1/users" => json!({ "users": [
-                { "name": "root", "roles": ["root"] },
-                { "name": "fleet", "roles": ["app", "broker"] },
-                { "name": "ann", "roles": ["app"] },
+                { "name": "root", "has_password": true, "roles": ["root"] },
+                { "name": "fleet", "has_password": true, "roles": ["app", "broker"] },
+                { "name": "ann", "has_password": true, "roles": ["app"] },
             ] }),
             "GET /v1/clusters" => {
-                json!({ "clusters": [{ "cluster": "a:a" }, { "cluster": "a:b" }] })
+                json!({ "clusters": completed(CLUSTER, &json!([{ "cluster": "a:a" }, { "cluster": "a:b" }])) })
             }
             "GET /v1/clusters/a%3Ab/nodes" if nodes.is_null() => {
                 let failure = json!({ "code": "no_leader", "message": "no leader", "hint": "" });
                 return (503, "", failure.to_string());
             }
-            "GET /v1/clusters/a%3Ab/nodes" => json!({ "nodes": nodes }),
+            "GET /v1/clusters/a%3Ab/nodes" => {
+                json!({ "nodes": completed(&NODE.replace("three", ""), &nodes) })
+            }
             _ => json!({ "nodes": [] }),
         };
         (200, "", body.to_string())
     })
+}
+
+/// The items, each with the other fields of `base`.
+fn completed(base: &str, items: &Value) -> Value {
+    let complete = |item: &Value| {
+        let mut fields: serde_json::Map<_, _> = serde_json::from_str(base).unwrap();
+        fields.extend(item.as_object().unwrap().clone());
+        fields
+    };
+    items.as_array().unwrap().iter().map(complete).collect()
 }
 
 fn was_restricted(server: &Server) -> bool {

@@ -1,63 +1,81 @@
-//! The placement commands as a process, against a mock of the HTTP API.
+//! The placement commands as a process, against a mock of the HTTP API. Its responses lack the fields that the first
+//! release lacks, unless a test needs them.
 
 use super::administration::{Canned, Server};
 use super::process::text;
 
-const NODE: &str = r#"{"id":3,"alias":"three","state":"serving","cordoned":true,"labels":{"rack":"a","zone":""},
-    "weight":100,"replicas":20,"leaders":7,"addresses":["h:1","h:2"],"maintenance_until_ms":null}"#;
+pub const NODE: &str = r#"{"id":3,"alias":"three","state":"serving","cordoned":true,"labels":{"rack":"a","zone":""},
+    "weight":100,"replicas":20,"leaders":7,"addresses":["h:1","h:2"],"maintenance_until_ms":null,
+    "hidden":false,"caps":{},"draining":false,"stopping":false,"in_sync":20,"epoch":1}"#;
+
+pub const CLUSTER: &str = r#"{"cluster":"log:main","id":1,"nodes":3,"groups":1,"shards":2,"balance":"manual",
+    "limits":{"node_in":1,"node_out":2,"rack_in":3,"cluster":4,"replace_after_ms":5,"operator_timeout_ms":6}}"#;
+
+/// The fields of a shard other than its name and leader.
+const SHARD: &str = r#""preferred":3,"replicas":[3,1],"learners":[],"isr":[3],"elr":[],"leader_epoch":9,
+    "shard_epoch":9,"recovering":false"#;
+
+const QUALITY: &str = r#"{"leaderless":1,"missing":0,"crowded":0,"leaving":0,"emptiest_permille":0,"fullest_permille":0}"#;
 
 const BLOCKED: &str = "blocked, 20 replicas left: no other broker\n  remedy: add one\n";
 
 fn api(request: &str) -> Canned {
     let path = request.split_once(' ').map_or("", |(_, path)| path);
     let body = match path.strip_prefix("/v1/clusters").unwrap_or_default() {
-        "" => r#"{"clusters":[{"cluster":"log:main","nodes":3,"groups":1,"shards":2}]}"#.to_owned(),
+        "" => format!(r#"{{"clusters":[{CLUSTER}]}}"#),
         "/log%3Amain/nodes" => format!(r#"{{"nodes":[{NODE}]}}"#),
         "/log%3Amain/groups" => r#"{"groups":[{"name":"a","shards":2,"policy":{"replicas":3,"min_isr":2,"spread":"rack",
-            "strictness":"preferred","priority":0},"health":{"writable":2}}],"next":null}"#
+            "strictness":"preferred","priority":0,"unclean":"ask"},"id":1,
+            "health":{"writable":2,"unavailable":0,"under_min_isr":0,"stalled":0,"under_replicated":0}}]}"#
             .to_owned(),
         "/log%3Amain/shards?limit=1" => {
-            r#"{"shards":[{"shard":"a/0","leader":3,"replicas":[3,1],"isr":[3],"leader_epoch":9}],"next":"/next"}"#.to_owned()
+            r#"{"shards":[{"shard":"a/0","leader":3,SHARD}],"next":"/next"}"#.to_owned()
         }
         "/log%3Amain/shards?limit=10000&node=3&only=under_replicated" => {
-            r#"{"shards":[{"shard":"a/0"}],"next":"/v1/clusters/page2"}"#.to_owned()
+            r#"{"shards":[{"shard":"a/0",SHARD}],"next":"/v1/clusters/page2"}"#.to_owned()
         }
-        "/page2" => r#"{"shards":[{"shard":"a/1","leader":1}],"next":null}"#.to_owned(),
+        "/page2" => r#"{"shards":[{"shard":"a/1","leader":1,SHARD}],"next":null}"#.to_owned(),
         "/log%3Amain/shards/a%2Fb/17/explain" => {
             r#"{"nodes":[{"node":1,"role":"member","sync":"yes","replicas":2,"leaders":1,"reason":"leads"}],
-            "operator":null,"waits_for":null,"limit":"4 moves to node 1"}"#
+            "shard":{"shard":"a/b/17",SHARD},"operator":null,"waits_for":null,"limit":"4 moves to node 1"}"#
                 .to_owned()
         }
         "/log%3Amain/shards/a/0/move" => r#"{"operator":12,"revision":7}"#.to_owned(),
         "/log%3Amain/shards/lost/0/explain" => {
-            r#"{"shard":{"leader":null,"shard_epoch":9},"nodes":[
-            {"node":1,"sync":"formerly","reason":"cannot take over the lead: does not serve"},
-            {"node":3,"sync":"no","reason":"cannot take over the lead: is not in sync"}]}"#
+            r#"{"shard":{"shard":"lost/0","leader":null,SHARD},"nodes":[
+            {"node":1,"sync":"formerly","replicas":1,"leaders":0,"reason":"cannot take over the lead: does not serve"},
+            {"node":3,"sync":"no","replicas":1,"leaders":0,"reason":"cannot take over the lead: is not in sync"}]}"#
                 .to_owned()
         }
         path if path.starts_with("/log%3Amain/owners") => {
             r#"{"owners":[{"node":3,"alias":"three","addresses":["h:1"]}],"partition":null,"revision":7}"#.to_owned()
         }
         "/log%3Amain/plans" => {
-            r#"{"id":4,"moves":9,"copies":8,"lower_bound":8,"blocked":[{"shards":2,"example":"a/0","reason":"no room"}]}"#
+            r#"{"id":4,"moves":9,"copies":8,"lower_bound":8,"left":0,"transfers":1,"before":QUALITY,"after":QUALITY,
+            "blocked":[{"shards":2,"example":"a/0","reason":"no room"}]}"#
                 .to_owned()
         }
         "/log%3Amain/intents" => {
-            r#"{"intents":[{"kind":"drain","id":3,"state":"blocked","remaining":20,"unit":"replicas",
+            r#"{"intents":[{"kind":"drain","title":"","id":3,"state":"blocked","remaining":20,"unit":"replicas",
             "reason":"no other broker","remedy":"add one"},
-            {"kind":"move","id":12,"state":"progressing","remaining":2,"unit":"steps"}]}"#
+            {"kind":"move","title":"","id":12,"state":"progressing","remaining":2,"unit":"steps"}]}"#
                 .to_owned()
         }
         "/log%3Amain/plans/4/revert" => r#"{"id":5,"revision":8}"#.to_owned(),
         path if path.starts_with("/log%3Amain/simulate") => {
-            r#"{"copies":6,"lower_bound":6,"after":{"leaderless":1},"blocked":[{"shards":1,"example":"a/0","reason":"gone"}],
+            r#"{"copies":6,"lower_bound":6,"transfers":0,"before":QUALITY,"after":QUALITY,
+            "blocked":[{"shards":1,"example":"a/0","reason":"gone"}],
             "nodes":[{"node":1,"replicas":9,"leaders":3},{"node":null,"replicas":8,"leaders":2}],
-            "one_more_lost":{"node":1,"most_leaders":5}}"#
+            "one_more_lost":{"node":1,"most_leaders":5,"permille_of_fair":1000,"leaderless":0}}"#
                 .to_owned()
         }
         _ => r#"{"revision":7}"#.to_owned(),
     };
-    (200, "", body)
+    (
+        200,
+        "",
+        body.replace("SHARD", SHARD).replace("QUALITY", QUALITY),
+    )
 }
 
 #[test]
@@ -112,7 +130,7 @@ fn commands_send_expected_requests_and_print_responses() {
         ("plan revert 4", "POST", "/plans/4/revert",
             "plan 5 reverts it; to run it: placement-ctl plan approve 5\n"),
         ("simulate --fail rack=b --fail node=3 --add rack=a", "POST",
-            r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},{"add_node":{"label":"a"}}],"spread":"rack"}"#, simulated),
+            r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},{"add_node":{"label":"a","weight":100}}],"spread":"rack"}"#, simulated),
     ];
     for (command, method, request, shown) in cases {
         let server = Server::start(api);

@@ -10,4 +10,5 @@ mod process;
 mod server;
 mod tools;
 mod tree;
+mod versions;
 mod windows_files;

@@ -13,7 +13,7 @@ use harness::{Cluster, binary};
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Runs `placement-ctl` with the words of `line` against one member, and returns what it printed.
-fn ctl(center: &Cluster, member: u64, line: &str) -> Result<String> {
+pub fn ctl(center: &Cluster, member: u64, line: &str) -> Result<String> {
     let mut command = Command::new(binary::placement_ctl()?);
     command.args(["--http-endpoint", &center.member(member)?.http_url()]);
     let output = command.args(line.split(' ')).output()?;

@@ -6,7 +6,7 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 16] = [
+const DIRECTION: [(&str, &[&str]); 17] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
@@ -26,6 +26,7 @@ const DIRECTION: [(&str, &[&str]); 16] = [
             "protocol",
             "registry",
             "replica",
+            "rest",
             "scheduler",
             "state",
             "storage",
@@ -44,9 +45,12 @@ const DIRECTION: [(&str, &[&str]); 16] = [
             "placement-center",
             "placement-client",
             "protocol",
+            "rest",
+            "scheduler",
             "state",
         ],
     ),
+    ("rest", &["scheduler", "state"]),
     ("agent", &["input", "network", "placement-client"]),
     ("cmd", &["agent", "ctl", "placement-center"]),
     (

@@ -1,27 +1,30 @@
 //! `placement-ctl access`: shows, enables and disables authentication, and warns before brokers are locked out.
 
-use serde_json::{Value, json};
+use rest::auth::{Access, AccessView, UserView, Users};
+use rest::brokers::{BrokerView, Brokers};
+use scheduler::entity::NodeState;
 
 use super::Error;
 use super::http::Client;
 use super::output::{Output, notify, table};
+use super::placement::{cluster_names, cluster_path};
 use super::prompt::confirmed;
 use super::user::arguments::AccessCommand;
-use super::user::{list, segment};
+use crate::http::response::Response;
+use crate::tables::cell;
 
 const PATH: &str = "/v1/access";
-
-/// States of a broker that holds a lease or is about to.
-const RUNNING: [&str; 3] = ["registered", "serving", "draining"];
 
 /// Roles that may send heartbeats.
 const BROKER_ROLES: [&str; 2] = ["broker", "root"];
 
 /// Runs an `access` subcommand.
 pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<(), Error> {
-    let set = |restricted| client.put(PATH, Some(&json!({ "restricted": restricted })));
-    let access: Value = match command {
-        AccessCommand::Show => client.get(PATH)?,
+    let restricted = match command {
+        AccessCommand::Show => {
+            let access: Response<AccessView> = client.get(PATH)?;
+            return Ok(output.message(&access, message(access.restricted))?);
+        }
         AccessCommand::Restrict => {
             if let Some(warning) = warning(client)? {
                 notify(&warning);
@@ -29,20 +32,24 @@ pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<
                     return Err(Error::Declined("access stays open"));
                 }
             }
-            set(true)?
+            true
         }
-        AccessCommand::Open => set(false)?,
+        AccessCommand::Open => false,
     };
-    let message = match access["restricted"].as_bool() {
-        Some(true) => "access is restricted to users",
-        _ => "access is open: authentication is disabled",
-    };
-    Ok(output.message(&access, message)?)
+    let changed: Response = client.put(PATH, &Access { restricted })?;
+    Ok(output.message(&changed, message(restricted))?)
+}
+
+fn message(restricted: bool) -> &'static str {
+    match restricted {
+        true => "access is restricted to users",
+        false => "access is open: authentication is disabled",
+    }
 }
 
 /// The warning to show before authentication is enabled, if any.
 fn warning(client: &Client) -> Result<Option<String>, Error> {
-    if client.get::<Value>(PATH)?["restricted"] == true {
+    if client.get::<AccessView>(PATH)?.restricted {
         return Ok(None);
     }
     Ok(match brokers_at_risk(client) {
@@ -62,20 +69,16 @@ fn warning(client: &Client) -> Result<Option<String>, Error> {
 
 /// A table row for each running broker, in any cluster, that is not known to keep its access.
 fn brokers_at_risk(client: &Client) -> Result<Vec<Vec<String>>, Error> {
-    let users: Value = client.get("/v1/users")?;
-    let clusters: Value = client.get("/v1/clusters")?;
+    let Users { users } = client.get("/v1/users")?;
     let mut rows = Vec::new();
-    for cluster in list(&clusters["clusters"]) {
-        let cluster = cluster["cluster"].as_str().unwrap_or_default();
-        let nodes: Value = client.get(&format!("/v1/clusters/{}/nodes", segment(cluster)))?;
-        rows.extend(list(&nodes["nodes"]).iter().filter_map(|node| {
-            let reason = risk(node, list(&users["users"]))?;
-            let alias = node["alias"].as_str().filter(|alias| !alias.is_empty());
-            let alias = alias.unwrap_or("-").to_owned();
+    for cluster in cluster_names(client)? {
+        let all: Brokers = client.get(&format!("{}/nodes", cluster_path(&cluster)))?;
+        rows.extend(all.nodes.iter().filter_map(|broker| {
+            let reason = risk(broker, &users)?;
             Some(vec![
-                cluster.to_owned(),
-                node["id"].to_string(),
-                alias,
+                cluster.clone(),
+                cell(&broker.id),
+                cell(&broker.alias),
                 reason,
             ])
         }));
@@ -84,20 +87,20 @@ fn brokers_at_risk(client: &Client) -> Result<Vec<Vec<String>>, Error> {
 }
 
 /// Why a broker may be locked out; `None` if it is not running or its user may send heartbeats.
-fn risk(node: &Value, users: &[Value]) -> Option<String> {
-    if !RUNNING.iter().any(|state| node["state"] == *state) {
+fn risk(broker: &BrokerView, users: &[UserView]) -> Option<String> {
+    if broker.state == NodeState::Fenced || broker.state == NodeState::Removed {
         return None;
     }
-    let Some(login) = node.get("user") else {
+    let Some(login) = &broker.user else {
         return Some("unknown: this server version does not report logins".to_owned());
     };
-    let Some(name) = login.as_str() else {
+    let Some(name) = login else {
         return Some("it presents no login".to_owned());
     };
-    let Some(user) = users.iter().find(|user| user["name"] == name) else {
+    let Some(user) = users.iter().find(|user| user.name == *name) else {
         return Some(format!("its user {name} does not exist"));
     };
-    let mut roles = list(&user["roles"]).iter().filter_map(Value::as_str);
+    let mut roles = user.roles.iter().map(String::as_str);
     let is_allowed = roles.any(|role| BROKER_ROLES.contains(&role));
     (!is_allowed).then(|| format!("its user {name} lacks the role broker"))
 }

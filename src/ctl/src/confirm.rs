@@ -1,7 +1,9 @@
 //! Asks on a terminal before a command destroys or exposes data, and says how much.
 
 use protocol::etcdserverpb::RangeRequest;
-use serde_json::Value;
+use rest::auth::{AccessView, RoleView, UserView};
+use rest::leases::LeaseView;
+use rest::members::{MemberView, MembersView};
 
 use crate::api::Verb;
 use crate::arguments::{Command, MemberCommand, bytes};
@@ -11,7 +13,7 @@ use crate::kv::watch::prefix_range;
 use crate::lease::LeaseCommand;
 use crate::local::arguments::LocalCommand;
 use crate::output::{Output, escaped, printable};
-use crate::placement::{entries, segment};
+use crate::placement::segment;
 use crate::session::Effect;
 use crate::user::arguments::{AccessCommand, RoleCommand, UserCommand};
 use crate::{Error, local, maintenance, member, placement, prompt};
@@ -48,10 +50,6 @@ async fn question(
     output: &Output,
     command: &Command,
 ) -> Result<Option<String>, Error> {
-    let get = |path: String| center.client()?.get::<Value>(&path);
-    let amount = |path, noun: &str| {
-        get(path).map(|it| counted(entries(&it[format!("{noun}s")]).len(), noun))
-    };
     Ok(Some(match command {
         Command::Kv {
             command: KvCommand::Del(del),
@@ -67,34 +65,47 @@ async fn question(
         }
         Command::Lease {
             command: LeaseCommand::Revoke { id },
-        } => format!(
-            "Revoke lease {id:x} and delete {}?",
-            amount(format!("/v1/leases/{id:x}?keys"), "key")?
-        ),
+        } => {
+            let lease: LeaseView = center.client()?.get(&format!("/v1/leases/{id:x}?keys"))?;
+            let keys = counted(lease.keys.unwrap_or_default().len(), "key");
+            format!("Revoke lease {id:x} and delete {keys}?")
+        }
         Command::User {
             command: UserCommand::Delete { user },
-        } => format!(
-            "Delete user {user}, who has {}?",
-            amount(format!("/v1/users/{}", segment(user)), "role")?
-        ),
+        } => {
+            let UserView { roles, .. } = center
+                .client()?
+                .get(&format!("/v1/users/{}", segment(user)))?;
+            format!(
+                "Delete user {user}, who has {}?",
+                counted(roles.len(), "role")
+            )
+        }
         Command::Role {
             command: RoleCommand::Delete { role },
-        } => format!(
-            "Delete role {role} with {}?",
-            amount(format!("/v1/roles/{}", segment(role)), "permission")?
-        ),
+        } => {
+            let RoleView { permissions, .. } = center
+                .client()?
+                .get(&format!("/v1/roles/{}", segment(role)))?;
+            format!(
+                "Delete role {role} with {}?",
+                counted(permissions.len(), "permission")
+            )
+        }
         Command::Member {
             command: MemberCommand::Remove { member },
         } => {
-            get(member::path(member, ""))?;
+            let client = center.client()?;
+            client.get::<MemberView>(&member::path(member, ""))?;
+            let all: MembersView = client.get("/v1/members")?;
             format!(
                 "Remove member {member}, one of {}? Its id and its data cannot be used again.",
-                amount("/v1/members".to_owned(), "member")?
+                counted(all.members.len(), "member")
             )
         }
         Command::Access {
             command: AccessCommand::Open,
-        } if get("/v1/access".to_owned())?["restricted"] == true => {
+        } if center.client()?.get::<AccessView>("/v1/access")?.restricted => {
             "Disable authentication, so that anyone can read and change everything?".to_owned()
         }
         Command::Api(api)

@@ -1,16 +1,17 @@
 //! `placement-ctl data-format`: shows the data format of each member, and raises it.
 
 use clap::Subcommand;
-use placement_center::members::NodeStatus;
+use rest::members::{DataFormat, NodeStatus};
+use rest::status::MemberStatus;
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::Error;
 use super::http::Client;
 use super::member::dash;
 use super::output::{Output, table};
 use super::prompt::confirmed;
-use super::status::all::{Cluster, MemberReport};
+use super::status::all::Cluster;
+use crate::http::response::Response;
 
 pub const EXAMPLES: &str = "\
 Examples:
@@ -47,7 +48,7 @@ struct MemberFormat {
 }
 
 impl MemberFormat {
-    fn of(report: MemberReport) -> MemberFormat {
+    fn of(report: MemberStatus) -> MemberFormat {
         let format = report.status.as_ref().and_then(format);
         let relayed = || "unknown: ask a member of version 0.3.0 or later".to_owned();
         MemberFormat {
@@ -93,8 +94,8 @@ pub fn run(client: &Client, output: &Output, command: &DataFormatCommand) -> Res
             if !confirmed(output, &question)? {
                 return Err(Error::Declined("the data format is unchanged"));
             }
-            let body = json!({ "format": number });
-            let raised: Value = match client.put("/v1/data-format", Some(&body)) {
+            let body = DataFormat { format: number };
+            let raised: Response<DataFormat> = match client.put("/v1/data-format", &body) {
                 Err(Error::Http { code, .. }) if code == "route_not_found" => {
                     return Err(Error::OlderMember);
                 }

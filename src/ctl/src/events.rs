@@ -3,11 +3,13 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use serde_json::Value;
+use rest::clusters::ClusterView;
+use rest::status::EventView;
 
 use crate::Error;
 use crate::arguments::Format;
 use crate::http::Client;
+use crate::http::response::{Response, unexpected};
 use crate::output::{Output, notify, printable};
 use crate::placement::cluster_path;
 
@@ -26,16 +28,19 @@ pub struct Events {
 
 /// Prints one line per event, also as JSON. It polls, so that it goes on with another member like any read.
 pub async fn run(client: &Client, output: &Output, options: &Events) -> Result<(), Error> {
-    let cluster: Option<Value> = client
+    let cluster: Option<ClusterView> = client
         .cluster
         .as_ref()
         .map(|it| client.get(&cluster_path(it)))
         .transpose()?;
-    let (mut since, mut leader, mut limit, mut is_failing) = (0, Value::Null, options.limit, false);
+    let mut since = 0;
+    let mut leader = None;
+    let mut limit = options.limit;
+    let mut is_failing = false;
     loop {
         let text = match client.text(&format!("/v1/events?since={since}")) {
             Ok((text, _)) => text,
-            Err(error) if leader.is_null() => return Err(error),
+            Err(error) if leader.is_none() => return Err(error),
             Err(error) => {
                 if !is_failing {
                     notify(&format!("{}; trying again", error.printable()));
@@ -44,24 +49,29 @@ pub async fn run(client: &Client, output: &Output, options: &Events) -> Result<(
             }
         };
         is_failing = text.is_empty();
-        let mut events: Vec<Value> = text
+        let mut events: Vec<Response<EventView>> = text
             .lines()
-            .filter_map(|line| serde_json::from_str(line.strip_prefix("data:")?).ok())
-            .collect();
+            .filter_map(|line| line.strip_prefix("data:"))
+            .map(serde_json::from_str)
+            .collect::<Result<_, _>>()
+            .map_err(unexpected)?;
         events.retain(|event| {
             // A gap is reported once: the retained events follow it.
-            since = event["revision"]
-                .as_u64()
-                .unwrap_or(if event["kind"] == "missed" { 0 } else { since });
-            match &event["cluster"] {
+            since = event
+                .revision
+                .unwrap_or(if event.kind == "missed" { 0 } else { since });
+            match &event.cluster {
                 // Every response begins with the center's leader.
-                Value::Null if event["kind"] == "leader" => {
-                    std::mem::replace(&mut leader, event["text"].clone()) != event["text"]
+                None if event.kind == "leader" => {
+                    leader.replace(event.text.clone()).as_ref() != Some(&event.text)
                 }
-                own => own.is_null() || cluster.as_ref().is_none_or(|it| it["cluster"] == *own),
+                None => true,
+                Some(own) => cluster
+                    .as_ref()
+                    .is_none_or(|selected| selected.cluster == *own),
             }
         });
-        events.sort_by_key(|it| it["time_ms"].as_u64());
+        events.sort_by_key(|event| event.time_ms);
         for event in &events[events
             .len()
             .saturating_sub(std::mem::replace(&mut limit, usize::MAX))..]
@@ -75,14 +85,12 @@ pub async fn run(client: &Client, output: &Output, options: &Events) -> Result<(
     }
 }
 
-fn print(output: &Output, event: &Value) -> std::io::Result<()> {
+fn print(output: &Output, event: &Response<EventView>) -> std::io::Result<()> {
     if output.format() == Some(Format::Json) {
-        return output.body(&event.to_string());
+        return output.body(&serde_json::to_string(event)?);
     }
-    let time = humantime::format_rfc3339_seconds(
-        UNIX_EPOCH + Duration::from_millis(event["time_ms"].as_u64().unwrap_or(0)),
-    );
-    let [cluster, kind, text] =
-        ["cluster", "kind", "text"].map(|it| event[it].as_str().unwrap_or("-"));
+    let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(event.time_ms));
+    let cluster = event.cluster.as_deref().unwrap_or("-");
+    let EventView { kind, text, .. } = &**event;
     output.text(&printable(&format!("{time}  {cluster}  {kind}  {text}")))
 }

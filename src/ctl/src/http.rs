@@ -1,6 +1,7 @@
 //! HTTP client of the administration commands: endpoint selection, timeouts and error responses.
 
 mod failover;
+pub mod response;
 mod transport;
 
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -10,10 +11,11 @@ use std::time::{Duration, SystemTime};
 
 use placement_client::Tls;
 use placement_client::connection::{Login, tls_config};
+use rest::ErrorBody;
 use rustls::ClientConfig;
-use serde::Deserialize;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 use ureq::config::Config;
 use ureq::http::{Method, Request, Response};
@@ -31,6 +33,9 @@ const OUTCOME_HEADER: &str = "placement-outcome";
 /// Maximum response size, the same as over gRPC.
 const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
+/// The body of a request that has none.
+pub const NO_BODY: &() = &();
+
 /// A client of the HTTP API.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -46,14 +51,6 @@ pub struct Client {
     /// The position of the endpoint to try first, once one was chosen.
     preferred: Arc<OnceLock<AtomicUsize>>,
     login: Option<Login>,
-}
-
-/// The body of an error response.
-#[derive(Debug, Deserialize)]
-struct ErrorBody {
-    code: String,
-    message: String,
-    hint: String,
 }
 
 impl Client {
@@ -140,18 +137,22 @@ impl Client {
     }
 
     /// Sends a POST request.
-    pub fn post<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, Error> {
-        self.request(&Method::POST, path, body)
+    pub fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Error> {
+        self.request(&Method::POST, path, encoded(body).as_ref())
     }
 
     /// Sends a PUT request.
-    pub fn put<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, Error> {
-        self.request(&Method::PUT, path, body)
+    pub fn put<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Error> {
+        self.request(&Method::PUT, path, encoded(body).as_ref())
     }
 
     /// Sends a PATCH request.
-    pub fn patch<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, Error> {
-        self.request(&Method::PATCH, path, Some(body))
+    pub fn patch<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Error> {
+        self.request(&Method::PATCH, path, encoded(body).as_ref())
     }
 
     /// Sends a DELETE request.
@@ -167,10 +168,12 @@ impl Client {
         body: Option<&Value>,
     ) -> Result<T, Error> {
         let (endpoint, response) = self.exchange(method, path, body)?;
-        serde_json::from_str(response.body()).map_err(|error| Error::UnexpectedResponse {
-            endpoint: endpoint.to_string(),
-            reason: error.to_string(),
-        })
+        let json = serde_json::from_str(response.body()).map_err(|error| error.to_string());
+        json.and_then(|json| response::decode(&json))
+            .map_err(|reason| Error::UnexpectedResponse {
+                endpoint: endpoint.to_string(),
+                reason,
+            })
     }
 
     /// Sends a request to the endpoint at `position`.
@@ -241,6 +244,10 @@ impl Client {
             },
         }
     }
+}
+
+fn encoded(body: &impl Serialize) -> Option<Value> {
+    Some(json!(body)).filter(|json| !json.is_null())
 }
 
 fn connect(endpoint: &Endpoint, time: Duration) -> Result<SocketAddr, String> {

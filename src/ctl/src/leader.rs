@@ -1,25 +1,13 @@
 //! `placement-ctl leader`: shows the leader and transfers leadership.
 
-use placement_center::members::{MemberRef, MemberView};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use placement_center::members::MemberRef;
+use rest::members::{Leader, Target, Transfer, Transferred};
 
 use super::Error;
 use super::arguments::LeaderCommand;
 use super::http::Client;
 use super::output::{Output, table};
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Leader {
-    leader: u64,
-    term: u64,
-    member: Option<MemberView>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Transferred {
-    leader: u64,
-}
+use crate::http::response::Response;
 
 /// Runs a `leader` subcommand.
 pub fn run(client: &Client, output: &Output, command: &LeaderCommand) -> Result<(), Error> {
@@ -30,7 +18,7 @@ pub fn run(client: &Client, output: &Output, command: &LeaderCommand) -> Result<
 }
 
 fn show(client: &Client, output: &Output) -> Result<(), Error> {
-    let leader: Leader = client.get("/v1/leader")?;
+    let leader: Response<Leader> = client.get("/v1/leader")?;
     output.print(&leader, |leader| {
         let alias = leader.member.as_ref().map(|member| member.alias.clone());
         let clients = leader
@@ -51,11 +39,14 @@ fn show(client: &Client, output: &Output) -> Result<(), Error> {
 }
 
 fn transfer(client: &Client, output: &Output, to: Option<&MemberRef>) -> Result<(), Error> {
-    let body = to.map(|member| match member {
-        MemberRef::Id(id) => json!({ "to": id }),
-        MemberRef::Alias(alias) => json!({ "to": alias }),
+    let to = to.map(|member| match member {
+        MemberRef::Id(id) => Target::Id(*id),
+        MemberRef::Alias(alias) => Target::Name(alias.clone()),
     });
-    let transferred: Transferred = client.post("/v1/leader/transfer", body.as_ref())?;
+    let transferred: Response<Transferred> = client.post(
+        "/v1/leader/transfer",
+        &to.is_some().then_some(Transfer { to }),
+    )?;
     output.print(&transferred, |transferred| {
         table(&["LEADER"], [vec![transferred.leader.to_string()]])
     })?;

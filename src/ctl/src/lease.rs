@@ -1,12 +1,14 @@
 //! `placement-ctl lease`: grants, renews, shows and revokes leases.
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use rest::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
 
 use super::Error;
 use super::http::Client;
 use super::output::Output;
-use super::placement::{facts, listed};
+use crate::http::NO_BODY;
+use crate::http::response::Response;
+use crate::tables::{Column, cell, facts, listed};
 
 pub const EXAMPLES: &str = "\
 Examples:
@@ -76,36 +78,55 @@ pub fn ttl(text: &str) -> Result<i64, &'static str> {
         .ok_or("expected whole seconds, at least 1, such as 60, 90s or 5m")
 }
 
-fn granted(lease: &Value) -> String {
-    listed(&json!([lease]), &[("ID", "/id"), ("SECONDS", "/ttl")])
+fn granted(lease: &Response<GrantedLease>) -> String {
+    listed(
+        &[lease],
+        &[
+            ("ID", |lease| cell(&lease.id)),
+            ("SECONDS", |lease| cell(&lease.ttl)),
+        ],
+    )
 }
 
 /// Runs a `lease` subcommand.
 pub fn run(client: &Client, output: &Output, command: &LeaseCommand) -> Result<(), Error> {
     match command {
         LeaseCommand::Grant { ttl } => {
-            let lease = client.post("/v1/leases", Some(&json!({ "ttl": ttl })))?;
+            let ttl = ttl.unsigned_abs();
+            let lease = client.post("/v1/leases", &NewLease { ttl })?;
             output.print(&lease, granted)?;
         }
         LeaseCommand::Renew { id } => {
-            let lease = client.post(&format!("/v1/leases/{id:x}/renew"), None)?;
+            let lease = client.post(&format!("/v1/leases/{id:x}/renew"), NO_BODY)?;
             output.print(&lease, granted)?;
         }
         LeaseCommand::List { limit } => {
-            let leases: Value = client.get(&format!("/v1/leases?limit={limit}"))?;
-            let columns = [("ID", "/id"), ("SECONDS", "/ttl"), ("KEYS", "/keys")];
-            output.print(&leases, |leases| listed(&leases["leases"], &columns))?;
+            let leases: Response<LeasePage> = client.get(&format!("/v1/leases?limit={limit}"))?;
+            let columns: &[Column<LeaseLine>] = &[
+                ("ID", |lease| cell(&lease.id)),
+                ("SECONDS", |lease| cell(&lease.ttl)),
+                ("KEYS", |lease| cell(&lease.keys)),
+            ];
+            output.print(&leases, |leases| listed(&leases.leases, columns))?;
         }
         LeaseCommand::Show { id } => {
-            let mut lease: Value = client.get(&format!("/v1/leases/{id:x}?keys"))?;
-            output.print(&lease.clone(), |_| {
-                let keys = lease["keys"].take();
-                let names = [("KEY", "/key"), ("BASE64", "/key_base64")];
-                format!("{}\n\n{}", facts(&lease), listed(&keys, &names))
+            let lease: Response<LeaseView> = client.get(&format!("/v1/leases/{id:x}?keys"))?;
+            output.print(&lease, |lease| {
+                let keys = listed(
+                    lease.keys.as_deref().unwrap_or_default(),
+                    &[
+                        ("KEY", |key| cell(&key.key)),
+                        ("BASE64", |key| cell(&key.key_base64)),
+                    ],
+                );
+                format!(
+                    "{}\n\n{keys}",
+                    facts(&lease.with("keys", Some(serde_json::Value::Null)))
+                )
             })?;
         }
         LeaseCommand::Revoke { id } => {
-            let revoked: Value = client.delete(&format!("/v1/leases/{id:x}"))?;
+            let revoked: Response = client.delete(&format!("/v1/leases/{id:x}"))?;
             output.print(&revoked, |_| format!("lease {id:x} revoked"))?;
         }
     }

@@ -34,6 +34,7 @@ mod shell;
 mod snapshot;
 mod status;
 mod suggest;
+mod tables;
 mod tree;
 mod trust;
 mod user;

@@ -10,8 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Duration;
 
-use placement_center::members::MembersView;
-use serde_json::Value;
+use rest::members::MembersView;
 use thiserror::Error as ThisError;
 use tokio::time::{Instant, sleep};
 
@@ -20,21 +19,21 @@ use super::arguments::MemberCommand;
 use super::center::Center;
 use super::confirm::counted;
 use super::output::{Output, notify};
-use super::placement::listed;
+use crate::tables::{Column, cell, listed};
 use arguments::{LaunchOptions, LocalCommand, ProcessCommand, Selection, Start};
-use member::{Member, POLL_INTERVAL, Ports};
+use member::{Member, POLL_INTERVAL, Ports, Row};
 
 /// Timeout for a member to start serving or to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MEMBERS_DEFAULT: u64 = 3;
 
-const COLUMNS: [(&str, &str); 6] = [
-    ("MEMBER", "/member"),
-    ("CLIENTS", "/clients"),
-    ("HTTP", "/http"),
-    ("PEERS", "/peers"),
-    ("FOLDER", "/folder"),
-    ("PID", "/pid"),
+const COLUMNS: &[Column<Row>] = &[
+    ("MEMBER", |row| cell(&row.member)),
+    ("CLIENTS", |row| cell(&row.clients)),
+    ("HTTP", |row| cell(&row.http)),
+    ("PEERS", |row| cell(&row.peers)),
+    ("FOLDER", |row| cell(&row.folder)),
+    ("PID", |row| cell(&row.pid)),
 ];
 
 /// Why a local member could not be started or stopped.
@@ -79,7 +78,7 @@ pub async fn run(center: &Center, output: &Output, command: &LocalCommand) -> Re
         LocalCommand::Process(command) => control(center, output, command).await,
         LocalCommand::Status(selection) => {
             let members = selected(selection)?;
-            output.print(&rows(&members), |rows| listed(rows, &COLUMNS))?;
+            output.print(&rows(&members), |rows| listed(rows, COLUMNS))?;
             let running = members.iter().find_map(Member::pid).map(drop);
             running.ok_or_else(|| none_runs(selection))
         }
@@ -224,7 +223,7 @@ async fn start_members(
     Ok(output.print(&rows(&members), |rows| {
         format!(
             "{}\n\nRunning in the background; stop with `placement-ctl local stop`.",
-            listed(rows, &COLUMNS)
+            listed(rows, COLUMNS)
         )
     })?)
 }
@@ -307,6 +306,6 @@ async fn stop_all(members: &[Member]) -> Result<(), Error> {
     Ok(())
 }
 
-fn rows(members: &[Member]) -> Value {
+fn rows(members: &[Member]) -> Vec<Row> {
     members.iter().map(Member::row).collect()
 }

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::Error;
 use crate::output::{Output, notify};
-use crate::placement::listed;
 use crate::session::{Effect, Session};
 use crate::status::NO_QUORUM;
+use crate::tables::{cell, listed};
 
 /// `compact`
 #[derive(Debug, Args)]
@@ -111,7 +111,13 @@ pub async fn alarms(
     } else {
         "ALARM"
     };
-    Ok(output.print(&json!({ "alarms": alarms }), |it| {
-        listed(&it["alarms"], &[("MEMBER", "/member"), (title, "/alarm")])
+    Ok(output.print(&json!({ "alarms": alarms }), |_| {
+        listed(
+            &shown,
+            &[
+                ("MEMBER", |active| cell(&active.member_id)),
+                (title, |active| cell(&active.alarm().as_str_name())),
+            ],
+        )
     })?)
 }

@@ -1,26 +1,30 @@
 //! `placement-ctl member`: lists and changes the membership.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use placement_center::members::{
-    MemberRef, MemberRole, MemberView, MembersView, ProgressView, ReplicationState, RestartCheck,
+use placement_center::members::MemberRef;
+use rest::members::{
+    Addition, MemberView, MembersView, ProgressView, ReplicationState, RestartCheck,
 };
-use serde_json::{Value, json};
 
 use super::Error;
 use super::arguments::{AddMember, MemberCommand};
 use super::http::Client;
 use super::output::{Output, printable, table};
+use crate::http::NO_BODY;
+use crate::http::response::Response;
+use crate::tables::{cell, facts};
 
 /// Runs a `member` subcommand.
 pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<(), Error> {
     match command {
         MemberCommand::List => list(client, output),
-        MemberCommand::Show { member } => {
-            Ok(output.print(&client.get(&path(member, ""))?, crate::placement::facts)?)
-        }
+        MemberCommand::Show { member } => Ok(output.print(
+            &client.get::<Response<MemberView>>(&path(member, ""))?,
+            facts,
+        )?),
         MemberCommand::Add(member) => add(client, output, member),
         MemberCommand::Remove { member } => {
-            let removed: Value = client.delete(&path(member, ""))?;
+            let removed: Response = client.delete(&path(member, ""))?;
             output.message(&removed, &format!("member {member} removed"))?;
             Ok(())
         }
@@ -31,7 +35,7 @@ pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<
 }
 
 fn list(client: &Client, output: &Output) -> Result<(), Error> {
-    let view: MembersView = client.get("/v1/members")?;
+    let view: Response<MembersView> = client.get("/v1/members")?;
     output.print(&view, |view| {
         let mut lines = vec![members_table(&view.members)];
         lines.extend(view.members.iter().filter_map(unreachable));
@@ -47,18 +51,18 @@ fn unreachable(member: &MemberView) -> Option<String> {
 }
 
 fn add(client: &Client, output: &Output, member: &AddMember) -> Result<(), Error> {
-    let body = json!({
-        "id": member.id,
-        "alias": member.alias,
-        "peer_address": member.peer_address,
-    });
-    let added: MemberView = client.post("/v1/members", Some(&body))?;
+    let body = Addition {
+        id: member.id,
+        alias: member.alias.clone(),
+        peer_address: member.peer_address.clone(),
+    };
+    let added: Response<MemberView> = client.post("/v1/members", &body)?;
     output.print(&added, |added| members_table(std::slice::from_ref(added)))?;
     Ok(())
 }
 
 fn changed(client: &Client, output: &Output, path: &str) -> Result<(), Error> {
-    let member: MemberView = client.post(path, None)?;
+    let member: Response<MemberView> = client.post(path, NO_BODY)?;
     output.print(&member, |member| {
         members_table(std::slice::from_ref(member))
     })?;
@@ -67,7 +71,7 @@ fn changed(client: &Client, output: &Output, path: &str) -> Result<(), Error> {
 
 /// Prints whether a restart is safe, and fails if not, for scripts.
 fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Error> {
-    let check: RestartCheck = client.get(&path(member, "/check"))?;
+    let check: Response<RestartCheck> = client.get(&path(member, "/check"))?;
     output.print(&check, |check| {
         let answer = if check.may_restart { "yes" } else { "no" };
         let mut lines = vec![format!("may restart: {answer}")];
@@ -84,7 +88,6 @@ fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Err
 }
 
 /// The API path of a member, with the alias percent-encoded.
-/// The API path of a member.
 pub fn path(member: &MemberRef, rest: &str) -> String {
     let name = member.to_string();
     let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
@@ -96,7 +99,7 @@ fn members_table(members: &[MemberView]) -> String {
         vec![
             member.id.to_string(),
             member.alias.clone(),
-            role(member.role).to_owned(),
+            cell(&member.role),
             member.peer_address.clone(),
             member.client_urls.join(","),
             member.http_url.clone(),
@@ -117,20 +120,11 @@ pub fn dash() -> String {
     "-".to_owned()
 }
 
-/// A role as tables show it.
-pub fn role(role: MemberRole) -> &'static str {
-    match role {
-        MemberRole::Leader => "leader",
-        MemberRole::Voter => "voter",
-        MemberRole::Learner => "learner",
-    }
-}
-
 /// How far behind a member is.
 pub fn lag(progress: &ProgressView) -> String {
-    match progress.state {
-        ReplicationState::Snapshot => "snapshot".to_owned(),
-        ReplicationState::Probe | ReplicationState::Replicate => progress.lag_entries.to_string(),
+    match progress.state.known() {
+        Some(ReplicationState::Snapshot) => "snapshot".to_owned(),
+        _ => progress.lag_entries.to_string(),
     }
 }
 
@@ -162,11 +156,11 @@ mod tests {
 
     #[test]
     fn progress_is_formatted() {
-        let progress = |state, last_contact_ms| ProgressView {
+        let progress = |state: ReplicationState, last_contact_ms| ProgressView {
             matched: 1,
             lag_entries: 30,
             last_contact_ms,
-            state,
+            state: state.into(),
             snapshot: None,
         };
         let cases = [

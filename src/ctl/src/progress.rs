@@ -11,7 +11,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports progress on stderr; stdout carries only the result.
 pub struct Progress {
-    what: &'static str,
+    what: String,
     total: u64,
     /// `None` if stderr is not a terminal.
     bar: Option<ProgressBar>,
@@ -20,32 +20,32 @@ pub struct Progress {
 
 impl Progress {
     /// Starts tracking `total` bytes.
-    pub fn new(what: &'static str, total: u64) -> Progress {
+    pub fn new(what: &str, total: u64) -> Progress {
         let template = "{msg} [{bar:40}] {bytes}/{total_bytes} {bytes_per_sec} {eta}";
         Progress::with(what, total, template)
     }
 
     /// Starts tracking `total` keys.
-    pub fn of_keys(what: &'static str, total: u64) -> Progress {
+    pub fn of_keys(what: &str, total: u64) -> Progress {
         Progress::with(what, total, "{msg} [{bar:40}] {pos}/{len} keys {eta}")
     }
 
     /// Starts tracking `total` steps.
-    pub fn of_steps(what: &'static str, total: u64) -> Progress {
+    pub fn of_steps(what: &str, total: u64) -> Progress {
         Progress::with(what, total, "{msg} [{bar:40}] {pos}/{len} {eta}")
     }
 
-    fn with(what: &'static str, total: u64, template: &str) -> Progress {
+    fn with(what: &str, total: u64, template: &str) -> Progress {
         let bar = io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::new(total);
             // Fall back to the default style if the template is invalid.
             if let Ok(style) = ProgressStyle::with_template(template) {
                 bar.set_style(style);
             }
-            bar.with_message(what)
+            bar.with_message(what.to_owned())
         });
         Progress {
-            what,
+            what: what.to_owned(),
             total,
             bar,
             last_line: Instant::now(),

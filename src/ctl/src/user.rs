@@ -1,7 +1,8 @@
 //! `placement-ctl user` and `role`: users, roles and permissions.
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
-use serde_json::{Value, json};
+use rest::auth::{NameAndPassword, NewRole, RoleView, Roles, UserView, Users};
+use rest::key::Key;
 use std::os::unix::ffi::OsStrExt;
 
 pub mod arguments;
@@ -10,6 +11,9 @@ use super::Error;
 use super::http::Client;
 use super::login::password;
 use super::output::{Output, table};
+use crate::http::NO_BODY;
+use crate::http::response::Response;
+use crate::tables::{cell, facts};
 use arguments::{Keys, NewPassword, RoleCommand, UserCommand};
 
 const ROLE_COLUMNS: [&str; 4] = ["ROLE", "ACCESS", "KEY", "RANGE END"];
@@ -18,37 +22,38 @@ const ROLE_COLUMNS: [&str; 4] = ["ROLE", "ACCESS", "KEY", "RANGE END"];
 pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<(), Error> {
     match command {
         UserCommand::List => {
-            let users: Value = client.get("/v1/users")?;
+            let users: Response<Users> = client.get("/v1/users")?;
             output.print(&users, |users| {
-                let rows = list(&users["users"]).iter().map(|user| {
-                    let roles: Vec<&str> = list(&user["roles"])
-                        .iter()
-                        .filter_map(Value::as_str)
-                        .collect();
-                    let password = match user["has_password"].as_bool() {
-                        Some(true) => "yes",
-                        _ => "no",
-                    };
-                    vec![text(&user["name"]), roles.join(","), password.to_owned()]
+                let rows = users.users.iter().map(|user| {
+                    vec![
+                        user.name.clone(),
+                        user.roles.join(","),
+                        cell(&user.has_password),
+                    ]
                 });
                 table(&["USER", "ROLES", "PASSWORD"], rows)
             })?;
             Ok(())
         }
         UserCommand::Show { user } => Ok(output.print(
-            &client.get(&format!("/v1/users/{}", segment(user)))?,
-            crate::placement::facts,
+            &client.get::<Response<UserView>>(&format!("/v1/users/{}", segment(user)))?,
+            facts,
         )?),
         UserCommand::Add { user, new_password } => {
             let password = read_new_password(user, new_password)?;
-            let body = json!({ "name": user, "password": password });
-            let added = client.post("/v1/users", Some(&body))?;
+            let body = NameAndPassword {
+                name: user.clone(),
+                password,
+            };
+            let added = client.post("/v1/users", &body)?;
             done(output, &added, format!("user {user} added"))
         }
         UserCommand::Password { user, new_password } => {
-            let body = json!({ "password": read_new_password(user, new_password)? });
+            let body = rest::auth::NewPassword {
+                password: read_new_password(user, new_password)?,
+            };
             let path = format!("/v1/users/{}/password", segment(user));
-            let set = client.put(&path, Some(&body))?;
+            let set = client.put(&path, &body)?;
             done(output, &set, format!("password of user {user} set"))
         }
         UserCommand::Delete { user } => {
@@ -56,7 +61,7 @@ pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<
             done(output, &deleted, format!("user {user} deleted"))
         }
         UserCommand::Grant { user, role } => {
-            let granted = client.put(&role_of(user, role), None)?;
+            let granted = client.put(&role_of(user, role), NO_BODY)?;
             done(output, &granted, format!("role {role} granted to {user}"))
         }
         UserCommand::Revoke { user, role } => {
@@ -70,19 +75,19 @@ pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<
 pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<(), Error> {
     match command {
         RoleCommand::List => {
-            let roles: Value = client.get("/v1/roles")?;
+            let roles: Response<Roles> = client.get("/v1/roles")?;
             output.print(&roles, |roles| {
-                let rows = list(&roles["roles"]).iter().flat_map(permissions);
+                let rows = roles.roles.iter().flat_map(permissions);
                 table(&ROLE_COLUMNS, rows)
             })?;
             Ok(())
         }
         RoleCommand::Show { role } => {
-            let role = client.get(&format!("/v1/roles/{}", segment(role)))?;
+            let role: Response<RoleView> = client.get(&format!("/v1/roles/{}", segment(role)))?;
             Ok(output.print(&role, |role| table(&ROLE_COLUMNS, permissions(role)))?)
         }
         RoleCommand::Add { role } => {
-            let added = client.post("/v1/roles", Some(&json!({ "name": role })))?;
+            let added = client.post("/v1/roles", &NewRole { name: role.clone() })?;
             done(output, &added, format!("role {role} added"))
         }
         RoleCommand::Delete { role } => {
@@ -92,7 +97,7 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
         RoleCommand::Grant { role, access, keys } => {
             let access = access.name();
             let path = format!("{}&access={access}", permission(role, keys));
-            let granted = client.put(&path, None)?;
+            let granted = client.put(&path, NO_BODY)?;
             done(output, &granted, format!("role {role} may {access}"))
         }
         RoleCommand::Revoke { role, keys } => {
@@ -106,7 +111,7 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
     }
 }
 
-fn done(output: &Output, response: &Value, text: String) -> Result<(), Error> {
+fn done(output: &Output, response: &Response, text: String) -> Result<(), Error> {
     output.message(response, &text)?;
     Ok(())
 }
@@ -129,16 +134,17 @@ fn read_new_password(user: &str, new: &NewPassword) -> Result<String, Error> {
 }
 
 /// A row for each permission of a role, or one that shows that it has none.
-fn permissions(role: &Value) -> Vec<Vec<String>> {
-    let name = text(&role["name"]);
-    let rows: Vec<Vec<String>> = list(&role["permissions"])
+fn permissions(role: &RoleView) -> Vec<Vec<String>> {
+    let name = role.name.clone();
+    let rows: Vec<Vec<String>> = role
+        .permissions
         .iter()
         .map(|permission| {
             vec![
                 name.clone(),
-                text(&permission["access"]),
-                key_text(permission),
-                key_text(&permission["range_end"]),
+                cell(&permission.access),
+                key_text(&permission.key),
+                key_text(&permission.range_end),
             ]
         })
         .collect();
@@ -149,18 +155,9 @@ fn permissions(role: &Value) -> Vec<Vec<String>> {
 }
 
 /// Formats a key from the API as text if possible, otherwise as base64.
-fn key_text(key: &Value) -> String {
-    let text = key["key"].as_str().or_else(|| key["key_base64"].as_str());
-    super::output::escaped(text.unwrap_or_default().as_bytes())
-}
-
-/// The elements of a JSON array; none for anything else.
-pub fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or("-").to_owned()
+fn key_text(key: &Key) -> String {
+    let text = key.key.as_ref().unwrap_or(&key.key_base64);
+    super::output::escaped(text.as_bytes())
 }
 
 /// A name as one segment of a path.

@@ -1,11 +1,21 @@
 //! `placement-ctl version`
 
-use serde_json::{Value, json};
+use rest::status::MemberStatus;
+use serde::Serialize;
+use serde_json::json;
 
 use crate::Error;
 use crate::center::Center;
 use crate::output::{Output, notify};
-use crate::placement::{entries, listed};
+use crate::status::all::Cluster;
+use crate::tables::{Column, cell, listed};
+
+#[derive(Serialize)]
+struct MemberVersion {
+    id: u64,
+    version: Option<String>,
+    error: Option<String>,
+}
 
 /// Succeeds without a center too, whose members are then null.
 pub fn run(center: &Center, output: &Output) -> Result<(), Error> {
@@ -15,19 +25,23 @@ pub fn run(center: &Center, output: &Output) -> Result<(), Error> {
         .to_owned();
     let status = center
         .client()
-        .and_then(|it| it.get::<Value>("/v1/status?all=true"));
-    let member = |it: &Value| json!({ "id": it["member"]["id"], "version": it["status"]["version"], "error": it["error"] });
-    let members: Option<Value> = status
+        .and_then(|client| client.get::<Cluster>("/v1/status?all=true"));
+    let member = |report: &MemberStatus| MemberVersion {
+        id: report.member.id,
+        version: report.status.as_ref().map(|status| status.version.clone()),
+        error: report.error.clone(),
+    };
+    let members: Option<Vec<_>> = status
         .as_ref()
         .ok()
-        .map(|it| entries(&it["members"]).iter().map(member).collect());
+        .map(|all| all.members.iter().map(member).collect());
     output.print(&json!({ "client": own, "members": members }), |_| {
-        let columns = [
-            ("MEMBER", "/id"),
-            ("VERSION", "/version"),
-            ("ERROR", "/error"),
+        let columns: &[Column<MemberVersion>] = &[
+            ("MEMBER", |member| cell(&member.id)),
+            ("VERSION", |member| cell(&member.version)),
+            ("ERROR", |member| cell(&member.error)),
         ];
-        let table = members.map(|it| format!("\n\n{}", listed(&it, &columns)));
+        let table = members.map(|members| format!("\n\n{}", listed(&members, columns)));
         format!("placement-ctl {own}{}", table.unwrap_or_default())
     })?;
     if let Err(error) = status {

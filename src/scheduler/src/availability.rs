@@ -4,7 +4,7 @@
 use crate::controller::readiness::Readiness;
 use crate::entity::*;
 use crate::state::State;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::ToSchema;
 
@@ -29,7 +29,7 @@ pub struct DownNodes {
 }
 
 /// Shards counted by condition. `writable`, `unavailable`, `under_min_isr` and `stalled` add up to all of them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardCounts {
     /// Shards that accept writes.
     pub writable: u64,

@@ -1,27 +1,26 @@
 //! Checks of each cluster's brokers, shards and services.
 
-use serde_json::Value;
+use rest::Entries;
+use rest::health::{Report, Severity};
+use rest::services::ServiceView;
 
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
-use crate::placement::{cluster_path, entries, pages};
+use crate::placement::{cluster_names, cluster_path};
 
 /// The findings of the cluster that `--cluster` names, or of all.
 pub fn check(client: &Client) -> Vec<Finding> {
     let names = match client.cluster.clone() {
         Some(name) => Ok(vec![name]),
-        None => client.get("/v1/clusters").map(|all: Value| {
-            let clusters = entries(&all["clusters"]).iter();
-            clusters.map(|it| text(&it["cluster"]).to_owned()).collect()
-        }),
+        None => cluster_names(client),
     };
     let of_cluster = |name: &String| -> Result<Vec<Finding>, Error> {
         let path = cluster_path(name);
         let health = client.get(&format!("{path}/health"))?;
-        let all = pages(client, &format!("{path}/services"), "services", 0)?;
+        let all = client.pages::<Entries<_>>(&format!("{path}/services"), "services", 0)?;
         let mut findings = placement(name, &health);
-        findings.extend(services(name, entries(&all["services"])));
+        findings.extend(services(name, &all.entries));
         Ok(findings)
     };
     let failed = |error: Error| {
@@ -46,29 +45,29 @@ pub fn check(client: &Client) -> Vec<Finding> {
     })
 }
 
-fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
-    let Some(problems) = health["problems"].as_array() else {
+fn placement(cluster: &str, health: &Report) -> Vec<Finding> {
+    let Some(problems) = &health.problems else {
         let found = format!("{cluster}: this member's version does not report problems");
         return vec![Finding::new("brokers", CheckResult::Unknown, found)];
     };
     let findings = problems.iter().map(|problem| {
-        let what = match text(&problem["code"]) {
+        let what = match problem.code.as_str() {
             "fencing_frozen" | "brokers_down" | "address_clash" => "brokers",
             "overloaded" | "too_hot" | "load_unknown" => "load",
             "blocked" => "moves",
             _ => "shards",
         };
-        let outcome = match text(&problem["severity"]) {
-            "critical" => CheckResult::Bad,
+        let outcome = match problem.severity.known() {
+            Some(Severity::Critical) => CheckResult::Bad,
             _ => CheckResult::Warning,
         };
-        let found = format!("{cluster}: {}", text(&problem["message"]));
-        Finding::new(what, outcome, found).advise(text(&problem["remedy"]))
+        let found = format!("{cluster}: {}", problem.message);
+        Finding::new(what, outcome, found).advise(&problem.remedy)
     });
     let mut findings: Vec<Finding> = findings.collect();
     let shards = format!(
         "all {} accept writes and are fully replicated",
-        health["shards"]
+        health.shards
     );
     for (what, found) in [("brokers", "none has failed"), ("shards", &shards)] {
         if findings.iter().all(|finding| finding.what != what) {
@@ -78,14 +77,15 @@ fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
     findings
 }
 
-fn services(cluster: &str, services: &[Value]) -> Vec<Finding> {
+fn services(cluster: &str, services: &[ServiceView]) -> Vec<Finding> {
     let unhealthy = services.iter().filter_map(|service| {
-        let (healthy, all) = (service["healthy"].as_u64()?, service["instances"].as_u64()?);
-        let outcome = match healthy == 0 || service["protecting"] == true {
+        let healthy = service.healthy;
+        let all = service.instances;
+        let outcome = match healthy == 0 || service.protecting {
             true => CheckResult::Bad,
             false => CheckResult::Warning,
         };
-        let name = text(&service["name"]);
+        let name = &service.name;
         let found = format!("{cluster}: {healthy} of {all} instances of {name} are healthy");
         let todo =
             format!("`placement-ctl service instances {name}` shows the health check results");
@@ -102,14 +102,9 @@ fn services(cluster: &str, services: &[Value]) -> Vec<Finding> {
     findings
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn service_is_bad_when_protected_or_without_healthy_instance() {
@@ -119,7 +114,15 @@ mod tests {
             (1, true, CheckResult::Bad),
             (0, false, CheckResult::Bad),
         ] {
-            let service = json!({"name": "web", "instances": 3, "healthy": healthy, "protecting": protecting});
+            let service = ServiceView {
+                name: "web".to_owned(),
+                check: None,
+                protect_percent: 0,
+                instances: 3,
+                healthy,
+                protecting,
+                gathered: None,
+            };
             let outcomes: Vec<_> = services("a:b", &[service])
                 .iter()
                 .map(|it| it.outcome)

@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use placement_center::members::NodeStatus;
-use serde_json::Value;
+use rest::Open;
+
+use rest::members::NodeStatus;
+use rest::status::{MemberStatus, Status, Store};
 use tokio::time::sleep;
 
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
-use crate::status::all::{Cluster, MemberReport, age, lags};
+use crate::status::all::{Cluster, age, lags};
+use crate::tables::cell;
 use placement_center::clock;
 
 /// Digests are comparable only at the same applied index, which under load takes several attempts. A member that has
@@ -45,7 +48,7 @@ pub async fn check(client: &Client) -> Vec<Finding> {
     let mut digests = digests(&cluster);
     for _ in 1..STATUS_ATTEMPTS {
         let all_respond = cluster.members.iter().all(|it| it.status.is_some());
-        let has_address = |it: &MemberReport| !it.member.http_url.is_empty();
+        let has_address = |it: &MemberStatus| !it.member.http_url.is_empty();
         let is_complete =
             digests.outcome != CheckResult::Unknown && cluster.members.iter().all(has_address);
         if is_complete || !all_respond || client.is_late() {
@@ -69,7 +72,7 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         .map(|finding| confirmed(&cluster, finding)),
     );
     match client.get("/v1/status") {
-        Ok(status) => findings.extend([quota(&status)].into_iter().chain(compaction(&status))),
+        Ok(Status { kv, .. }) => findings.extend([quota(&kv)].into_iter().chain(compaction(&kv))),
         Err(error) => findings.push(Finding::new(
             "space",
             CheckResult::Unknown,
@@ -230,7 +233,10 @@ fn integrity(cluster: &Cluster) -> Finding {
                 .iter()
                 .map(|cause| format!("member {id} is corrupt: {cause}")),
         );
-        problems.extend(report.alarms.iter().map(ToString::to_string));
+        problems.extend(report.alarms.iter().map(|alarm| match alarm {
+            Open::Known(alarm) => alarm.to_string(),
+            Open::Unknown(alarm) => format!("alarm {}", cell(alarm)),
+        }));
     }
     if problems.is_empty() {
         return Finding::good(what, "no corruption found, no alarm active");
@@ -267,10 +273,9 @@ fn versions(cluster: &Cluster) -> Finding {
     }
 }
 
-fn quota(status: &Value) -> Finding {
-    let bytes = |name: &str| status["kv"][name].as_u64().unwrap_or(0);
-    let (used, quota) = (bytes("logical_bytes"), bytes("quota_bytes").max(1));
-    let percent = used.saturating_mul(100) / quota;
+fn quota(store: &Store) -> Finding {
+    let quota = store.quota_bytes.max(1);
+    let percent = store.logical_bytes.saturating_mul(100) / quota;
     let summary = format!("{percent} % of {} MiB", quota >> 20);
     match percent {
         0..QUOTA_PERCENT_MAX => Finding::good("space", summary),
@@ -288,13 +293,12 @@ fn quota(status: &Value) -> Finding {
 }
 
 /// Nothing for a release that does not report the setting.
-fn compaction(status: &Value) -> Option<Finding> {
-    let number = |name: &str| status["kv"][name].as_u64();
-    if status["kv"]["auto_compaction"].as_bool()? {
+fn compaction(store: &Store) -> Option<Finding> {
+    if store.auto_compaction? {
         return Some(Finding::good("compaction", "automatic"));
     }
-    let percent = number("logical_bytes")?.saturating_mul(100) / number("quota_bytes")?.max(1);
-    Some(match number("compacted_revision")? {
+    let percent = store.logical_bytes.saturating_mul(100) / store.quota_bytes.max(1);
+    Some(match store.compacted_revision {
         0 if percent < UNCOMPACTED_PERCENT_MAX => Finding::good(
             "compaction",
             "none yet; history grows unless a client compacts or storage.auto_compaction_period_ms is set",
@@ -307,7 +311,7 @@ fn compaction(status: &Value) -> Option<Finding> {
 }
 
 /// Checks one member's clock, disk and certificates through its own HTTP address.
-fn check_member(client: &Client, entry: &MemberReport) -> Vec<Finding> {
+fn check_member(client: &Client, entry: &MemberStatus) -> Vec<Finding> {
     let member = &entry.member;
     if entry.status.is_none() {
         return Vec::new();
@@ -388,7 +392,7 @@ fn sync_seconds(metrics: &str) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

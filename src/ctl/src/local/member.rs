@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::{Value, json};
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::LocalError;
@@ -78,6 +78,17 @@ pub fn found(directory: &Path) -> Result<Vec<Member>, Error> {
         .collect()
 }
 
+/// A member as the commands print it.
+#[derive(Serialize)]
+pub struct Row {
+    pub clients: String,
+    pub folder: String,
+    pub http: String,
+    pub member: u64,
+    pub peers: Option<String>,
+    pub pid: Option<i32>,
+}
+
 impl Member {
     /// The member with this id under `directory`.
     pub fn new(id: u64, directory: &Path) -> Result<Member, Error> {
@@ -94,7 +105,7 @@ impl Member {
     }
 
     /// The member's row in the output, with the addresses that it has announced.
-    pub fn row(&self) -> Value {
+    pub fn row(&self) -> Row {
         let printed = self.printed();
         let announced = |label: &str| {
             printed
@@ -112,15 +123,15 @@ impl Member {
         let clients = announced("gRPC ")
             .unwrap_or(&grpc)
             .trim_start_matches("http://");
-        json!({
-            "member": self.id,
-            "clients": clients,
-            "http": announced("HTTP ").unwrap_or(&http),
+        Row {
+            member: self.id,
+            clients: clients.to_owned(),
+            http: announced("HTTP ").unwrap_or(&http).to_owned(),
             // Not announced, so known only with the usual addresses.
-            "peers": clients.ends_with(&grpc).then(|| self.ports.peer()),
-            "folder": self.directory.display().to_string(),
-            "pid": self.pid().map(|it| it.as_raw_nonzero().get()),
-        })
+            peers: clients.ends_with(&grpc).then(|| self.ports.peer()),
+            folder: self.directory.display().to_string(),
+            pid: self.pid().map(|pid| pid.as_raw_nonzero().get()),
+        }
     }
 
     pub fn has_directory(&self) -> bool {

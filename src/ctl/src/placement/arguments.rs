@@ -137,6 +137,15 @@ pub enum Balance {
     Manual,
 }
 
+impl From<Balance> for scheduler::entity::Balance {
+    fn from(flag: Balance) -> Self {
+        match flag {
+            Balance::Automatic => Self::Automatic,
+            Balance::Manual => Self::Manual,
+        }
+    }
+}
+
 /// `group`
 #[derive(Debug, Args)]
 pub struct Group {

@@ -1,14 +1,18 @@
 //! The questions before placement commands that destroy data.
 
-use serde_json::Value;
+use rest::brokers::BrokerView;
+use rest::claims::ClaimView;
+use rest::clusters::ClusterView;
+use rest::groups::GroupView;
 
 use super::arguments::{ClusterCommand, Group, GroupCommand, Node, NodeCommand, PlacementCommand};
 use super::coordination::arguments::{Claim, ClaimCommand, CoordinationCommand};
-use super::{ClusterApi, cell, nodes, segment};
+use super::{ClusterApi, nodes, segment};
 use crate::Error;
 use crate::center::Center;
 use crate::confirm::counted;
 use crate::output::Output;
+use crate::tables::cell;
 
 /// `None` if the command destroys nothing, or is going to be refused.
 pub fn question(
@@ -18,10 +22,11 @@ pub fn question(
 ) -> Result<Option<String>, Error> {
     let client = &center.client()?;
     let cluster = |name| ClusterApi::find(client, output, name);
-    let get = |list: &str, name: &str| cluster(None)?.get(&format!("/{list}/{}", segment(name)));
+    let group = |name: &str| cluster(None)?.get::<GroupView>(&format!("/groups/{}", segment(name)));
     let of_claim = |noun: &str, claim: &Claim| match &claim.command {
         ClaimCommand::Release { name } => {
-            let owner = cell(&get(&format!("{noun}s"), name)?["holder"]["owner"]);
+            let claim: ClaimView = cluster(None)?.get(&format!("/{noun}s/{}", segment(name)))?;
+            let owner = cell(&claim.holder.and_then(|holder| holder.owner));
             Ok(Some(format!(
                 "Take {noun} {name} from {owner}, which may go on acting as its holder?"
             )))
@@ -32,24 +37,21 @@ pub fn question(
         PlacementCommand::Cluster {
             command: ClusterCommand::Delete { name, force },
         } if name.is_some() || client.cluster.is_some() => {
-            let it = cluster(name.as_deref())?.get("")?;
-            let [brokers, groups, shards] = [
-                ("nodes", "broker"),
-                ("groups", "group"),
-                ("shards", "shard"),
-            ]
-            .map(|(field, noun)| counted(&it[field], noun));
+            let found: ClusterView = cluster(name.as_deref())?.get("")?;
             let question = format!(
-                "Delete cluster {} with {brokers}, {groups} and {shards}?",
-                cell(&it["cluster"])
+                "Delete cluster {} with {}, {} and {}?",
+                cell(&found.cluster),
+                counted(found.nodes, "broker"),
+                counted(found.groups, "group"),
+                counted(found.shards, "shard")
             );
-            Ok((*force || it["nodes"] == 0).then_some(question))
+            Ok((*force || found.nodes == 0).then_some(question))
         }
         PlacementCommand::Group(Group {
             command: GroupCommand::Delete { name },
         }) => Ok(Some(format!(
             "Delete group {name} and the data of {}?",
-            shards(&get("groups", name)?)
+            counted(group(name)?.shards, "shard")
         ))),
         PlacementCommand::Group(Group {
             command:
@@ -59,14 +61,13 @@ pub fn question(
                     policy,
                     ..
                 },
-        }) => Ok(of_update(&get("groups", name)?, *shards, policy.replicas)),
+        }) => Ok(of_update(&group(name)?, *shards, policy.replicas)),
         PlacementCommand::Node(Node {
             command: NodeCommand::Remove { node, force },
         }) => {
-            let replicas = &get(
-                "nodes",
-                &nodes::resolve_id(&cluster(None)?, node)?.to_string(),
-            )?["replicas"];
+            let api = cluster(None)?;
+            let BrokerView { replicas, .. } =
+                api.get(&format!("/nodes/{}", nodes::resolve_id(&api, node)?))?;
             Ok((*force || replicas == 0).then(|| {
                 format!(
                     "Remove broker {node} for good, with {}?",
@@ -83,24 +84,19 @@ pub fn question(
     }
 }
 
-fn of_update(group: &Value, size: Option<u32>, replicas: Option<u8>) -> Option<String> {
-    let (before, all) = (group["shards"].as_u64()?, shards(group));
-    let remapped = size.filter(|it| u64::from(*it) > before).map(|size| {
+fn of_update(group: &GroupView, size: Option<u32>, replicas: Option<u8>) -> Option<String> {
+    let all = counted(group.shards, "shard");
+    let remapped = size.filter(|size| *size as usize > group.shards).map(|size| {
         format!(
             "Go from {all} to {size} for good, which maps keys to other shards and moves no data?"
         )
     });
-    let dropped =
-        replicas.and_then(|it| group["policy"]["replicas"].as_u64()?.checked_sub(it.into()));
+    let dropped = replicas.and_then(|kept| group.policy.replicas.checked_sub(kept));
     let deleted = dropped
-        .filter(|it| *it > 0)
-        .map(|it| format!("Delete {} of each of {all}?", counted(it, "replica")));
+        .filter(|count| *count > 0)
+        .map(|count| format!("Delete {} of each of {all}?", counted(count, "replica")));
     remapped
         .into_iter()
         .chain(deleted)
         .reduce(|one, other| format!("{one} {other}"))
-}
-
-fn shards(group: &Value) -> String {
-    counted(&group["shards"], "shard")
 }

@@ -2,12 +2,19 @@
 
 pub mod arguments;
 
-use serde_json::{Value, json};
+use rest::Entries;
+use rest::claims::{ClaimView, Released};
+use rest::fleet::{BroadcastView, Message, RestartView, Start, Started, Stop};
+use rest::services::{CheckBody, InstanceView, Nothing, ServiceView, Setting};
+use scheduler::IntentKind;
+use serde::de::DeserializeOwned;
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::{ClusterApi, listed, segment};
+use super::{ClusterApi, segment};
+use crate::http::response::Response;
+use crate::tables::{Column, cell, listed};
 use arguments::*;
 
 /// Runs a coordination command.
@@ -27,6 +34,18 @@ pub async fn run(
     }
 }
 
+fn print_entries<T: DeserializeOwned>(
+    cluster_api: &ClusterApi<'_>,
+    path: &str,
+    list: &str,
+    columns: &[Column<T>],
+) -> Result<(), Error> {
+    let all = cluster_api.pages::<Entries<T>>(path, list, 0)?;
+    Ok(cluster_api
+        .output
+        .print(&all, |all| listed(&all.entries, columns))?)
+}
+
 fn claims(
     client: &Client,
     output: &Output,
@@ -37,25 +56,32 @@ fn claims(
     match command {
         ClaimCommand::List { prefix } => {
             let path = format!("/{list}?prefix={}", segment(prefix));
-            let columns = [
-                ("NAME", "/name"),
-                ("OWNER", "/holder/owner"),
-                ("HOLDER", "/holder/id"),
-                ("VALUE", "/holder/value"),
-                ("TOKEN", "/token"),
+            let columns: &[Column<ClaimView>] = &[
+                ("NAME", |claim| cell(&claim.name)),
+                ("OWNER", |claim| {
+                    cell(&claim.holder.as_ref().map(|holder| &holder.owner))
+                }),
+                ("HOLDER", |claim| {
+                    cell(&claim.holder.as_ref().map(|holder| &holder.id))
+                }),
+                ("VALUE", |claim| {
+                    cell(&claim.holder.as_ref().map(|holder| &holder.value))
+                }),
+                ("TOKEN", |claim| cell(&claim.token)),
             ];
-            let print = |all: &Value| listed(&all[list], &columns);
-            Ok(output.print(&cluster_api.pages(&path, list, 0)?, print)?)
+            print_entries(&cluster_api, &path, list, columns)
         }
-        ClaimCommand::Show { name } => cluster_api.show(&format!("/{list}/{}", segment(name))),
+        ClaimCommand::Show { name } => {
+            cluster_api.show::<ClaimView>(&format!("/{list}/{}", segment(name)))
+        }
         ClaimCommand::Release { name } => {
             let path = format!("{}/{list}/{}", cluster_api.path, segment(name));
-            let response: Value = client.delete(&path)?;
-            let message = match response["released"] == true {
+            let response: Response<Released> = client.delete(&path)?;
+            let message = match response.released {
                 true => format!("{name} released"),
                 false => format!("{name} changed holder in the meantime and was not released"),
             };
-            cluster_api.done(&response, &message)
+            Ok(output.message(&response, &message)?)
         }
     }
 }
@@ -64,31 +90,31 @@ fn services(client: &Client, output: &Output, Service { command }: &Service) -> 
     let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         ServiceCommand::List => {
-            let columns = [
-                ("SERVICE", "/name"),
-                ("INSTANCES", "/instances"),
-                ("HEALTHY", "/healthy"),
-                ("USE ALL", "/protecting"),
-                ("CHECK", "/check/probe"),
+            let columns: &[Column<ServiceView>] = &[
+                ("SERVICE", |service| cell(&service.name)),
+                ("INSTANCES", |service| cell(&service.instances)),
+                ("HEALTHY", |service| cell(&service.healthy)),
+                ("USE ALL", |service| cell(&service.protecting)),
+                ("CHECK", |service| {
+                    cell(&service.check.as_ref().map(|check| &check.probe))
+                }),
             ];
-            let print = |all: &Value| listed(&all["services"], &columns);
-            Ok(output.print(&cluster_api.pages("/services", "services", 0)?, print)?)
+            print_entries(&cluster_api, "/services", "services", columns)
         }
         ServiceCommand::Show { service } => {
-            cluster_api.show(&format!("/services/{}", segment(service)))
+            cluster_api.show::<ServiceView>(&format!("/services/{}", segment(service)))
         }
         ServiceCommand::Instances { service, usable } => {
             let path = format!("/services/{}/instances?usable={usable}", segment(service));
-            let columns = [
-                ("ID", "/id"),
-                ("ADDRESS", "/address"),
-                ("WEIGHT", "/weight"),
-                ("HEALTH", "/health"),
-                ("SEEN", "/seen"),
-                ("OWNER", "/owner"),
+            let columns: &[Column<InstanceView>] = &[
+                ("ID", |instance| cell(&instance.id)),
+                ("ADDRESS", |instance| cell(&instance.address)),
+                ("WEIGHT", |instance| cell(&instance.weight)),
+                ("HEALTH", |instance| cell(&instance.health)),
+                ("SEEN", |instance| cell(&instance.seen)),
+                ("OWNER", |instance| cell(&instance.owner)),
             ];
-            let print = |all: &Value| listed(&all["instances"], &columns);
-            Ok(output.print(&cluster_api.pages(&path, "instances", 0)?, print)?)
+            print_entries(&cluster_api, &path, "instances", columns)
         }
         ServiceCommand::Check(options) => {
             let path = format!(
@@ -96,32 +122,27 @@ fn services(client: &Client, output: &Output, Service { command }: &Service) -> 
                 cluster_api.path,
                 segment(&options.service)
             );
-            let response = client.put(&path, Some(&check_settings(options)))?;
+            let response = client.put(&path, &check_settings(options))?;
             cluster_api.done(&response, &format!("checks of {} set", options.service))
         }
     }
 }
 
 /// The request body for a service's check settings.
-fn check_settings(options: &CheckOptions) -> Value {
-    let CheckOptions {
-        probe,
-        interval,
-        protect,
-        ..
-    } = options;
-    let interval = interval * 1000;
-    let check = match probe {
-        ProbeOptions { tcp: true, .. } => json!({ "tcp": {}, "interval_ms": interval }),
-        ProbeOptions {
-            http: Some(path), ..
-        } => json!({ "http": path, "interval_ms": interval }),
-        ProbeOptions {
-            grpc: Some(name), ..
-        } => json!({ "grpc": name, "interval_ms": interval }),
-        _ => Value::Null,
+fn check_settings(options: &CheckOptions) -> Setting {
+    let probe = &options.probe;
+    let check = CheckBody {
+        tcp: probe.tcp.then_some(Nothing {}),
+        http: probe.http.clone(),
+        grpc: probe.grpc.clone(),
+        interval_ms: options.interval * 1000,
+        ..CheckBody::default()
     };
-    json!({ "check": check, "protect_percent": protect })
+    let has_probe = probe.tcp || probe.http.is_some() || probe.grpc.is_some();
+    Setting {
+        check: has_probe.then_some(check),
+        protect_percent: options.protect,
+    }
 }
 
 fn broadcasts(
@@ -132,30 +153,31 @@ fn broadcasts(
     let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         BroadcastCommand::List => {
-            let columns = [
-                ("ID", "/id"),
-                ("SUBJECT", "/subject"),
-                ("CLOSED", "/closed"),
-                ("APPLIED", "/applied"),
-                ("PENDING", "/pending"),
-                ("FAILED", "/failed"),
+            let columns: &[Column<BroadcastView>] = &[
+                ("ID", |broadcast| cell(&broadcast.id)),
+                ("SUBJECT", |broadcast| cell(&broadcast.subject)),
+                ("CLOSED", |broadcast| cell(&broadcast.closed)),
+                ("APPLIED", |broadcast| cell(&broadcast.applied)),
+                ("PENDING", |broadcast| cell(&broadcast.pending)),
+                ("FAILED", |broadcast| cell(&broadcast.failed)),
             ];
-            let print = |all: &Value| listed(&all["broadcasts"], &columns);
-            Ok(output.print(&cluster_api.pages("/broadcasts", "broadcasts", 0)?, print)?)
+            print_entries(&cluster_api, "/broadcasts", "broadcasts", columns)
         }
         BroadcastCommand::Show { broadcast } => {
-            cluster_api.show(&format!("/broadcasts/{broadcast}"))
+            cluster_api.show::<BroadcastView>(&format!("/broadcasts/{broadcast}"))
         }
         BroadcastCommand::Send {
             subject,
             payload,
             within,
         } => {
-            let body =
-                json!({ "subject": subject, "payload": payload, "timeout_ms": within * 1000 });
-            let sent: Value =
-                client.post(&format!("{}/broadcasts", cluster_api.path), Some(&body))?;
-            cluster_api.done(&sent, &format!("broadcast {} sent", sent["id"]))
+            let body = Message {
+                subject: subject.clone(),
+                payload: payload.clone(),
+                timeout_ms: within * 1000,
+            };
+            let sent: Response<Started> = cluster_api.post("/broadcasts", &body)?;
+            Ok(output.message(&sent, &format!("broadcast {} sent", sent.id))?)
         }
     }
 }
@@ -168,31 +190,43 @@ async fn restarts(
     let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         RestartCommand::List => {
-            let columns = [
-                ("ID", "/id"),
-                ("STATE", "/state"),
-                ("BROKER", "/node"),
-                ("DONE", "/done"),
-                ("WAITING", "/waiting"),
-                ("REASON", "/reason"),
+            let columns: &[Column<RestartView>] = &[
+                ("ID", |restart| cell(&restart.id)),
+                ("STATE", |restart| cell(&restart.state)),
+                ("BROKER", |restart| cell(&restart.node)),
+                ("DONE", |restart| cell(&restart.done)),
+                ("WAITING", |restart| cell(&restart.waiting)),
+                ("REASON", |restart| cell(&restart.reason)),
             ];
-            let print = |all: &Value| listed(&all["restarts"], &columns);
-            Ok(output.print(&cluster_api.pages("/restarts", "restarts", 0)?, print)?)
+            print_entries(&cluster_api, "/restarts", "restarts", columns)
         }
-        RestartCommand::Show { restart } => cluster_api.show(&format!("/restarts/{restart}")),
+        RestartCommand::Show { restart } => {
+            cluster_api.show::<RestartView>(&format!("/restarts/{restart}"))
+        }
         RestartCommand::Start { nodes, wait } => {
-            let body = json!({ "nodes": nodes });
-            let restart_started: Value =
-                client.post(&format!("{}/restarts", cluster_api.path), Some(&body))?;
-            let id = restart_started["id"].clone();
-            let accepted = format!("restart {id} started");
+            let body = Start {
+                nodes: nodes.clone(),
+                ..Start::default()
+            };
+            let restart: Response<Started> = cluster_api.post("/restarts", &body)?;
+            let accepted = format!("restart {} started", restart.id);
             cluster_api
-                .started(restart_started, &accepted, ("rolling_restart", &id), *wait)
+                .started(
+                    &restart,
+                    &accepted,
+                    (IntentKind::RollingRestart, restart.id),
+                    *wait,
+                )
                 .await
         }
         RestartCommand::Stop { restart, reason } => {
             let path = format!("{}/restarts/{restart}/stop", cluster_api.path);
-            let response = client.post(&path, Some(&json!({ "reason": reason })))?;
+            let response = client.post(
+                &path,
+                &Stop {
+                    reason: reason.clone(),
+                },
+            )?;
             cluster_api.done(&response, &format!("restart {restart} stopped"))
         }
     }

@@ -1,13 +1,17 @@
 //! `placement-ctl group`
 
-use clap::ValueEnum;
-use serde_json::{Map, Value, json};
+use rest::groups::{Creation, GroupView, Groups, Update};
+use scheduler::IntentKind;
+use scheduler::entity::{GroupId, NodeId, is_default};
+use serde_json::json;
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::{Group, GroupCommand, Policy, Rules};
-use super::{ClusterApi, facts, listed_with, segment};
+use super::arguments::{Group, GroupCommand};
+use super::{ClusterApi, segment};
+use crate::http::response::Response;
+use crate::tables::{cell, facts, listed_with};
 
 /// Runs a `group` subcommand.
 pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
@@ -15,24 +19,12 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
     let path = |name: &str| format!("{}/groups/{}", cluster_api.path, segment(name));
     match command {
         GroupCommand::List => {
-            let groups = cluster_api.pages("/groups", "groups", 0)?;
-            output.print(&groups, |groups| {
-                let columns = [
-                    ("GROUP", "/name"),
-                    ("SHARDS", "/shards"),
-                    ("REPLICAS", "/policy/replicas"),
-                    ("MIN ISR", "/policy/min_isr"),
-                    ("SPREAD", "/policy/spread"),
-                    ("STRICTNESS", "/policy/strictness"),
-                    ("PRIORITY", "/policy/priority"),
-                    ("WRITABLE", "/health/writable"),
-                ];
-                let optional = [("MODE", "/mode"), ("RULES", "/rules")];
-                listed_with(&groups["groups"], &columns, &optional)
-            })?;
-            Ok(())
+            let all = cluster_api.pages::<Groups>("/groups", "groups", 0)?;
+            Ok(output.print(&all, |all| groups_table(&all.groups))?)
         }
-        GroupCommand::Show { name } => cluster_api.show(&format!("/groups/{}", segment(name))),
+        GroupCommand::Show { name } => {
+            cluster_api.show::<GroupView>(&format!("/groups/{}", segment(name)))
+        }
         GroupCommand::Create {
             name,
             shards,
@@ -42,22 +34,17 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             recover_id,
             adopt_from,
         } => {
-            let mut body =
-                json!({ "name": name, "shards": shards, "policy": policy_patch(policy) });
-            if let Some(id) = recover_id {
-                body["recover_id"] = json!(id);
-            }
-            if let Some(broker) = adopt_from {
-                body["adopt_from"] = json!(broker);
-            }
-            // Only if given, because version 0.1.0 refuses these fields.
-            if let Some(mode) = mode {
-                body["mode"] = word(*mode);
-            }
-            if *rules != Rules::default() {
-                body["rules"] = json!(rules);
-            }
-            let created = client.post(&format!("{}/groups", cluster_api.path), Some(&body))?;
+            let body = Creation {
+                name: name.clone(),
+                shards: *shards,
+                policy: policy.patch(),
+                mode: mode.map(Into::into),
+                rules: rules.given(),
+                assignment: None,
+                recover_id: recover_id.map(GroupId),
+                adopt_from: adopt_from.map(NodeId),
+            };
+            let created = cluster_api.post("/groups", &body)?;
             cluster_api.done(&created, &format!("group {name} created"))
         }
         GroupCommand::Update {
@@ -66,15 +53,25 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             policy,
             wait,
         } => {
-            let body = json!({ "shards": shards, "policy": policy_patch(policy) });
+            let body = Update {
+                shards: *shards,
+                policy: policy.patch(),
+                rules: None,
+                expected: None,
+            };
             let updated = client.patch(&path(name), &body)?;
             let accepted = format!("group {name} updated");
             if policy.replicas.is_none() {
                 return cluster_api.done(&updated, &accepted);
             }
-            let group: Value = client.get(&path(name))?;
+            let group: Response<GroupView> = client.get(&path(name))?;
             cluster_api
-                .started(updated, &accepted, ("replica_count", &group["id"]), *wait)
+                .started(
+                    &updated,
+                    &accepted,
+                    (IntentKind::ReplicaCount, group.id.0.into()),
+                    *wait,
+                )
                 .await
         }
         GroupCommand::Rules {
@@ -83,15 +80,24 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             clear,
             wait,
         } => {
-            let group: Value = client.get(&path(name))?;
-            if *rules == Rules::default() && !clear {
-                let shown = group.get("rules").cloned().unwrap_or_else(|| json!(rules));
+            let group: Response<GroupView> = client.get(&path(name))?;
+            if rules.given().is_none() && !clear {
+                // A group without rules lacks the field.
+                let shown = group.part("rules").unwrap_or_else(|_| json!(group.rules));
                 return Ok(output.print(&shown, facts)?);
             }
-            let changed = client.put(&format!("{}/rules", path(name)), Some(&json!(rules)))?;
+            let changed: Response = client.put(
+                &format!("{}/rules", path(name)),
+                &rules.given().unwrap_or_default(),
+            )?;
             let accepted = format!("rules of group {name} replaced");
             cluster_api
-                .started(changed, &accepted, ("rules", &group["id"]), *wait)
+                .started(
+                    &changed,
+                    &accepted,
+                    (IntentKind::Rules, group.id.0.into()),
+                    *wait,
+                )
                 .await
         }
         GroupCommand::Delete { name } => {
@@ -101,37 +107,26 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
     }
 }
 
-/// The policy fields that were given; null if there are none.
-fn policy_patch(policy: &Policy) -> Value {
-    let Policy {
-        replicas,
-        min_isr,
-        spread,
-        strictness,
-        unclean,
-        priority,
-    } = policy;
-    let fields = [
-        ("replicas", replicas.map(Value::from)),
-        ("min_isr", min_isr.map(Value::from)),
-        ("spread", spread.map(word)),
-        ("strictness", strictness.map(word)),
-        ("unclean", unclean.map(word)),
-        ("priority", priority.map(Value::from)),
-    ];
-    let given = fields.into_iter();
-    let given: Map<_, _> = given
-        .filter_map(|(name, value)| Some((name.to_owned(), value?)))
-        .collect();
-    if given.is_empty() {
-        Value::Null
-    } else {
-        given.into()
-    }
-}
-
-/// The API spelling of a flag value: the same, with `_` for `-`.
-pub(super) fn word(value: impl ValueEnum) -> Value {
-    let name = value.to_possible_value();
-    name.map(|name| name.get_name().replace('-', "_")).into()
+fn groups_table(groups: &[GroupView]) -> String {
+    listed_with(
+        groups,
+        &[
+            ("GROUP", |group| cell(&group.name)),
+            ("SHARDS", |group| cell(&group.shards)),
+            ("REPLICAS", |group| cell(&group.policy.replicas)),
+            ("MIN ISR", |group| cell(&group.policy.min_isr)),
+            ("SPREAD", |group| cell(&group.policy.spread)),
+            ("STRICTNESS", |group| cell(&group.policy.strictness)),
+            ("PRIORITY", |group| cell(&group.policy.priority)),
+            ("WRITABLE", |group| {
+                cell(&group.health.map(|health| health.writable))
+            }),
+        ],
+        &[
+            ("MODE", |group| {
+                cell(&(!is_default(&group.mode)).then_some(&group.mode))
+            }),
+            ("RULES", |group| cell(&group.rules)),
+        ],
+    )
 }

@@ -3,13 +3,18 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use rest::health::IntentView;
+use scheduler::{IntentKind, IntentState};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::super::Error;
 use super::super::output::printable;
 use super::super::progress::Progress;
-use super::{ClusterApi, cell, entries};
+use super::ClusterApi;
+use crate::http::response::Response;
+use crate::tables::cell;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long `--wait` tolerates work that is blocked, or a center that does not respond. A failover takes less.
@@ -24,15 +29,18 @@ pub struct Wait {
 }
 
 /// The `kind` and `id` of an intent.
-pub type IntentKey<'a> = (&'static str, &'a Value);
+pub type IntentKey = (IntentKind, u64);
+
+/// Work that is not listed is done.
+type Listed = Option<Response<IntentView>>;
 
 impl ClusterApi<'_> {
     /// Prints that a change was accepted, and the status of the work that it starts.
-    pub(super) async fn started(
+    pub(super) async fn started<T: DeserializeOwned>(
         &self,
-        mut response: Value,
+        response: &Response<T>,
         accepted: &str,
-        key: IntentKey<'_>,
+        key: IntentKey,
         Wait { wait }: Wait,
     ) -> Result<(), Error> {
         let intent = match wait {
@@ -40,45 +48,51 @@ impl ClusterApi<'_> {
             false => match self.intent(key) {
                 Ok(intent) => intent,
                 // The change still succeeded. A member of version 0.1.0 has no intents.
-                Err(_) => return self.done(&response, accepted),
+                Err(_) => return Ok(self.output.message(response, accepted)?),
             },
         };
-        response["intent"] = intent.clone();
-        let text = format!("{}\n{}", printable(accepted), status(&intent));
-        self.output.print(&response, |_| text)?;
-        match wait && intent["state"] != "done" {
-            true => Err(Error::Unfinished(format!(
+        let (json, status) = match &intent {
+            Some(intent) => (json!(intent), status(intent)),
+            None => (
+                json!({ "kind": key.0, "id": key.1, "state": IntentState::Done }),
+                cell(&IntentState::Done),
+            ),
+        };
+        let text = format!("{}\n{status}", printable(accepted));
+        self.output
+            .print(&response.with("intent", Some(json)), |_| text)?;
+        match intent.filter(|intent| wait && intent.state != IntentState::Done) {
+            Some(intent) => Err(Error::Unfinished(format!(
                 "the work is {}",
-                cell(&intent["state"])
+                cell(&intent.state)
             ))),
-            false => Ok(()),
+            None => Ok(()),
         }
     }
 
-    /// Work that is not listed is done.
-    fn intent(&self, (kind, id): IntentKey<'_>) -> Result<Value, Error> {
-        let all = self.get("/intents")?;
-        let mut intents = entries(&all["intents"]).iter();
-        let found = intents.find(|it| it["kind"] == kind && it["id"] == *id);
-        Ok(found
-            .cloned()
-            .unwrap_or_else(|| json!({ "kind": kind, "id": id, "state": "done" })))
+    fn intent(&self, (kind, id): IntentKey) -> Result<Listed, Error> {
+        let all: Vec<Response<IntentView>> = self.get::<Response>("/intents")?.part("intents")?;
+        Ok(all
+            .into_iter()
+            .find(|intent| intent.kind == kind && intent.id == id))
     }
 
     /// Polls until the work has ended or has not been seen to progress for [`GRACE`].
-    async fn follow(&self, key: IntentKey<'_>) -> Result<Value, Error> {
-        let remaining = |intent: &Value| intent["remaining"].as_u64().unwrap_or_default();
+    async fn follow(&self, key: IntentKey) -> Result<Listed, Error> {
         let mut polled = self.intent(key);
-        let total = polled.as_ref().map_or(0, remaining);
-        let mut progress = Progress::of_steps(key.0, total);
+        let total = polled.iter().flatten().map(|intent| intent.remaining).sum();
+        let mut progress = Progress::of_steps(&cell(&key.0), total);
         let mut progressed = Instant::now();
         loop {
             match polled {
-                Ok(intent) if intent["state"] == "progressing" => {
-                    progress.reached(total.saturating_sub(remaining(&intent)));
+                Ok(Some(intent)) if intent.state == IntentState::Progressing => {
+                    progress.reached(total.saturating_sub(intent.remaining));
                     progressed = Instant::now();
                 }
-                Ok(intent) if intent["state"] != "blocked" => return Ok(intent),
+                Ok(Some(intent)) if intent.state != IntentState::Blocked => {
+                    return Ok(Some(intent));
+                }
+                Ok(None) => return Ok(None),
                 last if progressed.elapsed() >= GRACE => return last,
                 _ => {}
             }
@@ -89,23 +103,22 @@ impl ClusterApi<'_> {
 }
 
 /// Formats an intent's status, with the constraint and the remedy if it is blocked.
-pub fn status(intent: &Value) -> String {
-    let field = |name: &str| cell(&intent[name]);
-    let left = format!("{} {} left", field("remaining"), field("unit"));
-    match intent["state"].as_str() {
-        Some("done") => "done".to_owned(),
-        Some("blocked") => format!(
+pub fn status(intent: &IntentView) -> String {
+    let left = format!("{} {} left", cell(&intent.remaining), cell(&intent.unit));
+    match intent.state.known() {
+        Some(IntentState::Done) => "done".to_owned(),
+        Some(IntentState::Blocked) => format!(
             "blocked, {left}: {}\n  remedy: {}",
-            field("reason"),
-            field("remedy")
+            cell(&intent.reason),
+            cell(&intent.remedy)
         ),
-        Some("cancelled") => format!("cancelled, {left}: {}", field("reason")),
-        _ => format!("{}, {left}", field("state")),
+        Some(IntentState::Cancelled) => format!("cancelled, {left}: {}", cell(&intent.reason)),
+        _ => format!("{}, {left}", cell(&intent.state)),
     }
 }
 
 /// One entry for each intent, each after a line break.
-pub fn lines<'a>(intents: impl IntoIterator<Item = &'a Value>) -> String {
-    let line = |intent: &Value| format!("\n{}: {}", cell(&intent["title"]), status(intent));
-    intents.into_iter().map(line).collect()
+pub fn lines(intents: &[IntentView]) -> String {
+    let line = |intent: &IntentView| format!("\n{}: {}", cell(&intent.title), status(intent));
+    intents.iter().map(line).collect()
 }

@@ -6,10 +6,13 @@ use std::os::unix::ffi::OsStrExt;
 use clap::Args;
 use clap::error::ErrorKind;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use rest::lookup::Location;
 
-use super::{ClusterApi, cell, segment};
+use super::{ClusterApi, segment};
 use crate::Error;
 use crate::arguments::Format;
+use crate::http::response::Response;
+use crate::tables::cell;
 
 /// Percent-encoded, a key of this size fits the head of a request.
 const KEY_BYTES_MAX: usize = 4096;
@@ -41,13 +44,16 @@ pub(super) fn run(
         segment(group),
         percent_encode(key.as_bytes(), NON_ALPHANUMERIC),
     );
-    let found = cluster_api.get(&format!("/groups/{group}/locate?key={key}"))?;
-    let address = found["address"].as_str();
+    let found: Response<Location> =
+        cluster_api.get(&format!("/groups/{group}/locate?key={key}"))?;
+    let address = found.leader.address.as_deref();
     if address.is_some() || cluster_api.output.format() == Some(Format::Json) {
-        cluster_api.done(&found, address.unwrap_or_default())?;
+        cluster_api
+            .output
+            .message(&found, address.unwrap_or_default())?;
     }
-    let shard = cell(&found["shard"]);
-    let problem = match (address, found["leader"].as_u64()) {
+    let shard = cell(&found.shard);
+    let problem = match (address, found.leader.leader) {
         (Some(_), _) => return Ok(()),
         (None, None) => format!("shard {shard} has no leader now"),
         (None, Some(broker)) => {

@@ -20,13 +20,17 @@ mod shards;
 mod simulate;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use rest::clusters::{Balancing, ClusterView, Clusters};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::Error;
 use super::center::Center;
 use super::http::Client;
 use super::local;
-use super::output::{Output, escaped, table};
+use super::output::Output;
+use crate::http::response::Response;
+use crate::tables::{cell, facts, listed};
 use arguments::{ClusterCommand, PlacementCommand};
 use names::NewCluster;
 
@@ -74,40 +78,43 @@ impl<'a> ClusterApi<'a> {
         })
     }
 
-    fn get(&self, rest: &str) -> Result<Value, Error> {
+    fn get<T: DeserializeOwned>(&self, rest: &str) -> Result<T, Error> {
         self.client.get(&format!("{}{rest}", self.path))
     }
 
-    fn pages(&self, rest: &str, list: &str, limit: usize) -> Result<Value, Error> {
-        pages(self.client, &format!("{}{rest}", self.path), list, limit)
+    fn post<T: DeserializeOwned>(&self, rest: &str, body: &impl Serialize) -> Result<T, Error> {
+        self.client.post(&format!("{}{rest}", self.path), body)
+    }
+
+    fn pages<T: DeserializeOwned>(
+        &self,
+        rest: &str,
+        list: &str,
+        limit: usize,
+    ) -> Result<Response<T>, Error> {
+        self.client
+            .pages(&format!("{}{rest}", self.path), list, limit)
+    }
+
+    /// Prints a resource.
+    fn print<T: DeserializeOwned>(
+        &self,
+        rest: &str,
+        text: impl FnOnce(&T) -> String,
+    ) -> Result<(), Error> {
+        let response: Response<T> = self.get(rest)?;
+        Ok(self.output.print(&response, |response| text(response))?)
     }
 
     /// Prints all fields of a resource.
-    fn show(&self, rest: &str) -> Result<(), Error> {
-        Ok(self.output.print(&self.get(rest)?, facts)?)
+    fn show<T: DeserializeOwned>(&self, rest: &str) -> Result<(), Error> {
+        Ok(self.output.print(&self.get::<Response<T>>(rest)?, facts)?)
     }
 
     /// Prints that a change was made.
-    fn done(&self, response: &Value, message: &str) -> Result<(), Error> {
+    fn done(&self, response: &Response, message: &str) -> Result<(), Error> {
         Ok(self.output.message(response, message)?)
     }
-}
-
-/// Fetches pages of a list until it has at least `limit` entries; 0 fetches all.
-pub fn pages(client: &Client, path: &str, list: &str, limit: usize) -> Result<Value, Error> {
-    let mut whole: Value = client.get(path)?;
-    while let Some(next) = whole["next"].as_str().map(str::to_owned) {
-        let known = entries(&whole[list]).len();
-        if limit != 0 && known >= limit {
-            break;
-        }
-        let mut page: Value = client.get(&next)?;
-        if let (Some(known), Some(more)) = (whole[list].as_array_mut(), page[list].as_array_mut()) {
-            known.append(more);
-        }
-        whole["next"] = page["next"].take();
-    }
-    Ok(whole)
 }
 
 /// The path of a cluster.
@@ -119,18 +126,20 @@ pub fn cluster_path(name: &str) -> String {
 pub fn only_path(client: &Client) -> Result<String, Error> {
     Ok(match &client.cluster {
         Some(name) => cluster_path(name),
-        None => cluster_path(&only_cluster(&client.get("/v1/clusters")?)?),
+        None => cluster_path(only_cluster(&cluster_names(client)?)?),
     })
 }
 
-fn only_cluster(response: &Value) -> Result<String, Error> {
-    let names: Vec<&str> = entries(&response["clusters"])
-        .iter()
-        .filter_map(|cluster| cluster["cluster"].as_str())
-        .collect();
-    match names[..] {
+/// The full names of all clusters.
+pub fn cluster_names(client: &Client) -> Result<Vec<String>, Error> {
+    let all: Clusters = client.get("/v1/clusters")?;
+    Ok(all.clusters.into_iter().map(|view| view.cluster).collect())
+}
+
+fn only_cluster(names: &[String]) -> Result<&str, Error> {
+    match names {
         [] => Err(Error::NoCluster),
-        [only] => Ok(only.to_owned()),
+        [only] => Ok(only),
         _ => Err(Error::WhichCluster(names.join(", "))),
     }
 }
@@ -139,35 +148,40 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
     let client = &center.client()?;
     match command {
         ClusterCommand::List => {
-            let clusters: Value = client.get("/v1/clusters")?;
-            output.print(&clusters, |clusters| {
-                let columns = [
-                    ("CLUSTER", "/cluster"),
-                    ("BROKERS", "/nodes"),
-                    ("GROUPS", "/groups"),
-                    ("SHARDS", "/shards"),
-                    ("BALANCE", "/balance"),
-                    ("UUID", "/uuid"),
-                ];
-                listed(&clusters["clusters"], &columns)
+            let all: Response<Clusters> = client.get("/v1/clusters")?;
+            output.print(&all, |all| {
+                listed(
+                    &all.clusters,
+                    &[
+                        ("CLUSTER", |cluster| cell(&cluster.cluster)),
+                        ("BROKERS", |cluster| cell(&cluster.nodes)),
+                        ("GROUPS", |cluster| cell(&cluster.groups)),
+                        ("SHARDS", |cluster| cell(&cluster.shards)),
+                        ("BALANCE", |cluster| cell(&cluster.balance)),
+                        ("UUID", |cluster| cell(&cluster.uuid)),
+                    ],
+                )
             })?;
         }
         ClusterCommand::Local(command) => local::control(center, output, command).await?,
         ClusterCommand::Show { name } => {
-            ClusterApi::find(client, output, name.as_deref())?.show("")?
+            ClusterApi::find(client, output, name.as_deref())?.show::<ClusterView>("")?
         }
         ClusterCommand::Limits(limits) => limits.run(&ClusterApi::find(client, output, None)?)?,
         ClusterCommand::Create { name } => {
             let NewCluster { kind, name } = name;
-            let body = json!({ "kind": kind, "name": name });
-            let created: Value = client.post("/v1/clusters", Some(&body))?;
+            let body = rest::clusters::NewCluster {
+                kind: kind.clone(),
+                name: name.clone(),
+            };
+            let created: Response = client.post("/v1/clusters", &body)?;
             output.message(&created, &format!("cluster {kind}:{name} created"))?;
         }
         ClusterCommand::Balance { balance, name } => {
             let cluster_api = ClusterApi::find(client, output, name.as_deref())?;
-            let balance = groups::word(*balance);
+            let balance = (*balance).into();
             let path = format!("{}/balance", cluster_api.path);
-            let changed = client.put(&path, Some(&json!({ "balance": balance })))?;
+            let changed = client.put(&path, &Balancing { balance })?;
             cluster_api.done(&changed, &format!("balance mode set to {}", cell(&balance)))?;
         }
         ClusterCommand::Delete { name, force } => {
@@ -176,7 +190,7 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
             let name =
                 name.ok_or_else(|| Error::Center("name the cluster to delete".to_owned()))?;
             let query = if *force { "?force" } else { "" };
-            let deleted: Value = client.delete(&format!("{}{query}", cluster_path(name)))?;
+            let deleted: Response = client.delete(&format!("{}{query}", cluster_path(name)))?;
             output.message(&deleted, &format!("cluster {name} deleted"))?;
         }
         ClusterCommand::Health { name, check } => {
@@ -189,74 +203,6 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
     Ok(())
 }
 
-/// Formats a JSON array as a table. Each column is a title and a JSON pointer.
-pub fn listed(items: &Value, columns: &[(&str, &str)]) -> String {
-    let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
-    let rows = entries(items).iter().map(|item| {
-        let cells = columns.iter().map(|(_, pointer)| item.pointer(pointer));
-        cells
-            .map(|value| cell(value.unwrap_or(&Value::Null)))
-            .collect()
-    });
-    table(&titles, rows)
-}
-
-/// Like [`listed`], followed by those of the `optional` columns that are set in some item. Scripts that read the table
-/// see no new column until its feature is used.
-fn listed_with(items: &Value, columns: &[(&str, &str)], optional: &[(&str, &str)]) -> String {
-    let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
-    let is_used = |(_, pointer): &&(&str, &str)| {
-        let mut values = entries(items)
-            .iter()
-            .filter_map(|item| item.pointer(pointer));
-        values.any(is_set)
-    };
-    let shown = columns.iter().chain(optional.iter().filter(is_used));
-    listed(items, &shown.copied().collect::<Vec<_>>())
-}
-
-/// Formats a JSON object as a table of its fields.
-pub fn facts(item: &Value) -> String {
-    let fields = item.as_object().into_iter().flatten();
-    let rows = fields.map(|(name, value)| vec![title(name), cell(value)]);
-    table(&["WHAT", "VALUE"], rows)
-}
-
-/// A JSON field as a table names it.
-fn title(field: &str) -> String {
-    field.replace('_', " ").replace("node", "broker")
-}
-
-/// A value on one line.
-fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::Bool(true) => "yes".to_owned(),
-        Value::Bool(false) => "no".to_owned(),
-        Value::Number(number) => number.to_string(),
-        Value::String(text) if text.is_empty() => "-".to_owned(),
-        Value::String(text) => escaped(text.as_bytes()),
-        Value::Array(values) if values.is_empty() => "-".to_owned(),
-        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
-        Value::Object(fields) => {
-            let known = fields.iter().filter(|(_, value)| cell(value) != "-");
-            let words: Vec<String> = known
-                .map(|(name, value)| format!("{name}={}", cell(value)))
-                .collect();
-            if words.is_empty() {
-                "-".to_owned()
-            } else {
-                words.join(" ")
-            }
-        }
-    }
-}
-
-/// The entries of a JSON array; none if it is something else.
-pub fn entries(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
 /// Percent-encodes a name as one path segment.
 pub fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
@@ -267,31 +213,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_json_value_formats_as_a_cell() {
-        let cases = [
-            (json!(null), "-"),
-            (json!([]), "-"),
-            (json!({ "a": null, "b": "" }), "-"),
-            (json!({ "rack": "a", "zone": "" }), "rack=a"),
-            (json!([1, 2, 3]), "1,2,3"),
-            (json!("a\nb"), "a\\nb"),
-            (json!(true), "yes"),
-        ];
-        for (value, expected) in cases {
-            assert_eq!(cell(&value), expected);
-        }
-    }
-
-    #[test]
     fn cluster_must_be_named_if_there_are_several() {
-        let response = |names: &[&str]| {
-            let clusters = names.iter().map(|name| json!({ "cluster": name }));
-            json!({ "clusters": clusters.collect::<Vec<_>>() })
-        };
-        assert_eq!(
-            only_cluster(&response(&["a:b"])).ok().as_deref(),
-            Some("a:b")
-        );
+        let response = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
+        assert_eq!(only_cluster(&response(&["a:b"])).ok(), Some("a:b"));
         let several = only_cluster(&response(&["a:b", "c:b"])).expect_err("two");
         assert_eq!(several.exit_code(), 2);
         assert!(several.to_string().contains("a:b, c:b"), "{several}");

@@ -1,15 +1,22 @@
 //! `placement-ctl broker`
 
-use serde_json::{Value, json};
+use rest::brokers::{BrokerPatch, BrokerView, Brokers};
+use rest::health::IntentView;
+use rest::load::{LoadView, UsageView};
+use scheduler::{IntentKind, IntentState};
 
 use super::super::Error;
 use super::super::http::Client;
-use super::super::output::{Output, table};
+use super::super::output::{Output, notify};
 use super::super::suggest;
 use super::arguments::{Maintenance, Node, NodeCommand};
 use super::intents::Wait;
+use super::load;
 use super::names::NodeName;
-use super::{ClusterApi, cell, entries, facts, intents, owner};
+use super::{ClusterApi, intents, owner};
+use crate::http::NO_BODY;
+use crate::http::response::Response;
+use crate::tables::{cell, facts, listed_with};
 
 /// Runs a `broker` subcommand.
 pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> Result<(), Error> {
@@ -22,20 +29,20 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
         ))
     };
     let mark = |node: &NodeName, mark: &str, message: &str| {
-        let response = client.post(&path(node, mark)?, None)?;
+        let response = client.post(&path(node, mark)?, NO_BODY)?;
         cluster_api.done(&response, &format!("broker {node} {message}"))
     };
-    let started = async |response, node: &NodeName, accepted: &str, kind, wait| {
-        let (accepted, id) = (
-            format!("broker {node} {accepted}"),
-            resolve_id(&cluster_api, node)?.into(),
-        );
+    let started = async |response: Response, node: &NodeName, accepted: &str, kind, wait| {
+        let accepted = format!("broker {node} {accepted}");
+        let id = resolve_id(&cluster_api, node)?.into();
         cluster_api
-            .started(response, &accepted, (kind, &id), wait)
+            .started(&response, &accepted, (kind, id), wait)
             .await
     };
     match command {
-        NodeCommand::List => Ok(output.print(&cluster_api.get("/nodes")?, nodes_table)?),
+        NodeCommand::List => cluster_api.print("/nodes", |all| {
+            brokers_table(all, &measured_load(&cluster_api))
+        }),
         NodeCommand::Show { node } => Ok(output.print(&client.get(&path(node, "")?)?, details)?),
         NodeCommand::Owner(options) => owner::run(&cluster_api, options),
         NodeCommand::Labels(it) => it.run(&cluster_api, &path(&it.node, "")?),
@@ -44,8 +51,8 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
         NodeCommand::Cordon { node } => mark(node, "/cordon", "gets no new replicas"),
         NodeCommand::Uncordon { node } => mark(node, "/uncordon", "may get new replicas"),
         NodeCommand::Drain { node, wait } => {
-            let response = client.post(&path(node, "/drain")?, None)?;
-            started(response, node, "is draining", "drain", *wait).await
+            let response = client.post(&path(node, "/drain")?, NO_BODY)?;
+            started(response, node, "is draining", IntentKind::Drain, *wait).await
         }
         NodeCommand::Undrain { node } => mark(node, "/undrain", "is no longer draining"),
         NodeCommand::Maintenance(Maintenance {
@@ -57,9 +64,10 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             let path = path(node, "/maintenance")?;
             match minutes {
                 Some(minutes) => {
-                    let response = client.post(&path, Some(&json!({ "minutes": minutes })))?;
+                    let minutes = (*minutes).into();
+                    let response = client.post(&path, &rest::brokers::Maintenance { minutes })?;
                     let accepted = format!("is under maintenance for {minutes} minutes");
-                    started(response, node, &accepted, "maintenance", *wait).await
+                    started(response, node, &accepted, IntentKind::Maintenance, *wait).await
                 }
                 None => {
                     let response = client.delete(&path)?;
@@ -68,7 +76,11 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             }
         }
         NodeCommand::Weight { node, weight } => {
-            let response = client.patch(&path(node, "")?, &json!({ "weight": weight }))?;
+            let patch = BrokerPatch {
+                weight: Some(*weight),
+                ..BrokerPatch::default()
+            };
+            let response = client.patch(&path(node, "")?, &patch)?;
             cluster_api.done(&response, &format!("broker {node} has weight {weight}"))
         }
         NodeCommand::Remove { node, force: false } => cluster_api.done(
@@ -77,84 +89,96 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
         ),
         NodeCommand::Remove { node, force: true } => {
             // The alias may be gone afterwards.
-            let node =
-                NodeName::Id(u32::try_from(resolve_id(&cluster_api, node)?).unwrap_or_default());
+            let node = NodeName::Id(resolve_id(&cluster_api, node)?);
             let response = client.delete(&path(&node, "?force")?)?;
-            started(response, &node, "removed", "repair", Wait::default()).await
+            started(
+                response,
+                &node,
+                "removed",
+                IntentKind::Repair,
+                Wait::default(),
+            )
+            .await
         }
     }
 }
 
 /// Resolves a broker id or alias to an id.
-pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u64, Error> {
+pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u32, Error> {
     let alias = match node {
-        NodeName::Id(id) => return Ok(u64::from(*id)),
+        NodeName::Id(id) => return Ok(*id),
         NodeName::Alias(alias) => alias,
     };
-    let nodes = cluster_api.pages("/nodes", "nodes", 0)?;
-    let nodes = entries(&nodes["nodes"]);
-    let named = nodes.iter().find(|node| node["alias"] == **alias);
-    named.and_then(|node| node["id"].as_u64()).ok_or_else(|| {
-        let aliases = nodes.iter().filter_map(|node| node["alias"].as_str());
+    let brokers = cluster_api.get::<Brokers>("/nodes")?.nodes;
+    let named = brokers.iter().find(|broker| broker.alias == *alias);
+    named.map(|broker| broker.id.0).ok_or_else(|| {
+        let aliases = brokers.iter().map(|broker| broker.alias.as_str());
         let near = suggest::nearest(alias, aliases);
         let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
         Error::NoBroker(alias.clone(), hint)
     })
 }
 
-fn details(node: &Value) -> String {
-    let mut node = node.clone();
-    let work = node.as_object_mut().and_then(|it| it.remove("intents"));
-    facts(&node) + &intents::lines(entries(&work.unwrap_or_default()))
+fn details(broker: &Response<BrokerView>) -> String {
+    facts(&broker.with("intents", None)) + &intents::lines(&broker.intents)
 }
 
-fn nodes_table(response: &Value) -> String {
-    let rows = entries(&response["nodes"]).iter().map(|node| {
-        vec![
-            cell(&node["id"]),
-            cell(&node["alias"]),
-            state_cell(node),
-            cell(&node["labels"]["rack"]),
-            cell(&node["weight"]),
-            cell(&node["replicas"]),
-            cell(&node["leaders"]),
-            cell(&node["addresses"]),
-        ]
-    });
-    table(
+/// The brokers are listed even if their load cannot be read.
+fn measured_load(cluster_api: &ClusterApi<'_>) -> Vec<UsageView> {
+    match cluster_api.get::<LoadView>("/load?limit=0") {
+        Ok(load) => load.nodes,
+        // The first release measures no load.
+        Err(Error::Http { code, .. }) if code == "route_not_found" => Vec::new(),
+        Err(error) => {
+            notify(&format!(
+                "warning: the load is unknown: {}",
+                error.printable()
+            ));
+            Vec::new()
+        }
+    }
+}
+
+fn brokers_table(all: &Brokers, usages: &[UsageView]) -> String {
+    let peak = |id| load::peak(usages.iter().find(|usage| usage.node == id)?);
+    let rows: Vec<_> = all
+        .nodes
+        .iter()
+        .map(|broker| (broker, peak(broker.id)))
+        .collect();
+    listed_with(
+        &rows,
         &[
-            "ID",
-            "ALIAS",
-            "STATE",
-            "RACK",
-            "WEIGHT",
-            "REPLICAS",
-            "LEADERS",
-            "ADDRESSES",
+            ("ID", |(broker, _)| cell(&broker.id)),
+            ("ALIAS", |(broker, _)| cell(&broker.alias)),
+            ("STATE", |(broker, _)| state_cell(broker)),
+            ("RACK", |(broker, _)| cell(&broker.labels.rack)),
+            ("WEIGHT", |(broker, _)| cell(&broker.weight)),
+            ("REPLICAS", |(broker, _)| cell(&broker.replicas)),
+            ("LEADERS", |(broker, _)| cell(&broker.leaders)),
+            ("ADDRESSES", |(broker, _)| cell(&broker.addresses)),
         ],
-        rows,
+        &[("LOAD", |(_, peak)| cell(peak))],
     )
 }
 
 /// A broker's state and its flags, comma-separated.
-fn state_cell(node: &Value) -> String {
+fn state_cell(broker: &BrokerView) -> String {
     // A member of version 0.1.0 has no status.
-    let mut words = vec![cell(node.get("status").unwrap_or(&node["state"]))];
-    if node["fencing_frozen"] == true {
-        words.push("fencing-frozen".to_owned());
-    }
-    if node["draining"] == true && words[0] != "draining" {
-        words.push("draining".to_owned());
-    }
-    let is_blocked = |it: &Value| it["state"] == "blocked" && it["kind"] != "repair";
-    if entries(&node["intents"]).iter().any(is_blocked) {
-        words.push("blocked".to_owned());
-    }
-    if node["cordoned"] == true {
-        words.push("cordoned".to_owned());
-    }
-    if node["maintenance_until_ms"].is_u64() {
-        words.push("maintenance".to_owned());
-    }
-    words.join(",")
+    let state = broker
+        .status
+        .as_ref()
+        .map_or_else(|| cell(&broker.state), cell);
+    let is_blocked = |intent: &IntentView| {
+        intent.state == IntentState::Blocked && intent.kind != IntentKind::Repair
+    };
+    let flags = [
+        ("fencing-frozen", broker.fencing_frozen),
+        ("draining", broker.draining && state != "draining"),
+        ("blocked", broker.intents.iter().any(is_blocked)),
+        ("cordoned", broker.cordoned),
+        ("maintenance", broker.maintenance_until_ms.is_some()),
+    ];
+    let set = flags.iter().filter(|(_, is_set)| *is_set);
+    set.fold(state, |text, (flag, _)| format!("{text},{flag}"))
 }

@@ -5,10 +5,11 @@ use std::os::unix::ffi::OsStrExt;
 
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use serde_json::Value;
+use rest::lookup::KeyOwners;
 
 use super::super::Error;
-use super::{ClusterApi, entries, listed};
+use super::ClusterApi;
+use crate::tables::{cell, listed};
 
 /// `broker owner`
 #[derive(Debug, Args)]
@@ -33,19 +34,19 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &OwnerQuery) -> Result<(), Err
             path.push_str(&format!("&{name}={number}"));
         }
     }
-    Ok(cluster_api
-        .output
-        .print(&cluster_api.get(&path)?, owners_table)?)
+    cluster_api.print(&path, owners_table)
 }
 
-fn owners_table(found: &Value) -> String {
-    if entries(&found["owners"]).is_empty() {
+fn owners_table(found: &KeyOwners) -> String {
+    if found.owners.is_empty() {
         return "no broker is serving".to_owned();
     }
-    let columns = [
-        ("BROKER", "/node"),
-        ("ALIAS", "/alias"),
-        ("ADDRESSES", "/addresses"),
-    ];
-    listed(&found["owners"], &columns)
+    listed(
+        &found.owners,
+        &[
+            ("BROKER", |owner| cell(&owner.node)),
+            ("ALIAS", |owner| cell(&owner.alias)),
+            ("ADDRESSES", |owner| cell(&owner.addresses)),
+        ],
+    )
 }

@@ -1,15 +1,20 @@
 //! `placement-ctl plan`, `rebalance` and `operator`: planned and running moves.
 
 use clap::Args;
-use serde_json::{Value, json};
+use rest::moves::{Cancellation, OperatorView, Operators, PlanSummary, PlanView, Plans, Reverted};
+use rest::planning::{CreatedPlan, Outcome, PlanRequest};
+use scheduler::IntentKind;
+use scheduler::entity::{PlanId, PlanState};
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
-use super::groups::word;
 use super::intents::Wait;
-use super::{ClusterApi, cell, entries, listed, listed_with, load};
+use super::{ClusterApi, load};
+use crate::http::NO_BODY;
+use crate::http::response::Response;
+use crate::tables::{Column, cell, listed, listed_with};
 
 /// Runs an `operator` subcommand.
 pub fn operators(
@@ -20,26 +25,32 @@ pub fn operators(
     let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         OperatorCommand::List { running } => {
-            let operators = cluster_api.get(&format!("/operators?running={running}"))?;
-            output.print(&operators, |operators| {
-                let columns = [
-                    ("ID", "/id"),
-                    ("SHARD", "/shard"),
-                    ("KIND", "/kind"),
-                    ("FROM", "/from"),
-                    ("TO", "/to"),
-                    ("STATE", "/state"),
-                    ("NEXT STEP", "/steps/0"),
-                    ("REASON", "/reason"),
-                ];
-                listed(&operators["operators"], &columns)
-            })?;
-            Ok(())
+            let columns: &[Column<OperatorView>] = &[
+                ("ID", |operator| cell(&operator.id)),
+                ("SHARD", |operator| cell(&operator.shard)),
+                ("KIND", |operator| cell(&operator.kind)),
+                ("FROM", |operator| cell(&operator.from)),
+                ("TO", |operator| cell(&operator.to)),
+                ("STATE", |operator| cell(&operator.state)),
+                ("NEXT STEP", |operator| cell(&operator.steps.first())),
+                ("REASON", |operator| cell(&operator.reason)),
+            ];
+            cluster_api.print(
+                &format!("/operators?running={running}"),
+                |all: &Operators| listed(&all.operators, columns),
+            )
         }
-        OperatorCommand::Show { operator } => cluster_api.show(&format!("/operators/{operator}")),
+        OperatorCommand::Show { operator } => {
+            cluster_api.show::<OperatorView>(&format!("/operators/{operator}"))
+        }
         OperatorCommand::Cancel { operator, reason } => {
             let path = format!("{}/operators/{operator}/cancel", cluster_api.path);
-            let response = client.post(&path, Some(&json!({ "reason": reason })))?;
+            let response = client.post(
+                &path,
+                &Cancellation {
+                    reason: reason.clone(),
+                },
+            )?;
             cluster_api.done(&response, &format!("operator {operator} cancelled"))
         }
     }
@@ -50,59 +61,71 @@ pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) ->
     let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         PlanCommand::Make { spread } => {
-            let body = json!({ "spread": word(*spread) });
-            let created = client.post(&format!("{}/plans", cluster_api.path), Some(&body))?;
-            Ok(output.print(&created, plan_summary)?)
+            Ok(output.print(&make(&cluster_api, *spread)?, |plan| plan_summary(plan))?)
         }
-        PlanCommand::List => {
-            output.print(&cluster_api.get("/plans")?, |plans| {
-                let columns = [
-                    ("ID", "/id"),
-                    ("STATE", "/state"),
-                    ("MOVES LEFT", "/moves_left"),
-                    ("AT LEAST", "/lower_bound"),
-                ];
-                listed_with(&plans["plans"], &columns, &[("BY LOAD", "/by_load")])
-            })?;
-            Ok(())
-        }
-        PlanCommand::Show { plan } => {
-            output.print(&cluster_api.get(&format!("/plans/{plan}"))?, |plan| {
-                let moves = [("SHARD", "/shard"), ("FROM", "/from"), ("TO", "/to")];
-                let state = cell(&plan["state"]);
-                let left = cell(&plan["moves_left"]);
-                let mut lines = vec![format!("{state}, {left} moves left")];
-                lines.extend(load::effect(plan));
-                lines.push(listed(&plan["moves"], &moves));
-                lines.join("\n")
-            })?;
-            Ok(())
-        }
-        PlanCommand::Approve { plan, wait } => approve(&cluster_api, &json!(plan), *wait).await,
+        PlanCommand::List => cluster_api.print("/plans", plans_table),
+        PlanCommand::Show { plan } => cluster_api.print(&format!("/plans/{plan}"), plan_details),
+        PlanCommand::Approve { plan, wait } => approve(&cluster_api, *plan, *wait).await,
         PlanCommand::Cancel { plan } => {
-            let response =
-                client.post(&format!("{}/plans/{plan}/cancel", cluster_api.path), None)?;
+            let response = client.post(
+                &format!("{}/plans/{plan}/cancel", cluster_api.path),
+                NO_BODY,
+            )?;
             cluster_api.done(&response, &format!("plan {plan} cancelled"))
         }
         PlanCommand::Revert { plan } => {
             let path = format!("{}/plans/{plan}/revert", cluster_api.path);
-            let response: Value = client.post(&path, None)?;
+            let response: Response<Reverted> = client.post(&path, NO_BODY)?;
             let text_of = format!(
                 "plan {0} reverts it; to run it: placement-ctl plan approve {0}",
-                cell(&response["id"])
+                cell(&response.id)
             );
-            cluster_api.done(&response, &text_of)
+            Ok(output.message(&response, &text_of)?)
         }
     }
 }
 
-async fn approve(cluster_api: &ClusterApi<'_>, plan: &Value, wait: Wait) -> Result<(), Error> {
-    let response = cluster_api
-        .client
-        .post(&format!("{}/plans/{plan}/approve", cluster_api.path), None)?;
+fn plans_table(all: &Plans) -> String {
+    listed_with(
+        &all.plans,
+        &[
+            ("ID", |plan| cell(&plan.id)),
+            ("STATE", |plan| cell(&plan.state)),
+            ("MOVES LEFT", |plan| cell(&plan.moves_left)),
+            ("AT LEAST", |plan| cell(&plan.lower_bound)),
+        ],
+        &[("BY LOAD", |plan| cell(&plan.by_load))],
+    )
+}
+
+fn plan_details(PlanView { plan, moves, load }: &PlanView) -> String {
+    let mut lines = vec![format!(
+        "{}, {} moves left",
+        cell(&plan.state),
+        plan.moves_left
+    )];
+    lines.extend(load.as_ref().map(load::effect));
+    lines.push(listed(
+        moves,
+        &[
+            ("SHARD", |planned| cell(&planned.shard)),
+            ("FROM", |planned| cell(&planned.from)),
+            ("TO", |planned| cell(&planned.to)),
+        ],
+    ));
+    lines.join("\n")
+}
+
+fn make(cluster_api: &ClusterApi<'_>, spread: Spread) -> Result<Response<CreatedPlan>, Error> {
+    let spread = spread.into();
+    cluster_api.post("/plans", &PlanRequest { spread })
+}
+
+async fn approve(cluster_api: &ClusterApi<'_>, plan: u64, wait: Wait) -> Result<(), Error> {
+    let response: Response = cluster_api.post(&format!("/plans/{plan}/approve"), NO_BODY)?;
     let accepted = format!("plan {plan} approved");
     cluster_api
-        .started(response, &accepted, ("rebalance", plan), wait)
+        .started(&response, &accepted, (IntentKind::Rebalance, plan), wait)
         .await
 }
 
@@ -122,32 +145,37 @@ pub struct Rebalance {
 /// Creates and approves a plan, or reports the one that is already running.
 pub async fn rebalance(client: &Client, output: &Output, flags: &Rebalance) -> Result<(), Error> {
     let cluster_api = ClusterApi::find(client, output, None)?;
-    let all = cluster_api.get("/plans")?;
-    let is_under_way = |plan: &&Value| plan["state"] == "approved" || plan["state"] == "automatic";
-    if let Some(plan) = entries(&all["plans"]).iter().find(is_under_way) {
-        let accepted = format!("plan {} is under way", plan["id"]);
-        let options = ("rebalance", &plan["id"]);
+    let all: Vec<Response<PlanSummary>> = cluster_api.get::<Response>("/plans")?.part("plans")?;
+    let is_under_way = |plan: &PlanSummary| {
+        plan.state == PlanState::Approved || plan.state == PlanState::Automatic
+    };
+    if let Some(plan) = all.iter().find(|plan| is_under_way(plan)) {
+        let accepted = format!("plan {} is under way", plan.id.0);
+        let options = (IntentKind::Rebalance, plan.id.0);
         return cluster_api
-            .started(plan.clone(), &accepted, options, flags.wait)
+            .started(plan, &accepted, options, flags.wait)
             .await;
     }
-    let body = json!({ "spread": word(flags.spread) });
-    let created: Value = client.post(&format!("{}/plans", cluster_api.path), Some(&body))?;
-    match flags.dry_run || created["id"].is_null() {
-        true => Ok(output.print(&created, plan_summary)?),
-        false => approve(&cluster_api, &created["id"], flags.wait).await,
+    let created = make(&cluster_api, flags.spread)?;
+    match created.id {
+        Some(PlanId(id)) if !flags.dry_run => approve(&cluster_api, id, flags.wait).await,
+        _ => Ok(output.print(&created, |plan| plan_summary(plan))?),
     }
 }
 
 /// Summarizes a new plan, or says that none is needed.
-fn plan_summary(created: &Value) -> String {
-    let text_of = |field: &str| cell(&created[field]);
-    let left = created["left"].as_u64().unwrap_or_default();
-    let (moves, copies, bound) = (text_of("moves"), text_of("copies"), text_of("lower_bound"));
-    let by_load = !created["load"].is_null();
-    let mut lines = match created["id"].as_u64() {
-        Some(id) => vec![
-            match by_load {
+fn plan_summary(created: &CreatedPlan) -> String {
+    let CreatedPlan {
+        outcome,
+        moves,
+        left,
+        ..
+    } = created;
+    let copies = outcome.copies;
+    let bound = outcome.lower_bound;
+    let mut lines = match created.id {
+        Some(PlanId(id)) => vec![
+            match outcome.load.is_some() {
                 true => format!("plan {id}: {moves} moves, {copies} of them copy a replica"),
                 false => format!(
                     "plan {id}: {moves} moves, {copies} of them copy a replica (lower bound: {bound})"
@@ -157,8 +185,8 @@ fn plan_summary(created: &Value) -> String {
         ],
         None => vec!["nothing has to be moved".to_owned()],
     };
-    if left > 0 {
-        let plan = text_of("id");
+    if *left > 0 {
+        let plan = cell(&created.id);
         lines[0] = format!(
             "plan {plan}: {moves} of the required moves; {copies} replicas move in total (lower bound: {bound})"
         );
@@ -166,16 +194,17 @@ fn plan_summary(created: &Value) -> String {
             "make another plan for the other {left} when this one is done"
         ));
     }
-    lines.splice(1..1, load::effect(created));
-    lines.extend(obstacles(created));
+    lines.splice(1..1, outcome.load.as_ref().map(load::effect));
+    lines.extend(obstacles(outcome));
     lines.join("\n")
 }
 
 /// One line for each constraint that the planner could not satisfy.
-pub(super) fn obstacles(outcome: &Value) -> impl Iterator<Item = String> {
-    entries(&outcome["blocked"]).iter().map(|blocked| {
-        let (shards, example) = (cell(&blocked["shards"]), cell(&blocked["example"]));
-        let reason = cell(&blocked["reason"]);
+pub(super) fn obstacles(outcome: &Outcome) -> impl Iterator<Item = String> {
+    outcome.blocked.iter().map(|blocked| {
+        let shards = blocked.shards;
+        let example = cell(&blocked.example);
+        let reason = cell(&blocked.reason);
         format!("{shards} shards cannot be repaired, such as {example}: {reason}")
     })
 }

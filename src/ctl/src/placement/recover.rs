@@ -4,14 +4,18 @@
 use std::str::FromStr;
 
 use clap::{ArgGroup, Args};
-use serde_json::{Value, json};
+use rest::brokers::{BrokerStatus, Brokers};
+use rest::recovery::{CandidateLog, RecoveryRequest};
+use rest::shards::{ExplanationView, ReasonView};
+use scheduler::entity::{InSync, NodeId, NodeState};
 
 use super::super::Error;
 use super::super::output::{Output, notify};
 use super::super::prompt;
 use super::names::ShardName;
 use super::shards::path;
-use super::{ClusterApi, entries, listed, recover_many};
+use super::{ClusterApi, recover_many};
+use crate::tables::{cell, listed};
 
 /// `shard recover`
 #[derive(Debug, Args)]
@@ -70,12 +74,16 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     };
     let ShardName { group, number } = one;
     let name = format!("{group}/{number}");
-    let explained = cluster_api.get(&path(one, "/explain"))?;
-    let shard = &explained["shard"];
+    let explained: ExplanationView = cluster_api.get(&path(one, "/explain"))?;
+    let shard = &explained.shard;
     // A shard with a leader needs no warning: the center rejects the request.
-    if shard["leader"].is_null() {
-        notify(&warning(&name, &explained, &cluster_api.get("/nodes")?));
-        if let Some(logs) = logs(&explained) {
+    if shard.leader.is_none() {
+        notify(&warning(
+            &name,
+            &explained.nodes,
+            &running_brokers(cluster_api)?,
+        ));
+        if let Some(logs) = logs(&explained.nodes) {
             notify(&logs);
         }
         if !options.accept_loss {
@@ -84,33 +92,44 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     }
     let copies = options.copies.iter().map(|candidate| {
         let (last_epoch, end) = candidate.log.unzip();
-        json!({ "node": candidate.node, "last_epoch": last_epoch, "end": end })
+        CandidateLog {
+            node: NodeId(candidate.node),
+            last_epoch,
+            end,
+        }
     });
-    let body = json!({
-        "copies": copies.collect::<Vec<_>>(),
-        "accept_loss": true,
+    let body = RecoveryRequest {
+        copies: copies.collect(),
+        accept_loss: true,
         // Fail if the shard changed after the warning was shown.
-        "expected_shard_epoch": shard["shard_epoch"],
-    });
+        expected_shard_epoch: Some(shard.shard_epoch),
+    };
     let path = format!("{}{}", cluster_api.path, path(one, "/recover"));
-    let reply = cluster_api.client.post(&path, Some(&body))?;
+    let reply = cluster_api.client.post(&path, &body)?;
     let message = format!("shard {name} recovered from a possibly incomplete replica");
     cluster_api.done(&reply, &message)
 }
 
+fn running_brokers(cluster_api: &ClusterApi<'_>) -> Result<Vec<NodeId>, Error> {
+    let all: Brokers = cluster_api.get("/nodes")?;
+    let running = all.nodes.iter().filter(|broker| {
+        matches!(
+            broker.state.known(),
+            Some(NodeState::Serving | NodeState::Draining)
+        ) && broker.status != Some(BrokerStatus::Unresponsive.into())
+    });
+    Ok(running.map(|broker| broker.id).collect())
+}
+
 /// Describes what may be lost, and which brokers may still have it.
-fn warning(name: &str, explained: &Value, brokers: &Value) -> String {
-    let was_complete = |node: &&Value| matches!(node["sync"].as_str(), Some(sync) if sync != "no");
-    let is_down = |node: &&Value| {
-        let serves = |it: &Value| matches!(it["state"].as_str(), Some("serving" | "draining"));
-        let mut running = entries(&brokers["nodes"])
-            .iter()
-            .filter(|it| serves(it) && it["status"] != "unresponsive");
-        running.all(|it| it["id"] != node["node"])
-    };
-    let complete = entries(&explained["nodes"]).iter().filter(was_complete);
+fn warning(name: &str, brokers: &[ReasonView], running: &[NodeId]) -> String {
+    let was_complete =
+        |broker: &&ReasonView| broker.sync.as_ref().is_some_and(|sync| *sync != InSync::No);
+    let complete = brokers.iter().filter(was_complete);
     let is_known = complete.clone().next().is_some();
-    let complete: Vec<Value> = complete.filter(is_down).cloned().collect();
+    let complete: Vec<_> = complete
+        .filter(|broker| !running.contains(&broker.node))
+        .collect();
     let lost = format!(
         "Shard {name} has no leader. Records that the new leader lacks will be lost permanently, including \
          acknowledged ones."
@@ -123,32 +142,33 @@ fn warning(name: &str, explained: &Value, brokers: &Value) -> String {
             "{lost}\nAll brokers that were in sync last are running, so waiting gains nothing."
         );
     }
-    let columns = [("BROKER", "/node"), ("NOW", "/reason")];
-    let table = listed(&complete.into(), &columns);
+    let table = listed(
+        &complete,
+        &[
+            ("BROKER", |broker| cell(&broker.node)),
+            ("NOW", |broker| cell(&broker.reason)),
+        ],
+    );
     format!(
         "{lost}\nThese replicas were last in sync; start one of them if at all possible:\n{table}"
     )
 }
 
 /// The log ends that brokers have reported.
-fn logs(explained: &Value) -> Option<String> {
-    let nodes = entries(&explained["nodes"]).iter();
-    let known: Vec<Value> = nodes
-        .filter(|node| node["log"].is_object())
-        .cloned()
+fn logs(brokers: &[ReasonView]) -> Option<String> {
+    let known: Vec<_> = brokers
+        .iter()
+        .filter_map(|broker| Some((broker.node, broker.log.as_ref()?)))
         .collect();
-    let columns = [
-        ("BROKER", "/node"),
-        ("LAST EPOCH", "/log/last_epoch"),
-        ("RECORDS", "/log/end"),
-    ];
-    let is_known = !known.is_empty();
-    is_known.then(|| {
-        format!(
-            "Log ends of the candidate replicas:\n{}",
-            listed(&known.into(), &columns)
-        )
-    })
+    let table = listed(
+        &known,
+        &[
+            ("BROKER", |(broker, _)| cell(broker)),
+            ("LAST EPOCH", |(_, log)| cell(&log.last_epoch)),
+            ("RECORDS", |(_, log)| cell(&log.end)),
+        ],
+    );
+    (!known.is_empty()).then(|| format!("Log ends of the candidate replicas:\n{table}"))
 }
 
 /// Asks the operator to type `name` as confirmation.
@@ -174,31 +194,50 @@ mod tests {
         }
     }
 
+    fn broker(id: u32, sync: Option<InSync>) -> ReasonView {
+        ReasonView {
+            node: NodeId(id),
+            role: None,
+            sync: sync.map(Into::into),
+            reason: "gone".to_owned(),
+            replicas: 0,
+            leaders: 0,
+            log: None,
+        }
+    }
+
     #[test]
     fn warning_names_last_in_sync_replicas() {
-        let node = |node: u32, sync: &str| json!({ "node": node, "sync": sync, "reason": "gone" });
-        let explained = json!({ "nodes": [node(1, "formerly"), node(2, "no"), { "node": 3 }] });
-        let message = warning("a/0", &explained, &Value::Null);
+        let explained = [
+            broker(1, Some(InSync::Formerly)),
+            broker(2, Some(InSync::No)),
+            broker(3, None),
+        ];
+        let message = warning("a/0", &explained, &[]);
         assert!(
             message.ends_with("\nBROKER  NOW\n1       gone"),
             "{message}"
         );
-        let message = warning("a/0", &json!({ "nodes": [node(2, "no")] }), &Value::Null);
+        let message = warning("a/0", &explained[1..], &[]);
         assert!(
             message.ends_with("No replica is known to be complete."),
             "{message}"
         );
-        let running = json!({ "nodes": [{ "id": 1, "state": "serving" }] });
+        let running = [NodeId(1)];
         let message = warning("a/0", &explained, &running);
         assert!(message.ends_with("so waiting gains nothing."), "{message}");
     }
 
     #[test]
     fn reported_log_ends_are_listed() {
-        let far = json!({ "node": 2, "log": { "last_epoch": 7, "end": 1200 } });
-        let message = logs(&json!({ "nodes": [{ "node": 1, "log": null }, far] }));
+        let mut far = broker(2, None);
+        far.log = Some(rest::shards::LogView {
+            last_epoch: 7,
+            end: 1200,
+        });
+        let message = logs(&[broker(1, None), far]);
         let message = message.expect("one is known");
         assert!(message.ends_with("\n2       7           1200"), "{message}");
-        assert_eq!(logs(&json!({ "nodes": [{ "node": 1 }] })), None);
+        assert_eq!(logs(&[broker(1, None)]), None);
     }
 }

@@ -1,12 +1,15 @@
 //! `placement-ctl shard recover --group`, `--all` and `--dry-run`.
 
-use serde_json::{Value, json};
+use rest::recovery::{Approval, Outcome, Preview, Previewed, Previews};
+use serde_json::json;
 
 use super::super::Error;
 use super::super::output::{notify, table};
 use super::super::progress::Progress;
 use super::recover::{Recover, confirm};
-use super::{ClusterApi, cell, entries, listed, segment};
+use super::{ClusterApi, segment};
+use crate::http::response::Response;
+use crate::tables::{cell, listed};
 
 /// Shards per request: few enough to be recovered well within a timeout.
 const BATCH: usize = 200;
@@ -19,46 +22,63 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
         .map(|it| &it.group)
         .or(options.group.as_ref());
     let query = group.map_or_else(String::new, |name| format!("?group={}", segment(name)));
-    let mut preview = cluster_api.pages(&format!("/recovery{query}"), "shards", 0)?;
-    if let Some((one, shards)) = options.shard.as_ref().zip(preview["shards"].as_array_mut()) {
-        shards.retain(|it| it["shard"] == format!("{}/{}", one.group, one.number));
+    let mut preview = cluster_api.pages::<Previews>(&format!("/recovery{query}"), "shards", 0)?;
+    if let Some(one) = &options.shard {
+        let mut shards: Vec<Response<Preview>> = preview.part("shards")?;
+        shards.retain(|found| found.shard == format!("{}/{}", one.group, one.number));
+        preview = Response::new(preview.with("shards", Some(json!(shards))))?;
     }
-    let shards = entries(&preview["shards"]);
+    let shards = &preview.shards;
     if options.dry_run || shards.is_empty() {
-        return Ok(cluster_api.output.print(&preview, text)?);
+        return Ok(cluster_api
+            .output
+            .print(&preview, |preview| text(preview))?);
     }
     notify(&text(&preview));
-    let (ready, held): (Vec<&Value>, Vec<&Value>) =
-        shards.iter().partition(|it| !it["chosen"].is_null());
+    let (ready, held): (Vec<_>, Vec<_>) =
+        shards.iter().partition(|preview| preview.chosen.is_some());
     if !options.accept_loss && !ready.is_empty() {
         confirm(cluster_api.output, &format!("recover {}", ready.len()))?;
     }
-    let held = held
-        .iter()
-        .map(|it| json!({ "shard": it["shard"], "error": it["obstacle"] }));
-    let mut failed: Vec<Value> = held.collect();
+    let held = held.iter().map(|preview| {
+        Response::new(json!(Outcome {
+            shard: preview.shard.clone(),
+            error: preview.obstacle.clone()
+        }))
+    });
+    let mut failed: Vec<Response<Outcome>> = held.collect::<Result<_, _>>()?;
     let mut progress = Progress::of_steps("recover", ready.len() as u64);
     for (number, batch) in ready.chunks(BATCH).enumerate() {
         progress.reached((number * BATCH) as u64);
-        let batch = batch
-            .iter()
-            .map(|it| json!({ "shard": it["shard"], "shard_epoch": it["shard_epoch"] }));
-        let body = json!({ "shards": batch.collect::<Value>(), "accept_loss": true });
-        let outcomes: Value = cluster_api
-            .client
-            .post(&format!("{}/recovery", cluster_api.path), Some(&body))?;
-        let outcomes = entries(&outcomes["shards"]).iter();
-        failed.extend(outcomes.filter(|it| !it["error"].is_null()).cloned());
+        let batch = batch.iter().map(|preview| Previewed {
+            shard: preview.shard.clone(),
+            shard_epoch: preview.shard_epoch,
+        });
+        let body = Approval {
+            shards: batch.collect(),
+            accept_loss: true,
+        };
+        let outcomes: Vec<Response<Outcome>> = cluster_api
+            .post::<Response>("/recovery", &body)?
+            .part("shards")?;
+        failed.extend(
+            outcomes
+                .into_iter()
+                .filter(|outcome| outcome.error.is_some()),
+        );
     }
     progress.clear();
     let (recovered, left) = (shards.len() - failed.len(), failed.len());
     let result = json!({ "recovered": recovered, "failed": failed });
-    cluster_api.output.print(&result, |result| match left {
+    cluster_api.output.print(&result, |_| match left {
         0 => format!("{recovered} shards recovered"),
         _ => {
             let failed = listed(
-                &result["failed"],
-                &[("SHARD", "/shard"), ("NOT RECOVERED", "/error")],
+                &failed,
+                &[
+                    ("SHARD", |outcome| cell(&outcome.shard)),
+                    ("NOT RECOVERED", |outcome| cell(&outcome.error)),
+                ],
             );
             format!("{failed}\n{recovered} shards recovered")
         }
@@ -71,28 +91,28 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     }
 }
 
-fn text(preview: &Value) -> String {
-    let shards = entries(&preview["shards"]);
+fn text(preview: &Previews) -> String {
+    let shards = &preview.shards;
     if shards.is_empty() {
         return "no shard needs recovery".to_owned();
     }
     let rows = shards.iter().map(|shard| {
-        let logs = entries(&shard["logs"]).iter();
+        let logs = shard.logs.iter();
         let logs: Vec<_> = logs
-            .map(|it| format!("{}:{}:{}", it["node"], it["last_epoch"], it["end"]))
+            .map(|log| format!("{}:{}:{}", log.node, log.last_epoch, log.end))
             .collect();
-        let note = match (&shard["obstacle"], &shard["missing"]) {
-            (Value::Null, missing) if !entries(missing).is_empty() => {
+        let note = match (&shard.obstacle, &shard.missing) {
+            (None, missing) if !missing.is_empty() => {
                 format!("down and in sync last: broker {}", cell(missing))
             }
             (obstacle, _) => cell(obstacle),
         };
-        let field = |name: &str| cell(&shard[name]);
+
         vec![
-            field("shard"),
-            field("chosen"),
-            field("replicas_agree"),
-            cell(&logs.into()),
+            cell(&shard.shard),
+            cell(&shard.chosen),
+            cell(&shard.replicas_agree),
+            cell(&logs),
             note,
         ]
     });
@@ -103,10 +123,7 @@ fn text(preview: &Value) -> String {
         "LOGS (BROKER:EPOCH:END)",
         "NOTE",
     ];
-    let agreeing = shards
-        .iter()
-        .filter(|it| it["replicas_agree"] == true)
-        .count();
+    let agreeing = shards.iter().filter(|shard| shard.replicas_agree).count();
     format!(
         "{}\n{} shards have no leader; all replicas agree in {agreeing}. Records that a chosen replica lacks are lost \
          permanently, including acknowledged ones.",

@@ -1,19 +1,32 @@
 //! `placement-ctl broker labels|caps|config` and `cluster limits`. Each changes only what is given, and prints the
 //! result.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use serde::Serialize;
-use serde_json::{Map, Value, json};
+use rest::brokers::{BrokerPatch, BrokerView, Brokers};
+use rest::clusters::{ClusterView, Settings, SettingsChange};
+use rest::groups::{GroupView, Groups};
+use scheduler::entity::{self, Domain, NodeState, Strictness};
 
 use super::names::NodeName;
-use super::{ClusterApi, cell, entries, facts, nodes};
+use super::{ClusterApi, nodes};
 use crate::Error;
+use crate::http::response::Response;
 use crate::output::{notify, table};
+use crate::tables::{cell, facts};
 
 /// The labels that have fields of their own.
-const DOMAINS: [&str; 3] = ["rack", "zone", "host"];
+const DOMAINS: [(&str, Domain); 3] = [
+    ("rack", Domain::Rack),
+    ("zone", Domain::Zone),
+    ("host", Domain::Host),
+];
+
+type Values = BTreeMap<String, String>;
+
+/// `None` is no cap.
+type Cap = Option<u32>;
 
 /// Changes to named values.
 #[derive(Debug, Args)]
@@ -44,10 +57,10 @@ pub struct Caps {
     pub node: NodeName,
     /// Most replicas
     #[arg(long, value_name = "N|none", value_parser = cap)]
-    replicas: Option<Value>,
+    replicas: Option<Cap>,
     /// Most leaders
     #[arg(long, value_name = "N|none", value_parser = cap)]
-    leaders: Option<Value>,
+    leaders: Option<Cap>,
 }
 
 /// `broker config`
@@ -61,7 +74,7 @@ pub struct Config {
 }
 
 /// `cluster limits`
-#[derive(Debug, Args, Serialize)]
+#[derive(Debug, Args)]
 pub struct Limits {
     /// Concurrent moves to one broker
     #[arg(long = "broker-in", value_name = "N")]
@@ -74,7 +87,6 @@ pub struct Limits {
     rack_in: Option<u32>,
     /// Concurrent moves in the cluster
     #[arg(long, value_name = "N")]
-    #[serde(rename = "cluster")]
     total: Option<u32>,
     /// How long a lost broker may be away before its replicas are replaced, such as 10m
     #[arg(long = "replace-after", value_name = "TIME", value_parser = millis)]
@@ -92,11 +104,9 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn cap(text: &str) -> Result<Value, &'static str> {
+fn cap(text: &str) -> Result<Cap, &'static str> {
     let number = (text != "none").then(|| text.parse::<u32>()).transpose();
-    number
-        .map(Value::from)
-        .map_err(|_| "expected a number, or none")
+    number.map_err(|_| "expected a number, or none")
 }
 
 fn millis(text: &str) -> Result<u64, &'static str> {
@@ -108,11 +118,7 @@ fn millis(text: &str) -> Result<u64, &'static str> {
     time.ok_or("expected a time with its unit, such as 90s or 10m")
 }
 
-fn fields(object: &Value) -> Map<String, Value> {
-    object.as_object().cloned().unwrap_or_default()
-}
-
-fn values_table(values: &Map<String, Value>) -> String {
+fn values_table(values: &Values) -> String {
     table(
         &["NAME", "VALUE"],
         values
@@ -131,8 +137,8 @@ impl Edits {
         ))
     }
 
-    /// The new value of each name; null removes it.
-    fn patch(&self, current: &Map<String, Value>) -> Result<Map<String, Value>, Error> {
+    /// The new value of each name; `None` removes it.
+    fn patch(&self, current: &Values) -> Result<BTreeMap<String, Option<String>>, Error> {
         let mut seen = BTreeSet::new();
         let mut names = self.set.iter().map(|it| &it.0).chain(&self.remove);
         if let Some(name) = names.find(|it| !seen.insert(*it)) {
@@ -145,12 +151,12 @@ impl Edits {
                 "{name} is not set; nothing was changed"
             )));
         }
-        let removed = self.remove.iter().map(|name| (name.clone(), Value::Null));
+        let removed = self.remove.iter().map(|name| (name.clone(), None));
         Ok(removed
             .chain(
                 self.set
                     .iter()
-                    .map(|(name, value)| (name.clone(), json!(value))),
+                    .map(|(name, value)| (name.clone(), Some(value.clone()))),
             )
             .collect())
     }
@@ -161,25 +167,20 @@ impl Labels {
         if let Some(hint) = self.edits.list_hint() {
             return Err(Error::Center(hint));
         }
-        let stored = &api.client.get::<Value>(broker_path)?["labels"];
-        let domains = DOMAINS.into_iter().filter(|it| stored[it] != "");
-        let mut labels = fields(&stored["others"]);
-        labels.extend(domains.map(|it| (it.to_owned(), stored[it].clone())));
-        let patch = self.edits.patch(&labels)?;
+        let stored = by_name(api.client.get::<BrokerView>(broker_path)?.labels);
+        let mut labels = stored.clone();
+        let patch = self.edits.patch(&stored)?;
         if !patch.is_empty() {
-            labels.extend(patch);
-            labels.retain(|_, value| !value.is_null());
-            let (mut body, others): (Map<_, _>, Map<_, _>) = labels
-                .clone()
-                .into_iter()
-                .partition(|it| DOMAINS.contains(&&*it.0));
-            body.insert("others".to_owned(), others.into());
-            api.client
-                .patch::<Value>(broker_path, &json!({ "labels": body }))?;
-            for domain in DOMAINS
-                .into_iter()
-                .filter(|it| body.get(*it).is_some_and(|new| *new != stored[it]))
-            {
+            labels.retain(|name, _| !self.edits.remove.contains(name));
+            labels.extend(self.edits.set.iter().cloned());
+            let whole = BrokerPatch {
+                labels: Some(from_names(labels.clone())),
+                ..BrokerPatch::default()
+            };
+            let _: Response = api.client.patch(broker_path, &whole)?;
+            let is_changed =
+                |name: &str| labels.contains_key(name) && labels.get(name) != stored.get(name);
+            for domain in DOMAINS.into_iter().filter(|(name, _)| is_changed(name)) {
                 // The labels are changed, even if this check fails.
                 let _ = warn_of_few_domains(api, domain);
             }
@@ -188,22 +189,41 @@ impl Labels {
     }
 }
 
+fn by_name(labels: entity::Labels) -> Values {
+    let domains = DOMAINS.iter().zip([labels.rack, labels.zone, labels.host]);
+    let set = domains.filter(|(_, value)| !value.is_empty());
+    let mut values = labels.others;
+    values.extend(set.map(|((name, _), value)| (name.to_string(), value)));
+    values
+}
+
+fn from_names(mut others: Values) -> entity::Labels {
+    let [rack, zone, host] = DOMAINS.map(|(name, _)| others.remove(name).unwrap_or_default());
+    entity::Labels {
+        rack,
+        zone,
+        host,
+        others,
+    }
+}
+
 /// Health accepts an even spread over the domains that are left, so it does not show that one has gone.
-fn warn_of_few_domains(api: &ClusterApi<'_>, domain: &str) -> Result<(), Error> {
-    let (brokers, groups) = (api.get("/nodes")?, api.pages("/groups", "groups", 0)?);
-    let brokers = entries(&brokers["nodes"])
-        .iter()
-        .filter(|it| it["state"] != "removed");
+fn warn_of_few_domains(
+    api: &ClusterApi<'_>,
+    (domain, spread): (&str, Domain),
+) -> Result<(), Error> {
+    let brokers = api.get::<Brokers>("/nodes")?.nodes.into_iter();
     let mut seen = BTreeSet::new();
-    let labels = brokers.filter_map(|it| it["labels"][domain].as_str());
-    let count = labels
-        .filter(|it| it.is_empty() || seen.insert(*it))
-        .count() as u64;
-    for group in entries(&groups["groups"]) {
-        let (name, policy) = (cell(&group["name"]), &group["policy"]);
-        if policy["strictness"] == "strict"
-            && policy["spread"] == domain
-            && policy["replicas"].as_u64() > Some(count)
+    let count = brokers
+        .filter(|broker| broker.state != NodeState::Removed)
+        .map(|broker| by_name(broker.labels).remove(domain))
+        .filter(|label| label.is_none() || seen.insert(label.clone()))
+        .count();
+    for GroupView { name, policy, .. } in &api.pages::<Groups>("/groups", "groups", 0)?.groups {
+        let name = cell(name);
+        if policy.strictness == Strictness::Strict
+            && policy.spread == spread
+            && usize::from(policy.replicas) > count
         {
             notify(&format!(
                 "warning: group {name} has a strict spread, but more replicas than there are {domain}s ({count})"
@@ -215,16 +235,21 @@ fn warn_of_few_domains(api: &ClusterApi<'_>, domain: &str) -> Result<(), Error> 
 
 impl Caps {
     pub(super) fn run(&self, api: &ClusterApi<'_>, broker_path: &str) -> Result<(), Error> {
-        let stored = &api.client.get::<Value>(broker_path)?["caps"];
-        let caps = json!({
-            "replicas": self.replicas.as_ref().unwrap_or(&stored["replicas"]),
-            "leaders": self.leaders.as_ref().unwrap_or(&stored["leaders"]),
-        });
-        if caps != *stored {
-            api.client
-                .patch::<Value>(broker_path, &json!({ "caps": caps }))?;
+        let mut broker: Response<BrokerView> = api.client.get(broker_path)?;
+        let stored = broker.caps;
+        let caps = entity::Caps {
+            replicas: self.replicas.unwrap_or(stored.replicas),
+            leaders: self.leaders.unwrap_or(stored.leaders),
+        };
+        if caps != stored {
+            let whole = BrokerPatch {
+                caps: Some(caps),
+                ..BrokerPatch::default()
+            };
+            let _: Response = api.client.patch(broker_path, &whole)?;
+            broker = api.client.get(broker_path)?;
         }
-        Ok(api.output.print(&caps, facts)?)
+        Ok(api.output.print(&broker.part::<Response>("caps")?, facts)?)
     }
 }
 
@@ -237,14 +262,17 @@ impl Config {
             .transpose()?;
         // The route takes 0 for all brokers, and shows no settings for an unknown one.
         broker
-            .map(|id| api.get(&format!("/nodes/{id}")))
+            .map(|id| api.get::<BrokerView>(&format!("/nodes/{id}")))
             .transpose()?;
         let path = format!("{}/config?node={}", api.path, broker.unwrap_or(0));
-        let mut config: Value = api.client.get(&path)?;
-        let patch = self.edits.patch(&fields(&config["values"]))?;
+        let mut config: Response<Settings> = api.client.get(&path)?;
+        let patch = self.edits.patch(&config.values)?;
         if !patch.is_empty() {
-            api.client
-                .patch::<Value>(&path, &json!({ "values": patch }))?;
+            let change = SettingsChange {
+                values: patch,
+                expected_version: None,
+            };
+            let _: Response = api.client.patch(&path, &change)?;
             // A setting may well be such a list.
             if let Some(hint) = self.edits.list_hint() {
                 notify(&format!("warning: {hint}"));
@@ -253,34 +281,35 @@ impl Config {
         }
         Ok(api
             .output
-            .print(&config, |it| values_table(&fields(&it["values"])))?)
+            .print(&config, |config| values_table(&config.values))?)
     }
 }
 
 impl Limits {
     pub(super) fn run(&self, api: &ClusterApi<'_>) -> Result<(), Error> {
-        let stored = api.get("")?["limits"].take();
-        let mut limits = stored.clone();
-        for (name, value) in fields(&json!(self))
-            .into_iter()
-            .filter(|it| !it.1.is_null())
-        {
-            limits[name] = value;
-        }
-        if limits != stored {
-            api.client
-                .put::<Value>(&format!("{}/limits", api.path), Some(&limits))?;
+        let mut cluster: Response<ClusterView> = api.get("")?;
+        let stored = &cluster.limits;
+        let limits = entity::Limits {
+            node_in: self.node_in.unwrap_or(stored.node_in),
+            node_out: self.node_out.unwrap_or(stored.node_out),
+            rack_in: self.rack_in.unwrap_or(stored.rack_in),
+            cluster: self.total.unwrap_or(stored.cluster),
+            replace_after: self.replace_after_ms.unwrap_or(stored.replace_after),
+            operator_timeout: self.operator_timeout_ms.unwrap_or(stored.operator_timeout),
+        };
+        if limits != *stored {
+            let _: Response = api.client.put(&format!("{}/limits", api.path), &limits)?;
+            cluster = api.get("")?;
         }
         if self.replace_after_ms == Some(0) {
             notify(
                 "warning: a broker's replicas are now replaced as soon as it is down, even for a restart",
             );
         }
-        Ok(api.output.print(&limits, |limits| {
-            let mut shown = fields(limits);
-            let total = shown.remove("cluster").unwrap_or_default();
-            shown.insert("total".to_owned(), total);
-            facts(&shown.into())
-        })?)
+        let limits: Response = cluster.part("limits")?;
+        // The table names the limit as its flag does.
+        let shown = <Response>::new(limits.with("cluster", None))?
+            .with("total", Some(cluster.limits.cluster.into()));
+        Ok(api.output.print(&limits, |_| facts(&shown))?)
     }
 }

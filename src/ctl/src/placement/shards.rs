@@ -1,14 +1,19 @@
 //! `placement-ctl shard`
 
-use serde_json::{Value, json};
+use clap::ValueEnum;
+use rest::moves::{MoveRequest, StartedMove};
+use rest::shards::{ExplanationView, ShardView, Shards, Transfer};
+use scheduler::IntentKind;
+use scheduler::entity::NodeId;
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::arguments::{Shard, ShardCommand, ShardList};
-use super::groups::word;
 use super::names::ShardName;
-use super::{ClusterApi, cell, listed, listed_with, recover, segment};
+use super::{ClusterApi, recover, segment};
+use crate::http::response::Response;
+use crate::tables::{Column, cell, listed, listed_with};
 
 /// Maximum shards per page.
 const PAGE_MAX: usize = 10_000;
@@ -18,14 +23,15 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
     let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         ShardCommand::List(options) => list(&cluster_api, options),
-        ShardCommand::Show { shard } => cluster_api.show(&path(shard, "")),
-        ShardCommand::Explain { shard } => {
-            let explained = cluster_api.get(&path(shard, "/explain"))?;
-            Ok(output.print(&explained, explanation)?)
-        }
+        ShardCommand::Show { shard } => cluster_api.show::<ShardView>(&path(shard, "")),
+        ShardCommand::Explain { shard } => cluster_api.print(&path(shard, "/explain"), explanation),
         ShardCommand::Transfer { shard, to } => {
             let path = format!("{}{}", cluster_api.path, path(shard, "/leader"));
-            let response = client.post(&path, Some(&json!({ "to": to })))?;
+            let body = Transfer {
+                to: to.map(NodeId),
+                expected_shard_epoch: None,
+            };
+            let response = client.post(&path, &body)?;
             let leader = to.map_or_else(
                 || "its preferred broker".to_owned(),
                 |to| format!("broker {to}"),
@@ -43,15 +49,20 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
             wait,
         } => {
             let path = format!("{}{}", cluster_api.path, path(shard, "/move"));
-            let response: Value = client.post(&path, Some(&json!({ "from": from, "to": to })))?;
+            let body = MoveRequest {
+                from: NodeId(*from),
+                to: NodeId(*to),
+                expected_shard_epoch: None,
+            };
+            let response: Response<StartedMove> = client.post(&path, &body)?;
             let ShardName { group, number } = shard;
-            let operator = cell(&response["operator"]);
+            let operator = response.operator.0;
             let message = format!(
                 "operator {operator} moves shard {group}/{number} from broker {from} to broker {to}"
             );
-            let id = response["operator"].clone();
+
             cluster_api
-                .started(response, &message, ("move", &id), *wait)
+                .started(&response, &message, (IntentKind::Move, operator), *wait)
                 .await
         }
         ShardCommand::Recover(options) => recover::run(&cluster_api, options),
@@ -75,65 +86,68 @@ fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> 
     if let Some(node) = options.node {
         query.push_str(&format!("&node={node}"));
     }
-    if let Some(Value::String(only)) = options.only.map(word) {
+    if let Some(only) = options.only.and_then(|only| only.to_possible_value()) {
+        let only = only.get_name().replace('-', "_");
         query.push_str(&format!("&only={only}"));
     }
-    let shards = cluster_api.pages(&query, "shards", options.limit)?;
+    let shards = cluster_api.pages::<Shards>(&query, "shards", options.limit)?;
     cluster_api.output.print(&shards, |shards| {
-        let columns = [
-            ("SHARD", "/shard"),
-            ("LEADER", "/leader"),
-            ("REPLICAS", "/replicas"),
-            ("IN SYNC", "/isr"),
-            ("EPOCH", "/leader_epoch"),
+        let columns: &[Column<ShardView>] = &[
+            ("SHARD", |shard| cell(&shard.shard)),
+            ("LEADER", |shard| cell(&shard.leader)),
+            ("REPLICAS", |shard| cell(&shard.replicas)),
+            ("IN SYNC", |shard| cell(&shard.isr)),
+            ("EPOCH", |shard| cell(&shard.leader_epoch)),
         ];
-        let more = shards["next"].is_string();
+        let more = shards.next.is_some();
         let more = if more {
             "\nthere are more: --limit 0 lists all"
         } else {
             ""
         };
-        let reported = [("STATE", "/state"), ("DETAIL", "/detail")];
-        format!(
-            "{}{more}",
-            listed_with(&shards["shards"], &columns, &reported)
-        )
+        let reported: &[Column<ShardView>] = &[
+            ("STATE", |shard| cell(&shard.state)),
+            ("DETAIL", |shard| cell(&shard.detail)),
+        ];
+        format!("{}{more}", listed_with(&shards.shards, columns, reported))
     })?;
     Ok(())
 }
 
-fn explanation(explained: &Value) -> String {
-    let columns = [
-        ("BROKER", "/node"),
-        ("ROLE", "/role"),
-        ("IN SYNC", "/sync"),
-        ("REPLICAS", "/replicas"),
-        ("LEADERS", "/leaders"),
-        ("WHY", "/reason"),
-    ];
-    let mut lines = vec![listed(&explained["nodes"], &columns)];
+fn explanation(explained: &ExplanationView) -> String {
+    let mut lines = vec![listed(
+        &explained.nodes,
+        &[
+            ("BROKER", |broker| cell(&broker.node)),
+            ("ROLE", |broker| cell(&broker.role)),
+            ("IN SYNC", |broker| cell(&broker.sync)),
+            ("REPLICAS", |broker| cell(&broker.replicas)),
+            ("LEADERS", |broker| cell(&broker.leaders)),
+            ("WHY", |broker| cell(&broker.reason)),
+        ],
+    )];
     let notes = [
-        ("running operator", "operator"),
-        ("waiting", "waits_for"),
-        ("limit reached", "limit"),
+        ("running operator", explained.operator.as_ref().map(cell)),
+        ("waiting", explained.waits_for.as_ref().map(cell)),
+        ("limit reached", explained.limit.as_ref().map(cell)),
     ];
-    let notes = notes
-        .iter()
-        .filter(|(_, field)| !explained[field].is_null());
-    lines.extend(notes.map(|(words, field)| format!("{words}: {}", cell(&explained[field]))));
+    lines.extend(
+        notes
+            .into_iter()
+            .filter_map(|(words, value)| Some(format!("{words}: {}", value?))),
+    );
+    let load = explained.load.as_ref();
     let remarks = [
         (
-            "too_hot",
+            load.is_some_and(|load| load.too_hot),
             "the shard is too hot for any broker: throttle its clients, or spread its keys over more shards",
         ),
         (
-            "cooling",
+            load.is_some_and(|load| load.cooling),
             "the shard was moved recently, and stays until its cooldown has passed",
         ),
     ];
-    let remarks = remarks
-        .iter()
-        .filter(|(field, _)| explained["load"][field] == true);
+    let remarks = remarks.iter().filter(|(applies, _)| *applies);
     lines.extend(remarks.map(|(_, text)| (*text).to_owned()));
     lines.join("\n")
 }

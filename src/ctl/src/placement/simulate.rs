@@ -3,15 +3,17 @@
 use std::str::FromStr;
 
 use clap::Args;
-use serde_json::{Value, json};
+use rest::planning::{AddedBroker, BrokerLoad, Event, SimulationRequest, SimulationResult};
+use scheduler::entity::NodeId;
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::arguments::Spread;
-use super::groups::word;
 use super::plans::obstacles;
-use super::{ClusterApi, cell, listed, load};
+use super::{ClusterApi, load};
+use crate::http::response::Response;
+use crate::tables::{Column, cell, listed};
 
 /// `simulate`
 #[derive(Debug, Args)]
@@ -64,12 +66,11 @@ fn added(text: &str) -> Result<Selector, &'static str> {
 pub fn run(client: &Client, output: &Output, scenario: &Simulate) -> Result<(), Error> {
     let body = request_body(scenario)?;
     let cluster_api = ClusterApi::find(client, output, None)?;
-    let path = format!("{}/simulate", cluster_api.path);
-    let outcome = client.post(&path, Some(&body))?;
-    Ok(output.print(&outcome, summary)?)
+    let result: Response<SimulationResult> = cluster_api.post("/simulate", &body)?;
+    Ok(output.print(&result, |result| summary(result))?)
 }
 
-fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<Value, Error> {
+fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<SimulationRequest, Error> {
     let label = |selector: &Selector| match selector {
         Selector::Label(spread, _) => Some(*spread),
         Selector::Node(_) => None,
@@ -80,40 +81,41 @@ fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<Value, Error> {
         return Err(Error::MixedDomains);
     }
     let lost = fail.iter().map(|selector| match selector {
-        Selector::Node(node) => json!({ "lose_node": node }),
-        Selector::Label(_, name) => json!({ "lose_domain": name }),
+        Selector::Node(node) => Event::LoseNode(NodeId(*node)),
+        Selector::Label(_, name) => Event::LoseDomain(name.clone()),
     });
     let added = add.iter().filter_map(|selector| match selector {
         Selector::Node(_) => None,
-        Selector::Label(_, name) => Some(json!({ "add_node": { "label": name } })),
+        Selector::Label(_, name) => Some(Event::AddNode(AddedBroker {
+            label: name.clone(),
+            ..AddedBroker::default()
+        })),
     });
-    Ok(json!({
-        "spread": word(spread),
-        "events": lost.chain(added).collect::<Vec<_>>(),
-    }))
+    Ok(SimulationRequest {
+        spread: Some(spread.into()),
+        events: lost.chain(added).collect(),
+    })
 }
 
-fn summary(outcome: &Value) -> String {
-    let columns = [
-        ("BROKER", "/node"),
-        ("REPLICAS", "/replicas"),
-        ("LEADERS", "/leaders"),
+fn summary(result: &SimulationResult) -> String {
+    let columns: &[Column<BrokerLoad>] = &[
+        ("BROKER", |broker| cell(&broker.node)),
+        ("REPLICAS", |broker| cell(&broker.replicas)),
+        ("LEADERS", |broker| cell(&broker.leaders)),
     ];
-    let next = &outcome["one_more_lost"];
+    let outcome = &result.outcome;
     let mut lines = vec![
         format!(
             "{} replicas would be created (lower bound: {}); {} shards would be without a leader",
-            cell(&outcome["copies"]),
-            cell(&outcome["lower_bound"]),
-            cell(&outcome["after"]["leaderless"]),
+            outcome.copies, outcome.lower_bound, outcome.after.leaderless,
         ),
-        listed(&outcome["nodes"], &columns),
+        listed(&result.nodes, columns),
         format!(
             "after one more loss, a broker would lead at most {} shards",
-            cell(&next["most_leaders"])
+            result.one_more_lost.most_leaders
         ),
     ];
-    lines.extend(load::effect(outcome));
+    lines.extend(outcome.load.as_ref().map(load::effect));
     lines.extend(obstacles(outcome));
     lines.join("\n")
 }

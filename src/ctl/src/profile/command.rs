@@ -5,14 +5,26 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use clap::Subcommand;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{FILE_BYTES_MAX, Listed, Profile, Profiles};
 use crate::center::{self, Center};
 use crate::output::{Output, notify};
-use crate::placement::{facts, listed};
+use crate::tables::{Column, cell, facts, listed};
 use crate::{Error, endpoint};
+
+#[derive(Serialize)]
+struct ProfileView {
+    cacert: Option<String>,
+    cert: Option<String>,
+    default: bool,
+    endpoint: Option<String>,
+    http_endpoint: Option<String>,
+    name: String,
+    timeout: Value,
+    user: Option<String>,
+}
 
 /// Subcommands of `profile`.
 #[derive(Debug, Subcommand)]
@@ -41,30 +53,34 @@ pub fn run(center: &Center, output: &Output, command: &ProfileCommand) -> Result
             .named(name, &path)
             .map_err(|error| Error::Missing(error.to_string()))
     };
-    let view = |(name, it): (&String, &Profile)| {
-        let [endpoint, http] =
-            [&it.endpoint, &it.http_endpoint].map(|it| it.as_ref().map(Listed::text));
-        let [cacert, cert] =
-            [&it.cacert, &it.cert].map(|it| it.as_ref().map(|it| it.to_string_lossy()));
+    let view = |(name, profile): (&String, &Profile)| ProfileView {
+        cacert: profile
+            .cacert
+            .as_ref()
+            .map(|path| path.display().to_string()),
+        cert: profile.cert.as_ref().map(|path| path.display().to_string()),
+        default: profiles.default.as_ref() == Some(name),
+        endpoint: profile.endpoint.as_ref().map(Listed::text),
+        http_endpoint: profile.http_endpoint.as_ref().map(Listed::text),
+        name: name.clone(),
+        timeout: json!(profile.timeout),
         // Without a password that follows the name.
-        let user = it.user.as_ref().and_then(|it| it.split(':').next());
-        json!({
-            "name": name, "default": profiles.default.as_ref() == Some(name), "endpoint": endpoint,
-            "http_endpoint": http, "user": user, "cacert": cacert, "cert": cert, "timeout": it.timeout,
-        })
+        user: profile
+            .user
+            .as_ref()
+            .and_then(|user| user.split(':').next())
+            .map(str::to_owned),
     };
     match command {
         ProfileCommand::List => {
-            let all: Value = profiles.profiles.iter().map(view).collect();
-            let columns = [
-                ("PROFILE", "/name"),
-                ("DEFAULT", "/default"),
-                ("ENDPOINT", "/endpoint"),
-                ("USER", "/user"),
+            let all: Vec<_> = profiles.profiles.iter().map(view).collect();
+            let columns: &[Column<ProfileView>] = &[
+                ("PROFILE", |profile| cell(&profile.name)),
+                ("DEFAULT", |profile| cell(&profile.default)),
+                ("ENDPOINT", |profile| cell(&profile.endpoint)),
+                ("USER", |profile| cell(&profile.user)),
             ];
-            output.print(&json!({ "profiles": all }), |it| {
-                listed(&it["profiles"], &columns)
-            })?;
+            output.print(&json!({ "profiles": all }), |_| listed(&all, columns))?;
         }
         ProfileCommand::Show { name } => output.print(&view((name, &named(name)?)), facts)?,
         ProfileCommand::Use { name } => {

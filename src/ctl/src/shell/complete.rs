@@ -4,15 +4,18 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use clap::Command;
+use rest::auth::{Roles, Users};
+use rest::brokers::Brokers;
+use rest::members::MembersView;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::center::{Center, CenterArguments};
+use crate::http::Client;
 use crate::output::needs_escape;
 use crate::{Error, placement};
 
@@ -22,36 +25,34 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long fetched names are cached.
 const NAMES_TTL: Duration = Duration::from_secs(5);
 
-/// An argument whose values are fetched from the center, by its clap id.
-struct Named {
-    argument: &'static str,
-    /// The API path; `None` for a list of the selected broker cluster.
-    path: Option<&'static str>,
-    /// The list's field in the response.
-    list: &'static str,
-    /// The fields that name an entry.
-    fields: &'static [&'static str],
-}
+type Fetch = fn(&Client) -> Result<Vec<String>, Error>;
 
-const fn named(
-    argument: &'static str,
-    path: Option<&'static str>,
-    list: &'static str,
-    fields: &'static [&'static str],
-) -> Named {
-    Named {
-        argument,
-        path,
-        list,
-        fields,
-    }
-}
-
-const NAMED: [Named; 4] = [
-    named("member", Some("/v1/members"), "members", &["alias", "id"]),
-    named("node", None, "nodes", &["alias", "id"]),
-    named("user", Some("/v1/users"), "users", &["name"]),
-    named("role", Some("/v1/roles"), "roles", &["name"]),
+/// The arguments whose values are fetched from the center, by their clap ids.
+const NAMED: [(&str, Fetch); 4] = [
+    ("member", |client| {
+        let members = client
+            .get::<MembersView>("/v1/members")?
+            .members
+            .into_iter();
+        Ok(members
+            .flat_map(|member| [member.alias, member.id.to_string()])
+            .collect())
+    }),
+    ("node", |client| {
+        let path = format!("{}/nodes", placement::only_path(client)?);
+        let brokers = client.get::<Brokers>(&path)?.nodes.into_iter();
+        Ok(brokers
+            .flat_map(|broker| [broker.alias, broker.id.to_string()])
+            .collect())
+    }),
+    ("user", |client| {
+        let Users { users } = client.get("/v1/users")?;
+        Ok(users.into_iter().map(|user| user.name).collect())
+    }),
+    ("role", |client| {
+        let Roles { roles } = client.get("/v1/roles")?;
+        Ok(roles.into_iter().map(|role| role.name).collect())
+    }),
 ];
 
 /// The source of completions.
@@ -121,18 +122,20 @@ impl Completions {
 
     /// The values of an argument; empty if the center does not respond quickly.
     fn names_of(&self, argument: &str) -> Vec<String> {
-        let Some(named) = NAMED.iter().find(|named| named.argument == argument) else {
+        let Some((argument, fetch)) = NAMED.into_iter().find(|(id, _)| *id == argument) else {
             return Vec::new();
         };
         let mut known = self.names.borrow_mut();
         if let Some((of, at, names)) = &*known
-            && *of == named.argument
+            && *of == argument
             && at.elapsed() < NAMES_TTL
         {
             return names.clone();
         }
-        let names = named.fetch(&self.center).unwrap_or_default();
-        *known = Some((named.argument, Instant::now(), names.clone()));
+        let client = Center::new(self.center.clone()).client();
+        let mut names = client.and_then(|client| fetch(&client)).unwrap_or_default();
+        names.retain(|name| !name.is_empty());
+        *known = Some((argument, Instant::now(), names.clone()));
         names
     }
 }
@@ -167,28 +170,6 @@ impl Highlighter for Completions {}
 impl Validator for Completions {}
 
 impl Helper for Completions {}
-
-impl Named {
-    fn fetch(&self, center: &CenterArguments) -> Result<Vec<String>, Error> {
-        let client = Center::new(center.clone()).client()?;
-        let path = match self.path {
-            Some(path) => path.to_owned(),
-            None => format!("{}/{}", placement::only_path(&client)?, self.list),
-        };
-        let response: Value = client.get(&path)?;
-        let entries = response[self.list].as_array().into_iter().flatten();
-        let names = entries.flat_map(|entry| self.fields.iter().map(|field| word(&entry[*field])));
-        Ok(names.flatten().collect())
-    }
-}
-
-fn word(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) if !text.is_empty() => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        _ => None,
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -3,14 +3,17 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use placement_center::members::{MemberRole, MemberView, NodeStatus, ProgressView};
+use rest::members::{MemberRole, NodeStatus, ProgressView};
+use rest::status::MemberStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::arguments::Status;
 use crate::http::Client;
-use crate::member::{contact, dash, lag, role};
+use crate::http::response::Response;
+use crate::member::{contact, dash, lag};
 use crate::output::{Output, notify, table};
+use crate::tables::cell;
 
 /// Refresh interval of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
@@ -27,23 +30,12 @@ const MIB: f64 = 1024.0 * 1024.0;
 #[derive(Debug, Deserialize, Serialize)]
 pub struct Cluster {
     /// Sorted by id.
-    pub members: Vec<MemberReport>,
-}
-
-/// One member's status, or the error from querying it.
-#[derive(Debug, Deserialize, Serialize)]
-pub struct MemberReport {
-    /// The leader's view of the member.
-    pub member: MemberView,
-    /// The member's own report.
-    pub status: Option<NodeStatus>,
-    /// Why there is no report.
-    pub error: Option<String>,
+    pub members: Vec<MemberStatus>,
 }
 
 impl Cluster {
     /// The members that count for a quorum.
-    pub fn voters(&self) -> impl Iterator<Item = &MemberReport> {
+    pub fn voters(&self) -> impl Iterator<Item = &MemberStatus> {
         self.members
             .iter()
             .filter(|it| it.member.role != MemberRole::Learner)
@@ -71,11 +63,11 @@ impl Cluster {
 /// Shows all members; with `--watch`, repeatedly until all have caught up.
 pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result<(), Error> {
     loop {
-        let cluster: Cluster = client.get("/v1/status?all=true")?;
+        let cluster: Response<Cluster> = client.get("/v1/status?all=true")?;
         if arguments.watch {
             output.begin_frame()?;
         }
-        output.print(&cluster, text)?;
+        output.print(&cluster, |cluster| text(cluster))?;
         let has_quorum = cluster.leader().is_some();
         if !has_quorum {
             notify(&format!("warning: {}", super::NO_QUORUM));
@@ -106,7 +98,7 @@ fn text(cluster: &Cluster) -> String {
     text
 }
 
-fn row(report: &MemberReport) -> Vec<String> {
+fn row(report: &MemberStatus) -> Vec<String> {
     let (member, progress) = (&report.member, report.member.progress.as_ref());
     let of = |format_field: fn(&NodeStatus) -> String| {
         report.status.as_ref().map_or_else(dash, format_field)
@@ -114,7 +106,7 @@ fn row(report: &MemberReport) -> Vec<String> {
     vec![
         member.id.to_string(),
         member.alias.clone(),
-        role(member.role).to_owned(),
+        cell(&member.role),
         of(|status| status.term.to_string()),
         of(|status| {
             status
@@ -160,7 +152,7 @@ pub fn lags(progress: &ProgressView) -> bool {
 }
 
 /// The progress bar of a member that is catching up.
-fn bar(report: &MemberReport) -> Option<String> {
+fn bar(report: &MemberStatus) -> Option<String> {
     let progress = report.member.progress.as_ref()?;
     let (done, all, what) = match progress.snapshot {
         Some((sent, all)) => {
@@ -199,9 +191,9 @@ fn bar(report: &MemberReport) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement_center::members::{LinkProtocol, ReplicationState};
+    use rest::members::{LinkProtocol, MemberView, ReplicationState};
 
-    fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberReport {
+    fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberStatus {
         let status = NodeStatus {
             orphaned_brokers: false,
             node_id: 4,
@@ -228,11 +220,11 @@ mod tests {
                 })
                 .into(),
         };
-        MemberReport {
+        MemberStatus {
             member: MemberView {
                 id: 4,
                 alias: "four".to_owned(),
-                role,
+                role: role.into(),
                 peer_address: "h:1".to_owned(),
                 client_urls: Vec::new(),
                 http_url: String::new(),
@@ -250,7 +242,7 @@ mod tests {
             matched,
             lag_entries,
             last_contact_ms: Some(20),
-            state: ReplicationState::Replicate,
+            state: ReplicationState::Replicate.into(),
             snapshot,
         }
     }

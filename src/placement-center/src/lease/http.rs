@@ -8,7 +8,6 @@ use crate::server::http::Http;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::error::ApiError;
 use crate::server::http::json_body;
-use crate::server::http::key::Key;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
 use axum::Json;
@@ -16,10 +15,10 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use http::{StatusCode, Uri};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse};
-use serde::{Deserialize, Serialize};
+use rest::key::Key;
+use rest::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
 use state::kv::Rejection;
 use state::lease::TimeToLive;
-use utoipa::ToSchema;
 
 const HINT_ID: &str =
     "write the id of the lease in hexadecimal, as GET /v1/leases and etcdctl print it";
@@ -84,52 +83,6 @@ pub(crate) fn routes() -> Api<Shared> {
             revoke,
             about("revoke_lease", "Revokes a lease and deletes its keys.").returns::<Changed>(200),
         )
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct LeasePage {
-    leases: Vec<LeaseLine>,
-    /// Total number of leases.
-    count: usize,
-    /// URL of the next page.
-    next: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct LeaseLine {
-    id: String,
-    /// Granted TTL in seconds.
-    ttl: i64,
-    /// Number of attached keys.
-    keys: u64,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = LeaseTold)]
-struct LeaseView {
-    id: String,
-    /// Granted TTL in seconds.
-    ttl: i64,
-    /// Remaining time in milliseconds.
-    remaining_ms: u64,
-    /// The attached keys, if requested.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    keys: Option<Vec<Key>>,
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewLease {
-    /// Seconds until it expires, unless it is renewed.
-    #[schema(minimum = 1)]
-    ttl: u64,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct GrantedLease {
-    id: String,
-    /// Seconds until it expires, unless it is renewed.
-    ttl: i64,
 }
 
 async fn grant(

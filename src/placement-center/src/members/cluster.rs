@@ -214,7 +214,7 @@ impl Cluster {
         };
         MemberView {
             id,
-            role,
+            role: role.into(),
             alias: record.alias,
             peer_address: record.peer_address,
             client_urls: record.client_urls,
@@ -293,7 +293,7 @@ impl Cluster {
             chain_hash: format!("{:016x}", applied.chain_hash),
             revision: self.published.kv.revision(),
             figures: Some(self.stats().await),
-            integrity: Some(self.published.integrity.report(self.node_id)),
+            integrity: Some(self.published.integrity.report(self.node_id).into()),
             features: [
                 state::machine::SKIP_FEATURE,
                 state::placement::IDENTITY_FEATURE,

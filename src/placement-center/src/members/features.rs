@@ -1,7 +1,7 @@
 //! Keeps commands out of the log until every member can apply them.
 
+use super::MemberStats;
 use super::service::MembersService;
-use super::view::MemberStats;
 use crate::audit::audit_change;
 use crate::error::ServiceError;
 use crate::error::admin::AdminError;

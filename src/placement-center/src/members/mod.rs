@@ -11,19 +11,22 @@ pub(crate) mod metrics;
 mod progress;
 pub(crate) mod promotion;
 pub(crate) mod service;
-mod view;
 mod wire;
 
 use crate::audit::AuditEntry;
 use crate::error::admin::AdminError;
 pub use cluster::Cluster;
 pub use progress::progress;
+pub use rest::members::{
+    LinkProtocol, MemberRole, MemberStats, MemberView, MembersView, NodeStatus, ProgressView,
+    ReplicationState, RestartCheck,
+};
 pub use state::members::MemberRef;
-pub use view::*;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use wire::fuzz_admin_messages;
 
 use replica::peer::{LinkStatus, Negotiated};
+use serde::{Deserialize, Serialize};
 use std::future::Future;
 use std::pin::Pin;
 
@@ -32,6 +35,21 @@ pub type AdminFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, AdminError>>
 
 /// Each member's audit entries, oldest first, or the reason why they could not be read.
 pub type AuditLogs = Vec<(u64, Result<Vec<AuditEntry>, String>)>;
+
+/// A member to add. It joins as a learner and is promoted automatically once it has caught up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddMember {
+    /// An id that was never used; 0 lets the leader choose one.
+    pub id: u64,
+    /// Alias, unique or empty.
+    #[serde(default)]
+    pub alias: String,
+    /// `host:port` at which other members will reach it.
+    pub peer_address: String,
+    /// Disables automatic promotion.
+    #[serde(default)]
+    pub stays_learner: bool,
+}
 
 /// Administrative operations. A trait, so that the REST API can be tested without a cluster. Every call completes
 /// within the request timeout.

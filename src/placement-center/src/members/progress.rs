@@ -26,7 +26,8 @@ fn view(peer: &PeerProgress, last_index: u64, tick: Duration) -> ProgressView {
             Replication::Probe => ReplicationState::Probe,
             Replication::Replicate => ReplicationState::Replicate,
             Replication::Snapshot => ReplicationState::Snapshot,
-        },
+        }
+        .into(),
         snapshot: None,
     }
 }

@@ -16,6 +16,7 @@ use axum::response::sse::Event;
 use consensus::Status;
 use futures::{Stream, stream};
 use http::{HeaderMap, StatusCode, Uri};
+use rest::status::EventView;
 use serde_json::{Value, json};
 use state::placement::Entry;
 use std::collections::VecDeque;
@@ -256,8 +257,7 @@ impl Reader {
             } else {
                 time_ms
             };
-            let data = json!({ "time_ms": time_ms, "kind": kind, "text": text });
-            self.ready.push_back(event(None, &data));
+            self.ready.push_back(center_event(time_ms, kind, &text));
         }
         self.center = Some(center);
         let page = self
@@ -276,8 +276,7 @@ impl Reader {
                 ),
                 false => ("missed", "some earlier events are no longer retained"),
             };
-            let data = json!({ "time_ms": time_ms, "kind": kind, "text": text });
-            self.ready.push_back(event(None, &data));
+            self.ready.push_back(center_event(time_ms, kind, text));
         }
         if self.is_over {
             return;
@@ -290,12 +289,23 @@ impl Reader {
     }
 }
 
+fn center_event(time_ms: u64, kind: &str, text: &str) -> Event {
+    let view = EventView {
+        time_ms,
+        kind: kind.to_owned(),
+        text: text.to_owned(),
+        cluster: None,
+        revision: None,
+    };
+    event(None, &json!(view))
+}
+
 fn to_json(entry: &Entry) -> Value {
-    json!({
-        "time_ms": entry.time_ms,
-        "kind": entry.kind,
-        "text": entry.text,
-        "cluster": entry.cluster,
-        "revision": entry.revision,
+    json!(EventView {
+        time_ms: entry.time_ms,
+        kind: entry.kind.to_owned(),
+        text: entry.text.clone(),
+        cluster: Some(entry.cluster.clone()),
+        revision: Some(entry.revision)
     })
 }

@@ -2,7 +2,7 @@
 
 use super::Shared;
 use crate::VERSION;
-use crate::members::{MemberView, NodeStatus, ProgressView, progress};
+use crate::members::progress;
 use crate::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
@@ -12,6 +12,9 @@ use axum::extract::State;
 use consensus::Role;
 use http::Uri;
 use replica::peer::{LinkState, LinkStatus, Negotiated};
+use rest::status::{
+    Addresses, Indexes, Link, MemberStatus, Peer, Status, Store, Transfer, Versions,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -70,115 +73,6 @@ enum StatusResponse {
     One(Box<Status>),
 }
 
-/// A member with its status, or the reason why that is unavailable.
-#[derive(Debug, Serialize, ToSchema)]
-struct MemberStatus {
-    member: MemberView,
-    status: Option<NodeStatus>,
-    error: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Status {
-    cluster_name: String,
-    /// In hexadecimal, because JavaScript cannot represent every 64-bit integer.
-    cluster_id: String,
-    node_id: u64,
-    node_alias: String,
-    /// `leader`, `follower`, `pre-candidate` or `candidate`.
-    role: &'static str,
-    leader: Option<u64>,
-    term: u64,
-    voters: Vec<u64>,
-    learners: Vec<u64>,
-    /// The outgoing voters of a membership change in progress.
-    outgoing_voters: Vec<u64>,
-    /// Replication progress of the other members; empty unless this member is the leader.
-    peers: Vec<Peer>,
-    /// This member's peer connections.
-    links: Vec<Link>,
-    index: Indexes,
-    /// Age of the oldest entry of the log.
-    oldest_entry_age_ms: Option<u64>,
-    /// Proposals that wait for a quorum.
-    proposals_pending: usize,
-    kv: Store,
-    /// Disk usage of the state, if it could be measured.
-    disk_bytes: Option<u64>,
-    addresses: Addresses,
-    versions: Versions,
-    uptime_seconds: u64,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Peer {
-    id: u64,
-    #[serde(flatten)]
-    progress: ProgressView,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Link {
-    id: u64,
-    address: String,
-    /// `connecting`, `connected` or `failed`.
-    state: &'static str,
-    /// `grpc`, or `v1` if the member supports only peer protocol 1; absent unless connected.
-    protocol: Option<&'static str>,
-    /// The member's version; known only on a gRPC link.
-    version: Option<String>,
-    /// Why it failed.
-    reason: Option<String>,
-    /// Messages dropped since the start because there was no connection or the queue was full.
-    messages_dropped: u64,
-    snapshot: Option<Transfer>,
-}
-
-/// A snapshot transfer in progress.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = SnapshotTransfer)]
-struct Transfer {
-    sent_bytes: u64,
-    /// Estimated total size.
-    total_bytes: u64,
-}
-
-/// Raft log indexes.
-#[derive(Debug, Serialize, ToSchema)]
-struct Indexes {
-    first: u64,
-    last: u64,
-    persisted: u64,
-    committed: u64,
-    applied: u64,
-    flushed: u64,
-}
-
-/// The key-value store.
-#[derive(Debug, Serialize, ToSchema)]
-struct Store {
-    revision: i64,
-    compacted_revision: i64,
-    keys: u64,
-    logical_bytes: u64,
-    quota_bytes: u64,
-    over_quota: bool,
-    /// Whether this member compacts history when it leads.
-    auto_compaction: bool,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Addresses {
-    grpc: String,
-    http: String,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Versions {
-    placement_center: &'static str,
-    etcd_api: &'static str,
-}
-
 async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusResponse>, ApiError> {
     let query = Query::parse(&uri, &[ALL])?;
     if query.flag(ALL)? {
@@ -204,7 +98,7 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
         cluster_id: format!("{:016x}", shared.raft.identity.cluster_id),
         node_id: config.node_id,
         node_alias: config.node_alias.clone(),
-        role: role_name(status.role),
+        role: role_name(status.role).into(),
         leader: status.leader,
         term: status.term,
         voters: status.voters.clone(),
@@ -229,8 +123,10 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
             logical_bytes,
             quota_bytes,
             over_quota: logical_bytes > quota_bytes,
-            auto_compaction: config.storage.auto_compaction_revisions > 0
-                || !config.storage.auto_compaction_period.is_zero(),
+            auto_compaction: Some(
+                config.storage.auto_compaction_revisions > 0
+                    || !config.storage.auto_compaction_period.is_zero(),
+            ),
         },
         disk_bytes,
         addresses: Addresses {
@@ -238,8 +134,8 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
             http: parts.addresses.http.to_string(),
         },
         versions: Versions {
-            placement_center: VERSION,
-            etcd_api: ETCD_API_VERSION,
+            placement_center: VERSION.into(),
+            etcd_api: ETCD_API_VERSION.into(),
         },
         uptime_seconds: shared.service.started.elapsed().as_secs(),
     }))))
@@ -254,8 +150,8 @@ fn link(link: LinkStatus, negotiated: Option<Negotiated>) -> Link {
     Link {
         id: link.node_id,
         address: link.address,
-        state,
-        protocol: negotiated.as_ref().map(|link| link.protocol.name()),
+        state: state.into(),
+        protocol: negotiated.as_ref().map(|link| link.protocol.name().into()),
         version: negotiated.and_then(|link| link.version),
         reason,
         messages_dropped: link.dropped,

@@ -20,7 +20,7 @@ pub struct Group {
 }
 
 /// The replication and placement policy of a group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     /// Replicas per shard. At least 1.
     pub replicas: u8,

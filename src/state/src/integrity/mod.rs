@@ -13,10 +13,9 @@ pub use hash::StateHash;
 pub use store::{IntegrityReader, Store, clear_alarms};
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// What a member knows of its integrity.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Integrity {
     /// Why this member refuses client requests; absent while it is not known to be corrupt.
     pub corruption: Option<String>,

@@ -1,7 +1,8 @@
 //! The flags that set the policy of a group.
 
 use clap::{Args, ValueEnum};
-use serde::Serialize;
+use rest::groups::PolicyPatch;
+use scheduler::entity;
 
 /// The replication and placement policy of a group.
 #[derive(Debug, Args)]
@@ -26,8 +27,8 @@ pub struct Policy {
     pub priority: Option<u8>,
 }
 
-/// Where the shards of a group may be. The fields are those of the API.
-#[derive(Debug, Default, PartialEq, Args, Serialize)]
+/// Where the shards of a group may be.
+#[derive(Debug, Default, PartialEq, Args)]
 pub struct Rules {
     /// Use only brokers with this label; repeatable, and values of one name are alternatives
     #[arg(long, value_name = "NAME=VALUE")]
@@ -78,4 +79,68 @@ pub enum Unclean {
     Ask,
     /// Elect automatically, after waiting for replicas that may have more records
     Allow,
+}
+
+impl Policy {
+    /// The fields that were given, if any.
+    pub fn patch(&self) -> Option<PolicyPatch> {
+        let patch = PolicyPatch {
+            replicas: self.replicas,
+            min_isr: self.min_isr,
+            spread: self.spread.map(Into::into),
+            strictness: self.strictness.map(Into::into),
+            unclean: self.unclean.map(Into::into),
+            priority: self.priority,
+        };
+        (patch != PolicyPatch::default()).then_some(patch)
+    }
+}
+
+impl Rules {
+    /// The rules, if any were given.
+    pub fn given(&self) -> Option<entity::Rules> {
+        (*self != Rules::default()).then(|| entity::Rules {
+            require: self.require.clone(),
+            forbid: self.forbid.clone(),
+            leader_zones: self.leader_zones.clone(),
+        })
+    }
+}
+
+impl From<Mode> for entity::GroupMode {
+    fn from(flag: Mode) -> Self {
+        match flag {
+            Mode::Replicated => Self::Replicated,
+            Mode::Assignment => Self::Assignment,
+        }
+    }
+}
+
+impl From<Spread> for entity::Domain {
+    fn from(flag: Spread) -> Self {
+        match flag {
+            Spread::Rack => Self::Rack,
+            Spread::Zone => Self::Zone,
+            Spread::Host => Self::Host,
+        }
+    }
+}
+
+impl From<Strictness> for entity::Strictness {
+    fn from(flag: Strictness) -> Self {
+        match flag {
+            Strictness::Strict => Self::Strict,
+            Strictness::Preferred => Self::Preferred,
+        }
+    }
+}
+
+impl From<Unclean> for entity::Unclean {
+    fn from(flag: Unclean) -> Self {
+        match flag {
+            Unclean::Never => Self::Never,
+            Unclean::Ask => Self::Ask,
+            Unclean::Allow => Self::Allow,
+        }
+    }
 }

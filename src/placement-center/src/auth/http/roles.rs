@@ -8,7 +8,6 @@ use crate::error::ServiceError;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::json_body;
-use crate::server::http::key::Key;
 use crate::server::http::path::{Names, NoQuery};
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use axum::Json;
@@ -18,10 +17,10 @@ use http::{StatusCode, Uri};
 use protocol::authpb::permission::Type;
 use protocol::placement::internal::v1::PermissionOfRole;
 use protocol::placement::internal::v1::auth_change::Change;
-use serde::{Deserialize, Serialize};
+use rest::auth::{NewRole, PermissionView, RoleView, Roles};
+use rest::key::Key;
 use state::auth::{Permission, Rejection};
 use state::kv::prefix_end;
-use utoipa::ToSchema;
 
 const HINT_KEYS: &str = "name the keys by one of ?prefix=, ?key= and ?key=&range_end=";
 const HINT_ROLE: &str = "send {\"name\": \"readers\"}";
@@ -61,7 +60,7 @@ pub(crate) fn routes() -> Api<Shared> {
             "/v1/roles",
             add,
             about("add_role", "Adds a role without permissions.")
-                .takes::<Name>(HINT_ROLE)
+                .takes::<NewRole>(HINT_ROLE)
                 .returns::<Named>(201),
         )
         .get(
@@ -103,41 +102,6 @@ pub(crate) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Deserialize, ToSchema)]
-#[schema(as = NewRole)]
-#[serde(deny_unknown_fields)]
-struct Name {
-    name: String,
-}
-
-#[derive(Serialize, ToSchema)]
-struct Roles {
-    roles: Vec<RoleView>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = RoleTold)]
-struct RoleView {
-    name: String,
-    permissions: Vec<PermissionView>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = PermissionTold)]
-struct PermissionView {
-    /// The key, or the first of a range.
-    #[serde(flatten)]
-    key: Key,
-    /// `read`, `write` or `readwrite`.
-    access: Option<&'static str>,
-    /// The exclusive end of the range; empty for a single key.
-    range_end: Key,
-    /// Whether the range is all keys that begin with `key`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[schema(required = false)]
-    prefix: bool,
-}
-
 async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Roles>, ApiError> {
     let users = shared.users().await?;
     let roles = users
@@ -166,7 +130,7 @@ fn role_view(role: &str, permissions: &[Permission]) -> RoleView {
             .find(|(_, access)| *access == permission.perm_type());
         PermissionView {
             key: Key::of(key),
-            access: known.map(|(name, _)| *name),
+            access: known.map(|(name, _)| *name).map(Into::into),
             range_end: Key::of(range_end),
             prefix: !key.is_empty() && prefix_end(key) == *range_end,
         }
@@ -183,7 +147,7 @@ async fn add(
     request: Request,
 ) -> Result<(StatusCode, Json<Named>), ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
-    let Name { name } = json_body::parse(&body, HINT_ROLE)?;
+    let NewRole { name } = json_body::parse(&body, HINT_ROLE)?;
     let what = format!("add role {name:?}");
     shared
         .change_users(&what, Change::AddRole(name.clone()))

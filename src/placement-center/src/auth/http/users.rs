@@ -12,7 +12,8 @@ use axum::extract::{Request, State};
 use http::StatusCode;
 use protocol::placement::internal::v1::RoleOfUser;
 use protocol::placement::internal::v1::auth_change::Change;
-use serde::{Deserialize, Serialize};
+use rest::auth::{Access, AccessView, NameAndPassword, NewPassword, UserView, Users};
+use serde::Serialize;
 use state::auth::{Rejection, User};
 use utoipa::ToSchema;
 
@@ -83,55 +84,10 @@ pub(crate) fn routes() -> Api<Shared> {
         )
 }
 
-/// A user name and password.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NameAndPassword {
-    name: String,
-    #[serde(default)]
-    password: String,
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewPassword {
-    password: String,
-}
-
-/// Whether authentication is enabled.
-#[derive(Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct Access {
-    restricted: bool,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = AccessTold)]
-struct AccessView {
-    /// Whether authentication is enabled.
-    restricted: bool,
-    /// Revision of the last change of users and roles.
-    revision: u64,
-}
-
 #[derive(Serialize, ToSchema)]
 struct Token {
     /// Send it as `authorization: Bearer TOKEN`.
     token: String,
-}
-
-#[derive(Serialize, ToSchema)]
-struct Users {
-    users: Vec<UserView>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = UserTold)]
-struct UserView {
-    name: String,
-    roles: Vec<String>,
-    /// Without a password, the user can authenticate only with a certificate or a JWT.
-    has_password: bool,
 }
 
 /// The user or role that was changed.

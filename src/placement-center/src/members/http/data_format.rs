@@ -7,9 +7,8 @@ use crate::server::http::json_body;
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
-use serde::{Deserialize, Serialize};
+use rest::members::DataFormat;
 use storage::{FORMAT_MAX, FORMAT_MIN};
-use utoipa::ToSchema;
 
 const HINT: &str = "send {\"format\": 2}";
 
@@ -26,14 +25,6 @@ pub(super) fn routes() -> Api<Shared> {
         .returns::<DataFormat>(200)
         .fails(&[409]),
     )
-}
-
-/// The data format of the cluster.
-#[derive(Debug, Deserialize, Serialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct DataFormat {
-    #[schema(minimum = 1)]
-    format: u8,
 }
 
 async fn raise(

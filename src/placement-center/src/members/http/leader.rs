@@ -2,8 +2,8 @@
 
 use super::Shared;
 use crate::error::admin::AdminError;
+use crate::members::MemberRef;
 use crate::members::audit::audited;
-use crate::members::{MemberRef, MemberView};
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::json_body;
@@ -11,8 +11,7 @@ use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use rest::members::{Leader, Target, Transfer, Transferred};
 
 const HINT: &str = "send {\"to\": \"node-2\"}, {\"to\": 2}, or no body";
 
@@ -37,19 +36,6 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-/// The center's leader.
-#[derive(Debug, Serialize, ToSchema)]
-struct Leader {
-    leader: u64,
-    term: u64,
-    member: Option<MemberView>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Transferred {
-    leader: u64,
-}
-
 async fn leader(State(shared): State<Shared>, uri: Uri) -> Result<Json<Leader>, ApiError> {
     Query::parse(&uri, &[])?;
     let view = shared.service.admin.members().await?;
@@ -61,24 +47,6 @@ async fn leader(State(shared): State<Shared>, uri: Uri) -> Result<Json<Leader>, 
         term,
         member,
     }))
-}
-
-/// A leadership transfer. Without `to`, the most up-to-date voter takes over.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = LeaderTransfer)]
-#[serde(deny_unknown_fields)]
-struct Transfer {
-    #[serde(default)]
-    to: Option<Target>,
-}
-
-/// A member id or alias.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = MemberName)]
-#[serde(untagged)]
-enum Target {
-    Id(u64),
-    Name(String),
 }
 
 async fn transfer(

@@ -19,7 +19,8 @@ use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use http::{StatusCode, Uri};
-use serde::{Deserialize, Serialize};
+use rest::members::Addition;
+use serde::Serialize;
 use utoipa::ToSchema;
 
 const HINT_ADD: &str = "send {\"id\": 4, \"alias\": \"node-4\", \"peer_address\": \"host:8872\"}; alias may be left out";
@@ -108,21 +109,6 @@ async fn one(
         MemberRef::Alias(alias) => member.alias == *alias,
     });
     Ok(Json(found.ok_or(AdminError::NotFound(wanted))?))
-}
-
-/// A member to add.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = NewMember)]
-#[serde(deny_unknown_fields)]
-struct Addition {
-    /// An id that was never used.
-    #[schema(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
-    id: u64,
-    /// A human-readable name.
-    #[serde(default)]
-    alias: String,
-    /// `host:port` at which other members will reach it.
-    peer_address: String,
 }
 
 async fn add(

@@ -82,7 +82,7 @@ mod tests {
             matched: 93,
             lag_entries: 7,
             last_contact_ms,
-            state,
+            state: state.into(),
             snapshot: None,
         }
     }

@@ -57,7 +57,8 @@ fn member(id: u64) -> MemberView {
             MemberRole::Leader
         } else {
             MemberRole::Learner
-        },
+        }
+        .into(),
         peer_address: format!("127.0.0.{id}:8872"),
         client_urls: vec![format!("http://127.0.0.{id}:8871")],
         http_url: format!("http://127.0.0.{id}:8971"),
@@ -66,7 +67,7 @@ fn member(id: u64) -> MemberView {
             matched: 7,
             lag_entries: 3,
             last_contact_ms: Some(12),
-            state: ReplicationState::Snapshot,
+            state: ReplicationState::Snapshot.into(),
             snapshot: Some((5, 10)),
         }),
         unreachable: (id != 1).then(|| "refused: cluster token mismatch".to_owned()),

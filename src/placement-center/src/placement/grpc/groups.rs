@@ -2,9 +2,9 @@
 
 use super::translate::{self, cluster_from, policy_from};
 use crate::error::ServiceError;
-use crate::placement::service::groups::{Creation, Update};
 use crate::placement::service::names::any_broker;
 use crate::placement::service::{Result, Services};
+use rest::groups::{Creation, Update};
 use scheduler::State;
 use scheduler::entity::{self, NodeId};
 use wire::*;

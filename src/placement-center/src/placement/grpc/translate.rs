@@ -2,9 +2,9 @@
 
 use crate::error::ServiceError;
 use crate::placement::service::Result;
-use crate::placement::service::groups::PolicyPatch;
 use crate::placement::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
+use rest::groups::PolicyPatch;
 use scheduler::State;
 use scheduler::controller::liveness::{LastHeartbeat, Load};
 use scheduler::entity::*;

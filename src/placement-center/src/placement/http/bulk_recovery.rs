@@ -13,10 +13,9 @@ use axum::Json;
 use axum::extract::{Request, State};
 use futures::{StreamExt, stream};
 use http::Uri;
+use rest::recovery::{Approval, Outcome, Outcomes, Preview, Previewed, Previews, ReplicaLog};
 use scheduler::LogReport;
-use scheduler::entity::{NodeId, ShardId};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use scheduler::entity::ShardId;
 
 /// Maximum shards per request.
 const SHARDS_MAX: usize = 1_000;
@@ -47,75 +46,37 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = RecoveryPreviews)]
-struct Previews {
-    shards: Vec<Preview>,
-    /// URL of the next page.
-    next: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = RecoveryPreview)]
-struct Preview {
-    /// Shard name: `group/number`.
-    shard: String,
-    shard_epoch: u64,
-    /// The broker that would become leader; if null, see `obstacle`.
-    chosen: Option<NodeId>,
-    /// All replicas reported the same log end, so no choice among them loses records.
-    replicas_agree: bool,
-    /// The logs that brokers have reported.
-    logs: Vec<Log>,
-    /// Brokers of the last known ISR that have not reported. They may have more records than the chosen one.
-    missing: Vec<NodeId>,
-    /// Why the shard cannot be recovered now.
-    obstacle: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ReplicaLog)]
-struct Log {
-    node: NodeId,
-    /// Leader epoch of the last record.
-    last_epoch: u64,
-    /// Offset after the last record.
-    end: u64,
-}
-
-impl Preview {
-    fn of(state: &scheduler::State, id: ShardId, reports: &[LogReport]) -> Option<Preview> {
-        let shard = state.shard(id).filter(|shard| shard.leader.is_none())?;
-        let log = |node| reports.iter().find(|log| log.node == node);
-        let ends = |node| log(node).map(|log| (log.last_epoch, log.end));
-        let chosen = match state.unreported_replica(id, reports) {
-            Some(node) => Err(format!(
-                "broker {node} is running but has not reported its log yet"
-            )),
-            None if reports.is_empty() => Err("no broker with a replica is running".to_owned()),
-            None => state
-                .recovery_leader(id, reports)
-                .map_err(|rejection| rejection.to_string()),
-        };
-        let first = reports.first().and_then(|log| ends(log.node));
-        let logs = shard.replicas().filter_map(log).map(|log| Log {
-            node: log.node,
-            last_epoch: log.last_epoch,
-            end: log.end,
-        });
-        Some(Preview {
-            shard: shard_name(state, id),
-            shard_epoch: shard.shard_epoch,
-            chosen: chosen.as_ref().ok().copied(),
-            replicas_agree: first.is_some() && shard.replicas().all(|node| ends(node) == first),
-            logs: logs.collect(),
-            missing: shard
-                .last_known_isr()
-                .filter(|broker| log(*broker).is_none())
-                .collect(),
-            obstacle: chosen.err(),
-        })
-    }
+fn shard_preview(state: &scheduler::State, id: ShardId, reports: &[LogReport]) -> Option<Preview> {
+    let shard = state.shard(id).filter(|shard| shard.leader.is_none())?;
+    let log = |node| reports.iter().find(|log| log.node == node);
+    let ends = |node| log(node).map(|log| (log.last_epoch, log.end));
+    let chosen = match state.unreported_replica(id, reports) {
+        Some(node) => Err(format!(
+            "broker {node} is running but has not reported its log yet"
+        )),
+        None if reports.is_empty() => Err("no broker with a replica is running".to_owned()),
+        None => state
+            .recovery_leader(id, reports)
+            .map_err(|rejection| rejection.to_string()),
+    };
+    let first = reports.first().and_then(|log| ends(log.node));
+    let logs = shard.replicas().filter_map(log).map(|log| ReplicaLog {
+        node: log.node,
+        last_epoch: log.last_epoch,
+        end: log.end,
+    });
+    Some(Preview {
+        shard: shard_name(state, id),
+        shard_epoch: shard.shard_epoch,
+        chosen: chosen.as_ref().ok().copied(),
+        replicas_agree: first.is_some() && shard.replicas().all(|node| ends(node) == first),
+        logs: logs.collect(),
+        missing: shard
+            .last_known_isr()
+            .filter(|broker| log(*broker).is_none())
+            .collect(),
+        obstacle: chosen.err(),
+    })
 }
 
 async fn preview(
@@ -127,46 +88,10 @@ async fn preview(
     let (limit, selection) = (query.limit()?.min(SHARDS_MAX), selection(&query)?);
     let (cluster, recovery) = (cluster(name)?, shared.services().recovery());
     let (shards, last) = recovery
-        .preview(&cluster, &selection, limit, Preview::of)
+        .preview(&cluster, &selection, limit, shard_preview)
         .await?;
     let next = last.map(|last| next_page(&uri, &last));
     Ok(Json(Previews { shards, next }))
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = RecoveryApproval)]
-#[serde(deny_unknown_fields)]
-struct Approval {
-    #[schema(max_items = 1000)]
-    shards: Vec<Previewed>,
-    /// Accepts the loss of records that only other replicas have, including acknowledged ones.
-    #[serde(default)]
-    accept_loss: bool,
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = PreviewedShard)]
-#[serde(deny_unknown_fields)]
-struct Previewed {
-    /// Shard name: `group/number`.
-    shard: String,
-    /// From the preview. A shard that has changed since is not recovered.
-    shard_epoch: u64,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = RecoveryOutcomes)]
-struct Outcomes {
-    /// In the order of the request.
-    shards: Vec<Outcome>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = RecoveryOutcome)]
-struct Outcome {
-    shard: String,
-    /// Why recovery failed; null if the shard now has a leader.
-    error: Option<String>,
 }
 
 async fn recover(

@@ -3,7 +3,6 @@
 use super::Shared;
 use super::names::{Named, cluster, in_cluster};
 use super::next_of;
-use crate::placement::service::groups::{Creation, Update};
 use crate::server::http::ApiError;
 use crate::server::http::condition::{self, IF_TAG, etag};
 use crate::server::http::decode::{AFTER, LIMIT, Query};
@@ -13,10 +12,9 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::{StatusCode, Uri};
-use scheduler::ShardCounts;
-use scheduler::entity::{Group, GroupId, GroupMode, Policy, Rules, is_default};
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest::groups::{CreatedGroup, GroupView, Groups};
+use rest::groups::{Creation, Update};
+use scheduler::entity::{Group, Rules};
 use xxhash_rust::xxh3::xxh3_64;
 
 const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, optionally with a \"policy\" that overrides the defaults, \
@@ -44,7 +42,7 @@ pub(super) fn routes() -> Api<Shared> {
             create,
             about("create_group", "Creates a group and places its shards.")
                 .takes::<Creation>(HINT_CREATE)
-                .returns::<Created>(201),
+                .returns::<CreatedGroup>(201),
         )
         .get(
             group,
@@ -79,45 +77,15 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Group)]
-struct GroupView {
-    name: String,
-    id: GroupId,
-    /// Number of shards.
-    shards: usize,
-    policy: Policy,
-    /// Absent for replicated logs.
-    #[serde(skip_serializing_if = "is_default")]
-    #[schema(required = false)]
-    mode: GroupMode,
-    /// Absent if there are none.
-    #[serde(skip_serializing_if = "is_default")]
-    #[schema(required = false)]
-    rules: Rules,
-    /// Shard counts by condition; only in the list of groups.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    health: Option<ShardCounts>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Groups {
-    groups: Vec<GroupView>,
-    /// URL of the next page.
-    next: Option<String>,
-}
-
-impl GroupView {
-    fn of(state: &scheduler::State, group: &Group) -> GroupView {
-        GroupView {
-            name: group.name.clone(),
-            id: group.id,
-            shards: state.shards(group.id).len(),
-            policy: group.policy.clone(),
-            mode: state.options(group.id).mode,
-            rules: state.options(group.id).rules.clone(),
-            health: None,
-        }
+fn group_view(state: &scheduler::State, group: &Group) -> GroupView {
+    GroupView {
+        name: group.name.clone(),
+        id: group.id,
+        shards: state.shards(group.id).len(),
+        policy: group.policy.clone().into(),
+        mode: state.options(group.id).mode.into(),
+        rules: state.options(group.id).rules.clone(),
+        health: None,
     }
 }
 
@@ -130,7 +98,7 @@ async fn list(
     let limit = query.limit()?;
     let after = query.text(AFTER).unwrap_or_default();
     let (cluster, groups) = (cluster(name)?, shared.services().groups());
-    let (mut page, _) = groups.list(&cluster, &after, limit, GroupView::of).await?;
+    let (mut page, _) = groups.list(&cluster, &after, limit, group_view).await?;
     let count = groups.counter(&cluster).await?;
     for group in &mut page.items {
         group.health = Some(count(group.id));
@@ -148,7 +116,7 @@ async fn one(
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
-    let (group, _) = groups.get(&cluster, &name, GroupView::of).await?;
+    let (group, _) = groups.get(&cluster, &name, group_view).await?;
     Ok((etag(version(&group)), Json(group)))
 }
 
@@ -158,19 +126,11 @@ fn version(group: &GroupView) -> String {
     format!("{:016x}", xxh3_64(&text))
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = CreatedGroup)]
-struct Created {
-    name: String,
-    id: GroupId,
-    revision: u64,
-}
-
 async fn create(
     State(shared): State<Shared>,
     name: Named<String>,
     request: Request,
-) -> Result<(StatusCode, Json<Created>), ApiError> {
+) -> Result<(StatusCode, Json<CreatedGroup>), ApiError> {
     let cluster = cluster(name)?;
     let creation: Creation = shared.body(request, HINT_CREATE).await?;
     let name = creation.name.clone();
@@ -179,7 +139,10 @@ async fn create(
         .groups()
         .create(&cluster, creation)
         .await?;
-    Ok((StatusCode::CREATED, Json(Created { name, id, revision })))
+    Ok((
+        StatusCode::CREATED,
+        Json(CreatedGroup { name, id, revision }),
+    ))
 }
 
 async fn update(
@@ -198,7 +161,7 @@ async fn update(
     }
     let precondition = tag.map(|tag| {
         move |state: &scheduler::State, group: &Group| {
-            let is_same = tag == version(&GroupView::of(state, group));
+            let is_same = tag == version(&group_view(state, group));
             is_same.then_some(()).ok_or_else(condition::changed)
         }
     });
@@ -231,8 +194,9 @@ async fn delete(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::service::groups::PolicyPatch;
+    use rest::groups::PolicyPatch;
     use scheduler::entity::{Domain, Strictness};
+    use scheduler::entity::{GroupMode, Policy};
 
     #[test]
     fn policy_is_optional_on_creation() {

@@ -2,16 +2,14 @@
 
 use super::Shared;
 use super::names::{Named, cluster};
-use crate::placement::service::health::Report;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
-use scheduler::Intent;
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest::health::Intents;
+use rest::health::Report;
 
 pub(super) fn routes() -> Api<Shared> {
     let text = "Reports a cluster's problems and the worst-case effect of losing one more broker.";
@@ -35,12 +33,6 @@ async fn health(
     ))
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-struct Intents {
-    /// A repair or a change of the replica count is not listed once it is done.
-    intents: Vec<Intent>,
-}
-
 async fn intents(
     State(shared): State<Shared>,
     name: Named<String>,
@@ -48,5 +40,7 @@ async fn intents(
 ) -> Result<Json<Intents>, ApiError> {
     Query::parse(&uri, &[])?;
     let intents = shared.services().health().intents(&cluster(name)?).await?;
-    Ok(Json(Intents { intents }))
+    Ok(Json(Intents {
+        intents: intents.into_iter().map(Into::into).collect(),
+    }))
 }

@@ -11,10 +11,9 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
+use rest::load::{EffectView, HotShardView, LoadView, UsageView};
 use scheduler::entity::*;
-use scheduler::load::{Freshness, HOTTEST_MAX};
-use serde::Serialize;
-use utoipa::ToSchema;
+use scheduler::load::HOTTEST_MAX;
 
 const HINT_SETTINGS: &str = "send the settings to change, such as {\"low_watermark_percent\": 80, \
                              \"high_watermark_percent\": 90}";
@@ -49,128 +48,58 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ClusterLoad)]
-struct LoadView {
-    /// Whether the cluster is balanced by load and not by replica counts.
-    by_load: bool,
-    /// Why no load decision can be made now.
-    waiting: Option<String>,
-    /// For each broker whose load is not fully known, why. Plans give it no more of that load.
-    left_out: Vec<String>,
-    /// The highest utilization of any resource on any broker, in thousandths.
-    peak_permille: u64,
-    /// A highest utilization that no placement can beat; 0 while `waiting`.
-    lower_bound_permille: u64,
-    /// The serving brokers.
-    nodes: Vec<UsageView>,
-    /// The shards that use most of their leader, hottest first.
-    hottest: Vec<HotShardView>,
-    settings: LoadSettings,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = NodeUsage)]
-struct UsageView {
-    node: NodeId,
-    rack: String,
-    reports: Freshness,
-    watermark: Watermark,
-    /// What it can sustain; 0 if it did not say.
-    capacity: Resources,
-    /// The disk usage that it reported, and the smoothed rates of its shards.
-    used: Resources,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = HotShard)]
-struct HotShardView {
-    /// Shard name: `group/number`.
-    shard: String,
-    leader: NodeId,
-    /// Its load on the leader.
-    load: Resources,
-    /// The resource of the leader that it uses most.
-    resource: Resource,
-    /// How much of that it uses, in thousandths.
-    permille: u64,
-    /// Whether it exceeds the capacity of every broker that may hold it.
-    too_hot: bool,
-}
-
-/// The load on which moves were decided, and their predicted effect.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = LoadEffect)]
-pub(super) struct EffectView {
-    /// The highest utilization of any resource on any broker before the moves, in thousandths.
-    before_permille: u64,
-    /// The same after the moves.
-    after_permille: u64,
-    /// A highest utilization that no placement can beat.
-    lower_bound_permille: u64,
-    /// Total size of the replicas that are copied.
-    bytes_moved: u64,
-    nodes: Vec<NodeEffect>,
-    /// Up to 20 shards that exceed the capacity of every broker that may hold them.
-    too_hot: Vec<String>,
-}
-
-impl EffectView {
-    pub(super) fn of(state: &scheduler::State, effect: &LoadEffect) -> EffectView {
-        EffectView {
-            before_permille: effect.before_permille,
-            after_permille: effect.after_permille,
-            lower_bound_permille: effect.lower_bound_permille,
-            bytes_moved: effect.bytes_moved,
-            nodes: effect.nodes.clone(),
-            too_hot: effect
-                .too_hot
-                .iter()
-                .map(|id| shard_name(state, *id))
-                .collect(),
-        }
+pub(super) fn effect_view(state: &scheduler::State, effect: &LoadEffect) -> EffectView {
+    EffectView {
+        before_permille: effect.before_permille,
+        after_permille: effect.after_permille,
+        lower_bound_permille: effect.lower_bound_permille,
+        bytes_moved: effect.bytes_moved,
+        nodes: effect.nodes.clone(),
+        too_hot: effect
+            .too_hot
+            .iter()
+            .map(|id| shard_name(state, *id))
+            .collect(),
     }
 }
 
-impl LoadView {
-    fn of(state: &scheduler::State, status: LoadStatus) -> LoadView {
-        let LoadStatus {
-            cluster,
-            load,
-            summary,
-        } = status;
-        let nodes = summary.nodes.iter().map(|usage| {
-            let node = usage.node;
-            let known = state.node(NodeKey { cluster, node });
-            UsageView {
-                node,
-                rack: known
-                    .map(|broker| broker.labels.rack.clone())
-                    .unwrap_or_default(),
-                reports: usage.reports,
-                watermark: usage.watermark,
-                capacity: usage.capacity,
-                used: usage.used,
-            }
-        });
-        let hottest = summary.hottest.iter().map(|hot| HotShardView {
-            shard: shard_name(state, hot.shard),
-            leader: hot.leader,
-            load: hot.load,
-            resource: hot.resource,
-            permille: hot.permille,
-            too_hot: hot.too_hot,
-        });
-        LoadView {
-            by_load: load.by_load,
-            peak_permille: summary.peak_permille,
-            lower_bound_permille: summary.lower_bound_permille,
-            nodes: nodes.collect(),
-            hottest: hottest.collect(),
-            settings: load.settings,
-            left_out: summary.left_out().into_iter().map(|(_, why)| why).collect(),
-            waiting: summary.waiting,
+fn load_view(state: &scheduler::State, status: LoadStatus) -> LoadView {
+    let LoadStatus {
+        cluster,
+        load,
+        summary,
+    } = status;
+    let nodes = summary.nodes.iter().map(|usage| {
+        let node = usage.node;
+        let known = state.node(NodeKey { cluster, node });
+        UsageView {
+            node,
+            rack: known
+                .map(|broker| broker.labels.rack.clone())
+                .unwrap_or_default(),
+            reports: usage.reports.into(),
+            watermark: usage.watermark.into(),
+            capacity: usage.capacity,
+            used: usage.used,
         }
+    });
+    let hottest = summary.hottest.iter().map(|hot| HotShardView {
+        shard: shard_name(state, hot.shard),
+        leader: hot.leader,
+        load: hot.load,
+        resource: hot.resource.into(),
+        permille: hot.permille,
+        too_hot: hot.too_hot,
+    });
+    LoadView {
+        by_load: load.by_load,
+        peak_permille: summary.peak_permille,
+        lower_bound_permille: summary.lower_bound_permille,
+        nodes: nodes.collect(),
+        hottest: hottest.collect(),
+        settings: load.settings,
+        left_out: summary.left_out().into_iter().map(|(_, why)| why).collect(),
+        waiting: summary.waiting,
     }
 }
 
@@ -185,7 +114,7 @@ async fn read(
         shared.services().load(),
     );
     Ok(Json(
-        load.status(&cluster(name)?, hottest, LoadView::of).await?,
+        load.status(&cluster(name)?, hottest, load_view).await?,
     ))
 }
 

@@ -18,12 +18,10 @@ use axum::response::IntoResponse;
 use axum::response::sse::Event;
 use futures::{StreamExt, stream};
 use http::Uri;
+use rest::lookup::{Leader, Leaders, Location, ReplicaAddress};
 use scheduler::ShardLeader;
-use scheduler::entity::NodeId;
-use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
-use utoipa::ToSchema;
 
 const KEY: Parameter = Parameter::new(
     "key",
@@ -79,48 +77,13 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ShardLeader)]
-struct Leader {
-    /// The shard's number in its group.
-    number: u32,
-    /// The broker that may serve the shard now.
-    leader: Option<NodeId>,
-    /// Where clients reach it, as `host:port`.
-    address: Option<String>,
-    /// Increases with each change of leader.
-    leader_epoch: u64,
-}
-
-impl Leader {
-    fn of(leader: ShardLeader<'_>) -> Leader {
-        Leader {
-            number: leader.number,
-            leader: leader.broker,
-            address: leader.address.map(str::to_owned),
-            leader_epoch: leader.epoch,
-        }
+fn shard_leader(leader: ShardLeader<'_>) -> Leader {
+    Leader {
+        number: leader.number,
+        leader: leader.broker,
+        address: leader.address.map(str::to_owned),
+        leader_epoch: leader.epoch,
     }
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Location {
-    /// Shard name: `group/number`.
-    shard: String,
-    #[serde(flatten)]
-    leader: Leader,
-    replicas: Vec<ReplicaAddress>,
-    /// The number of shards in the group.
-    shards: u32,
-    revision: u64,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct ReplicaAddress {
-    node: NodeId,
-    address: Option<String>,
-    /// It is in the ISR, and its broker serves.
-    in_sync: bool,
 }
 
 async fn locate(
@@ -140,7 +103,7 @@ async fn locate(
         });
         Location {
             shard: shard_name(found.state, found.id),
-            leader: Leader::of(found.leader()),
+            leader: shard_leader(found.leader()),
             replicas: replicas.collect(),
             shards: shard_count(found.state, found.id.group),
             revision: found.state.revision(),
@@ -156,33 +119,14 @@ async fn locate(
     ))
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ShardLeaders)]
-struct Leaders {
-    /// A new table begins. It replaces the old one once it is complete.
-    reset: bool,
-    /// False while more leaders of this table or change follow.
-    complete: bool,
-    /// The number of shards in the group.
-    shards: u32,
-    /// May repeat leaders that have not changed.
-    leaders: Vec<Leader>,
-    revision: u64,
-    /// URL of the next leaders. Absent in a stream.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
-}
-
-impl Leaders {
-    fn of(update: Update<Leader>, next: Option<String>) -> Leaders {
-        Leaders {
-            reset: update.reset,
-            complete: update.next.rest.is_none(),
-            shards: update.shards,
-            leaders: update.leaders,
-            revision: update.next.after,
-            next,
-        }
+fn leaders_view(update: Update<Leader>, next: Option<String>) -> Leaders {
+    Leaders {
+        reset: update.reset,
+        complete: update.next.rest.is_none(),
+        shards: update.shards,
+        leaders: update.leaders,
+        revision: update.next.after,
+        next,
     }
 }
 
@@ -204,7 +148,7 @@ async fn poll(
         group,
         position,
     };
-    let update = follower.next(&shared.service, wait, Leader::of).await?;
+    let update = follower.next(&shared.service, wait, shard_leader).await?;
     let rest = update
         .next
         .rest
@@ -215,7 +159,7 @@ async fn poll(
         uri.path(),
         update.next.after
     );
-    Ok(Json(Leaders::of(update, Some(next))))
+    Ok(Json(leaders_view(update, Some(next))))
 }
 
 async fn watch(
@@ -253,9 +197,9 @@ async fn next_event(shared: &Shared, follower: &mut Follower) -> Result<Event, S
         return Err(ServiceError::Stopping(Outcome::NotApplied));
     }
     let update = follower
-        .next(&shared.service, CONFIRM_INTERVAL, Leader::of)
+        .next(&shared.service, CONFIRM_INTERVAL, shard_leader)
         .await?;
     Event::default()
-        .json_data(Leaders::of(update, None))
+        .json_data(leaders_view(update, None))
         .map_err(ServiceError::internal)
 }

@@ -32,10 +32,9 @@ use axum::extract::{Request, State};
 use http::{StatusCode, Uri};
 use names::{Named, cluster};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use scheduler::entity::{Balance, ClusterId, Limits};
+use rest::clusters::{Balancing, ClusterView, Clusters, CreatedCluster, NewCluster};
+use scheduler::entity::{ClusterId, Limits};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 const HINT_CREATE: &str = "send {\"kind\": \"mqtt\", \"name\": \"main\"}";
 const HINT_BALANCE: &str = "send {\"balance\": \"automatic\"} or {\"balance\": \"manual\"}";
@@ -67,7 +66,7 @@ pub(crate) fn routes() -> Api<Shared> {
                 "Creates a cluster in which brokers can register.",
             )
             .takes::<NewCluster>(HINT_CREATE)
-            .returns::<Created>(201),
+            .returns::<CreatedCluster>(201),
         )
         .get(
             "/v1/clusters/{cluster}",
@@ -76,7 +75,7 @@ pub(crate) fn routes() -> Api<Shared> {
                 "get_cluster",
                 "Shows a cluster with its broker, group and shard counts.",
             )
-            .returns::<Summary>(200),
+            .returns::<ClusterView>(200),
         )
         .delete(
             "/v1/clusters/{cluster}",
@@ -168,46 +167,23 @@ pub(crate) fn next_page(uri: &Uri, after: &str) -> String {
     format!("{}?{}", uri.path(), query.join("&"))
 }
 
-/// A cluster with its broker, group and shard counts.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Cluster)]
-struct Summary {
-    /// Full name: `kind:name`.
-    cluster: String,
-    id: ClusterId,
-    /// Random, and kept through backup and restore. Brokers store it with their data.
-    uuid: Option<String>,
-    nodes: usize,
-    groups: usize,
-    shards: usize,
-    limits: Limits,
-    balance: Balance,
-}
-
-impl Summary {
-    fn of(summary: clusters::Summary) -> Summary {
-        Summary {
-            cluster: full_name(&summary.cluster),
-            id: summary.cluster.id,
-            uuid: summary.uuid,
-            nodes: summary.brokers,
-            groups: summary.groups,
-            shards: summary.shards,
-            limits: summary.cluster.limits,
-            balance: summary.balance,
-        }
+fn cluster_view(summary: clusters::Summary) -> ClusterView {
+    ClusterView {
+        cluster: full_name(&summary.cluster),
+        id: summary.cluster.id,
+        uuid: summary.uuid,
+        nodes: summary.brokers,
+        groups: summary.groups,
+        shards: summary.shards,
+        limits: summary.cluster.limits,
+        balance: summary.balance.into(),
     }
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Clusters {
-    clusters: Vec<Summary>,
 }
 
 async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Clusters>, ApiError> {
     Query::parse(&uri, &[])?;
     let (summaries, _) = shared.services().clusters().list().await?;
-    let clusters = summaries.into_iter().map(Summary::of).collect();
+    let clusters = summaries.into_iter().map(cluster_view).collect();
     Ok(Json(Clusters { clusters }))
 }
 
@@ -215,40 +191,22 @@ async fn one(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
-) -> Result<Json<Summary>, ApiError> {
+) -> Result<Json<ClusterView>, ApiError> {
     Query::parse(&uri, &[])?;
     let summary = shared.services().clusters().get(&cluster(name)?).await?;
-    Ok(Json(Summary::of(summary)))
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewCluster {
-    /// The kind of broker, such as `mqtt`.
-    kind: String,
-    /// Unique among the clusters of its kind.
-    name: String,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = CreatedCluster)]
-struct Created {
-    /// Full name: `kind:name`.
-    cluster: String,
-    id: u32,
-    revision: u64,
+    Ok(Json(cluster_view(summary)))
 }
 
 async fn create(
     State(shared): State<Shared>,
     request: Request,
-) -> Result<(StatusCode, Json<Created>), ApiError> {
+) -> Result<(StatusCode, Json<CreatedCluster>), ApiError> {
     let NewCluster { kind, name } = shared.body(request, HINT_CREATE).await?;
     let cluster = format!("{kind}:{name}");
     let (ClusterId(id), revision) = shared.services().clusters().create(kind, name).await?;
     Ok((
         StatusCode::CREATED,
-        Json(Created {
+        Json(CreatedCluster {
             cluster,
             id,
             revision,
@@ -274,12 +232,6 @@ async fn set_limits(
     let (cluster, limits) = (cluster(name)?, shared.body(request, HINT_LIMITS).await?);
     let clusters = shared.services().clusters();
     Ok(Changed::at(clusters.set_limits(&cluster, limits).await?))
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct Balancing {
-    balance: Balance,
 }
 
 async fn set_balance(

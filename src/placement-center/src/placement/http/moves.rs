@@ -7,9 +7,7 @@ use crate::server::http::condition::{IF_TAG, merge_versions, version_number};
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
-use scheduler::entity::{NodeId, OperatorId};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use rest::moves::{MoveRequest, StartedMove};
 
 const HINT: &str = "send {\"from\": 1, \"to\": 4}, the ids of two brokers; \"expected_shard_epoch\" is an optional precondition";
 
@@ -23,26 +21,6 @@ pub(super) fn routes() -> Api<Shared> {
             .takes::<MoveRequest>(HINT)
             .returns::<StartedMove>(200),
     )
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = CopyMove)]
-#[serde(deny_unknown_fields)]
-struct MoveRequest {
-    /// Source broker.
-    from: NodeId,
-    /// Target broker.
-    to: NodeId,
-    /// Precondition: the current shard epoch.
-    expected_shard_epoch: Option<u64>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = BegunMove)]
-struct StartedMove {
-    /// The operator that performs the move and reports its progress.
-    operator: OperatorId,
-    revision: u64,
 }
 
 async fn start_move(

@@ -8,16 +8,15 @@ use crate::placement::service::brokers::{BrokerChange, BrokerInfo};
 use crate::placement::service::names::ClusterName;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
-use crate::server::http::json_body;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
-use scheduler::entity::{Caps, Labels, NodeId};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-use view::NodeView;
+use rest::brokers::BrokerView;
+use rest::brokers::{BrokerPatch, Brokers, Maintenance};
+use scheduler::entity::NodeId;
+use view::broker_view;
 
 const HINT_CHANGE: &str = "send any of {\"weight\": 200, \"labels\": {\"rack\": \"a\"}, \"caps\": {\"replicas\": 5000}}; \
                            labels and caps are replaced as a whole";
@@ -43,12 +42,12 @@ pub(super) fn routes() -> Api<Shared> {
                 "list_nodes",
                 "Lists the brokers of a cluster with their load.",
             )
-            .returns::<Nodes>(200),
+            .returns::<Brokers>(200),
         )
         .get(
             node,
             one,
-            about("get_node", "Shows a broker.").returns::<NodeView>(200),
+            about("get_node", "Shows a broker.").returns::<BrokerView>(200),
         )
         .patch(
             node,
@@ -57,7 +56,7 @@ pub(super) fn routes() -> Api<Shared> {
                 "change_node",
                 "Changes the weight, the labels or the caps of a broker. Omitted fields are unchanged.",
             )
-            .takes::<Change>(HINT_CHANGE)
+            .takes::<BrokerPatch>(HINT_CHANGE)
             .returns::<Changed>(200),
         )
         .delete(
@@ -97,20 +96,15 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-struct Nodes {
-    nodes: Vec<NodeView>,
-}
-
 /// The broker `wanted`, or all brokers of the cluster.
 async fn views(
     shared: &Shared,
     cluster: &ClusterName,
     wanted: Option<NodeId>,
-) -> Result<Vec<NodeView>, ApiError> {
+) -> Result<Vec<BrokerView>, ApiError> {
     let services = shared.services();
     let intents = services.health().intents(cluster).await?;
-    let view = |info: BrokerInfo<'_>| NodeView::of(info, &intents);
+    let view = |info: BrokerInfo<'_>| broker_view(info, &intents);
     Ok(services.brokers().list(cluster, wanted, view).await?.0)
 }
 
@@ -118,35 +112,21 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
-) -> Result<Json<Nodes>, ApiError> {
+) -> Result<Json<Brokers>, ApiError> {
     Query::parse(&uri, &[])?;
     let nodes = views(&shared, &cluster(name)?, None).await?;
-    Ok(Json(Nodes { nodes }))
+    Ok(Json(Brokers { nodes }))
 }
 
 async fn one(
     State(shared): State<Shared>,
     name: Named<(String, u32)>,
     uri: Uri,
-) -> Result<Json<NodeView>, ApiError> {
+) -> Result<Json<BrokerView>, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, broker) = in_cluster(name)?;
     let mut found = views(&shared, &cluster, Some(NodeId(broker))).await?;
     Ok(Json(found.remove(0)))
-}
-
-/// Omitted fields are unchanged.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = NodeChange)]
-#[serde(deny_unknown_fields)]
-struct Change {
-    /// Relative share of the load; the default is 100.
-    #[schema(minimum = 1)]
-    weight: Option<u32>,
-    #[serde(default, deserialize_with = "json_body::object")]
-    labels: Option<Labels>,
-    #[serde(default, deserialize_with = "json_body::object")]
-    caps: Option<Caps>,
 }
 
 async fn describe(
@@ -155,7 +135,7 @@ async fn describe(
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
     let name = in_cluster(name)?;
-    let Change {
+    let BrokerPatch {
         weight,
         labels,
         caps,
@@ -201,13 +181,6 @@ async fn mark(
         }
     };
     change_broker(&shared, (ClusterName::Text(cluster), node), change).await
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct Maintenance {
-    #[schema(minimum = 1, maximum = 44_640)]
-    minutes: u64,
 }
 
 async fn maintain(

@@ -11,9 +11,8 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
+use rest::moves::{Cancellation, OperatorView, Operators};
 use scheduler::entity::*;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 const HINT_CANCEL: &str = "send {\"reason\": \"too slow\"}, or no body";
 
@@ -49,57 +48,26 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-struct Operators {
-    operators: Vec<OperatorView>,
-    /// URL of the next page.
-    next: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Operator)]
-struct OperatorView {
-    id: OperatorId,
-    /// Shard name: `group/number`.
-    shard: String,
-    kind: Kind,
-    /// Source broker.
-    from: Option<NodeId>,
-    /// Target broker.
-    to: Option<NodeId>,
-    /// `running`, `done`, `cancelled`, `expired` or `obsolete`.
-    state: &'static str,
-    /// Why it ended.
-    reason: Option<String>,
-    /// Remaining steps.
-    steps: Vec<Step>,
-    created_ms: Millis,
-    deadline_ms: Millis,
-    plan: Option<PlanId>,
-}
-
-impl OperatorView {
-    fn of(state: &scheduler::State, operator: &Operator) -> OperatorView {
-        let (word, reason) = match &operator.progress {
-            Progress::Running => ("running", None),
-            Progress::Done => ("done", None),
-            Progress::Cancelled(reason) => ("cancelled", Some(reason.clone())),
-            Progress::Expired => ("expired", None),
-            Progress::Obsolete(reason) => ("obsolete", Some(reason.clone())),
-        };
-        OperatorView {
-            id: operator.id,
-            shard: shard_name(state, operator.shard),
-            kind: operator.kind,
-            from: operator.from,
-            to: operator.to,
-            state: word,
-            reason,
-            steps: operator.steps.clone(),
-            created_ms: operator.created,
-            deadline_ms: operator.deadline,
-            plan: operator.plan,
-        }
+fn operator_view(state: &scheduler::State, operator: &Operator) -> OperatorView {
+    let (word, reason) = match &operator.progress {
+        Progress::Running => ("running", None),
+        Progress::Done => ("done", None),
+        Progress::Cancelled(reason) => ("cancelled", Some(reason.clone())),
+        Progress::Expired => ("expired", None),
+        Progress::Obsolete(reason) => ("obsolete", Some(reason.clone())),
+    };
+    OperatorView {
+        id: operator.id,
+        shard: shard_name(state, operator.shard),
+        kind: operator.kind.into(),
+        from: operator.from,
+        to: operator.to,
+        state: word.into(),
+        reason,
+        steps: operator.steps.iter().copied().map(Into::into).collect(),
+        created_ms: operator.created,
+        deadline_ms: operator.deadline,
+        plan: operator.plan,
     }
 }
 
@@ -111,9 +79,7 @@ async fn list(
     let query = Query::parse(&uri, &[RUNNING, LIMIT, AFTER])?;
     let (range, running) = ((query.number(AFTER)?, query.limit()?), query.flag(RUNNING)?);
     let (cluster, moves) = (cluster(name)?, shared.services().moves());
-    let (page, _) = moves
-        .list(&cluster, running, range, OperatorView::of)
-        .await?;
+    let (page, _) = moves.list(&cluster, running, range, operator_view).await?;
     Ok(Json(Operators {
         next: next_of(&page, &uri, |last| last.id.0.to_string()),
         operators: page.items,
@@ -128,16 +94,8 @@ async fn one(
     Query::parse(&uri, &[])?;
     let ((cluster, id), moves) = (in_cluster(name)?, shared.services().moves());
     Ok(Json(
-        moves
-            .get(&cluster, OperatorId(id), OperatorView::of)
-            .await?,
+        moves.get(&cluster, OperatorId(id), operator_view).await?,
     ))
-}
-
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-struct Cancellation {
-    reason: String,
 }
 
 async fn cancel(

@@ -10,10 +10,8 @@ use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
 use http::Uri;
-use scheduler::entity::NodeId;
+use rest::lookup::{KeyOwner, KeyOwners};
 use scheduler::planner::{OWNERS_MAX, PARTS_MAX};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 const KEY: Parameter = Parameter::new(
     "key",
@@ -39,35 +37,15 @@ pub(super) fn routes() -> Api<Shared> {
         about("find_owners", text)
             .needs(&[KEY])
             .query(&[COUNT, PARTITIONS])
-            .returns::<Found>(200),
+            .returns::<KeyOwners>(200),
     )
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = KeyOwners)]
-struct Found {
-    /// In order of preference. Empty if no broker serves.
-    owners: Vec<Owner>,
-    /// The key's partition, if `partitions` was given.
-    partition: Option<u32>,
-    /// Revision of the state from which the owners were computed.
-    revision: u64,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = KeyOwner)]
-struct Owner {
-    node: NodeId,
-    alias: String,
-    /// The broker's addresses.
-    addresses: Vec<String>,
 }
 
 async fn find(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
-) -> Result<Json<Found>, ApiError> {
+) -> Result<Json<KeyOwners>, ApiError> {
     let query = Query::parse(&uri, &[KEY, COUNT, PARTITIONS])?;
     let key = query.bytes(KEY).ok_or_else(|| {
         ApiError::bad_request("parameter key is missing", "send ?key=, percent-encoded")
@@ -85,12 +63,12 @@ async fn find(
     let ((mut keys, mut brokers), revision) = lookup.owners(&cluster(name)?, &request).await?;
     let key = keys.remove(0);
     let owners = key.brokers.iter().filter_map(|id| brokers.remove(id));
-    let owners = owners.map(|broker| Owner {
+    let owners = owners.map(|broker| KeyOwner {
         node: broker.id,
         alias: broker.alias,
         addresses: broker.addresses,
     });
-    Ok(Json(Found {
+    Ok(Json(KeyOwners {
         owners: owners.collect(),
         partition: (request.partitions > 0).then_some(key.partition),
         revision,

@@ -1,7 +1,7 @@
 //! Routes for plans: sets of moves that are reviewed before they run.
 
 use super::Shared;
-use super::load::EffectView;
+use super::load::effect_view;
 use super::names::{Named, cluster, in_cluster};
 use super::{AFTER, next_of, planning};
 use crate::placement::service::names::shard_name;
@@ -12,9 +12,8 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::State;
 use http::{StatusCode, Uri};
-use scheduler::entity::{Millis, Move, NodeId, Plan, PlanId, PlanState};
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest::moves::{MoveView, PlanSummary, PlanView, Plans, Reverted};
+use scheduler::entity::{Move, Plan, PlanId};
 
 pub(super) fn routes() -> Api<Shared> {
     Api::section("moves")
@@ -53,79 +52,30 @@ pub(super) fn routes() -> Api<Shared> {
         .merge(planning::routes())
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-struct Plans {
-    plans: Vec<Summary>,
-    /// URL of the next page.
-    next: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Plan)]
-struct PlanView {
-    #[serde(flatten)]
-    plan: Summary,
-    moves: Vec<MoveView>,
-    /// Null unless the plan balances load.
-    load: Option<EffectView>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = PlanSummary)]
-struct Summary {
-    id: PlanId,
-    state: PlanState,
-    /// Remaining moves.
-    moves_left: usize,
-    /// Lower bound on the replica moves of any plan.
-    lower_bound: u64,
-    /// Revision of the brokers and groups from which it was computed.
-    base: u64,
-    created_ms: Millis,
-    /// Whether it balances load and not replica counts.
-    by_load: bool,
-}
-
-/// A replica move, or a leadership transfer if `from` is null.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Move)]
-struct MoveView {
-    /// Shard name: `group/number`.
-    shard: String,
-    from: Option<NodeId>,
-    to: NodeId,
-    /// The size of the replica that is copied, in a plan that balances load.
-    bytes: Option<u64>,
-}
-
-impl Summary {
-    fn of(state: &scheduler::State, plan: &Plan) -> Summary {
-        Summary {
-            id: plan.id,
-            state: plan.state,
-            moves_left: plan.moves.len(),
-            lower_bound: plan.lower_bound,
-            base: plan.base,
-            created_ms: plan.created,
-            by_load: state.plan_load(plan.id).is_some(),
-        }
+fn plan_summary(state: &scheduler::State, plan: &Plan) -> PlanSummary {
+    PlanSummary {
+        id: plan.id,
+        state: plan.state.into(),
+        moves_left: plan.moves.len(),
+        lower_bound: plan.lower_bound,
+        base: plan.base,
+        created_ms: plan.created,
+        by_load: state.plan_load(plan.id).is_some(),
     }
 }
 
-impl MoveView {
-    fn of(state: &scheduler::State, plan: PlanId, part: &Move) -> MoveView {
-        let (shard, from, to) = match *part {
-            Move::Replica { shard, from, to } => (shard, Some(from), to),
-            Move::Leader { shard, to } => (shard, None, to),
-        };
-        let bytes = from.and(state.planned_bytes(plan, shard));
-        let shard = shard_name(state, shard);
-        MoveView {
-            shard,
-            from,
-            to,
-            bytes,
-        }
+fn move_view(state: &scheduler::State, plan: PlanId, part: &Move) -> MoveView {
+    let (shard, from, to) = match *part {
+        Move::Replica { shard, from, to } => (shard, Some(from), to),
+        Move::Leader { shard, to } => (shard, None, to),
+    };
+    let bytes = from.and(state.planned_bytes(plan, shard));
+    let shard = shard_name(state, shard);
+    MoveView {
+        shard,
+        from,
+        to,
+        bytes,
     }
 }
 
@@ -139,7 +89,7 @@ async fn list(
     let (page, _) = shared
         .services()
         .plans()
-        .list(&cluster(name)?, range, Summary::of)
+        .list(&cluster(name)?, range, plan_summary)
         .await?;
     Ok(Json(Plans {
         next: next_of(&page, &uri, |last| last.id.0.to_string()),
@@ -155,12 +105,12 @@ async fn one(
     Query::parse(&uri, &[])?;
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
     let view = |state: &scheduler::State, plan: &Plan| PlanView {
-        plan: Summary::of(state, plan),
-        load: (state.plan_load(plan.id)).map(|effect| EffectView::of(state, effect)),
+        plan: plan_summary(state, plan),
+        load: (state.plan_load(plan.id)).map(|effect| effect_view(state, effect)),
         moves: (plan
             .moves
             .iter()
-            .map(|part| MoveView::of(state, plan.id, part)))
+            .map(|part| move_view(state, plan.id, part)))
         .collect(),
     };
     Ok(Json(plans.get(&cluster, PlanId(id), view).await?.0))
@@ -184,14 +134,6 @@ async fn cancel(
     Query::parse(&uri, &[])?;
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
     Ok(Changed::at(plans.cancel(&cluster, PlanId(id)).await?))
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = RevertedPlan)]
-struct Reverted {
-    /// The new plan that reverts the original.
-    id: PlanId,
-    revision: u64,
 }
 
 async fn revert(

@@ -2,15 +2,14 @@
 
 use super::Shared;
 use super::names::{Named, shard};
-use super::shards::Transferred;
+use super::shards::transferred;
 use crate::placement::service::recovery::{Candidate, Election};
 use crate::server::http::ApiError;
 use crate::server::http::reference::{Api, about};
 use axum::Json;
 use axum::extract::{Request, State};
-use scheduler::entity::NodeId;
-use serde::Deserialize;
-use utoipa::ToSchema;
+use rest::recovery::{CandidateLog, RecoveryRequest};
+use rest::shards::Transferred;
 
 const HINT: &str = "send {\"accept_loss\": true} to elect the replica with the newest reported log, or \
                     choose one: {\"copies\": [{\"node\": 3}], \"accept_loss\": true}; with several replicas, give the end of \
@@ -27,57 +26,29 @@ pub(super) fn routes() -> Api<Shared> {
     )
 }
 
-/// A request for an unclean leader election.
-#[derive(Clone, Debug, Deserialize, ToSchema)]
-#[schema(as = ShardRecovery)]
-#[serde(deny_unknown_fields)]
-struct RecoveryRequest {
-    /// The candidate replicas; by default all that have reported their log end. The one with the latest epoch, then the
-    /// most records, becomes leader.
-    #[serde(default)]
-    copies: Vec<Log>,
-    /// Accepts the loss of records that only other replicas have, including acknowledged ones.
-    #[serde(default)]
-    accept_loss: bool,
-    /// Precondition: the current shard epoch.
-    expected_shard_epoch: Option<u64>,
-}
-
-/// A replica and its log end.
-#[derive(Clone, Debug, Deserialize, ToSchema)]
-#[schema(as = CopyLog)]
-#[serde(deny_unknown_fields)]
-struct Log {
-    node: NodeId,
-    last_epoch: Option<u64>,
-    end: Option<u64>,
-}
-
-impl RecoveryRequest {
-    /// Rejects several candidates without log ends, and a request without `accept_loss`.
-    fn election(&self) -> Result<Election, ApiError> {
-        let is_known = |log: &Log| log.last_epoch.is_some() && log.end.is_some();
-        if self.copies.len() > 1 && !self.copies.iter().all(is_known) {
-            let message = "choosing among several replicas requires last_epoch and end for each";
-            return Err(ApiError::bad_request(message, HINT));
-        }
-        if !self.accept_loss {
-            let message = "acknowledged records may be lost; set accept_loss to proceed";
-            return Err(ApiError::bad_request(message, HINT));
-        }
-        let candidates = self.copies.iter().map(|log| Candidate {
-            broker: log.node,
-            epoch: None,
-            last_epoch: log.last_epoch.unwrap_or_default(),
-            end: log.end.unwrap_or_default(),
-        });
-        Ok(Election {
-            candidates: candidates.collect(),
-            expected: self.expected_shard_epoch,
-            waited: true,
-            approved: true,
-        })
+/// Rejects several candidates without log ends, and a request without `accept_loss`.
+fn election(request: &RecoveryRequest) -> Result<Election, ApiError> {
+    let is_known = |log: &CandidateLog| log.last_epoch.is_some() && log.end.is_some();
+    if request.copies.len() > 1 && !request.copies.iter().all(is_known) {
+        let message = "choosing among several replicas requires last_epoch and end for each";
+        return Err(ApiError::bad_request(message, HINT));
     }
+    if !request.accept_loss {
+        let message = "acknowledged records may be lost; set accept_loss to proceed";
+        return Err(ApiError::bad_request(message, HINT));
+    }
+    let candidates = request.copies.iter().map(|log| Candidate {
+        broker: log.node,
+        epoch: None,
+        last_epoch: log.last_epoch.unwrap_or_default(),
+        end: log.end.unwrap_or_default(),
+    });
+    Ok(Election {
+        candidates: candidates.collect(),
+        expected: request.expected_shard_epoch,
+        waited: true,
+        approved: true,
+    })
 }
 
 async fn recover(
@@ -90,14 +61,15 @@ async fn recover(
     let electing = shared
         .services()
         .recovery()
-        .elect(&shard, request.election()?);
-    Ok(Transferred::of(electing.await?))
+        .elect(&shard, election(&request)?);
+    Ok(transferred(electing.await?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::placement::service::names::{ClusterName, ShardName};
+    use scheduler::entity::NodeId;
     use scheduler::entity::{Caps, ClusterId, GroupId, Labels, NodeKey, Policy, ShardId};
     use scheduler::{Command, LogReport};
     use scheduler::{NewGroup, Registration, Reply, Session, State};
@@ -191,7 +163,7 @@ mod tests {
             group: "orders".to_owned(),
             number: 0,
         };
-        Ok(decision(body).election()?.command(state, &name, reported)?)
+        Ok(election(&decision(body))?.command(state, &name, reported)?)
     }
 
     #[test]
@@ -230,11 +202,11 @@ mod tests {
             r#"{"copies":[{"node":1},{"node":2}],"accept_loss":true}"#,
             r#"{"copies":[{"node":1,"last_epoch":1,"end":2},{"node":2,"end":9}],"accept_loss":true}"#,
         ] {
-            let refused = decision(unclear).election().err().expect(unclear);
+            let refused = election(&decision(unclear)).err().expect(unclear);
             assert_eq!(refused.code(), "bad_request", "{unclear}");
         }
         let known = r#"{"copies":[{"node":1,"last_epoch":1,"end":2},{"node":2,"last_epoch":1,"end":9}],"accept_loss":true}"#;
-        decision(known).election().expect("all log ends are given");
+        election(&decision(known)).expect("all log ends are given");
     }
 
     #[test]

@@ -12,10 +12,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::Uri;
+use rest::clusters::{ChangedSettings, Settings, SettingsChange};
 use scheduler::entity::NodeId;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use utoipa::ToSchema;
 
 const HINT_SET: &str = "send {\"values\": {\"retention\": \"7d\", \"old\": null}}: null removes a setting, \
                         omitted settings are unchanged; \"expected_version\" is an optional precondition";
@@ -48,27 +46,9 @@ pub(super) fn routes() -> Api<Shared> {
             )
             .query(&[NODE])
             .headers(&[IF_TAG])
-            .takes::<Change>(HINT_SET)
-            .returns::<Set>(200),
+            .takes::<SettingsChange>(HINT_SET)
+            .returns::<ChangedSettings>(200),
         )
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Settings {
-    /// Revision of the last change; 0 if there was none.
-    version: u64,
-    values: BTreeMap<String, String>,
-    /// Brokers that have applied this version.
-    in_force: Vec<u32>,
-    /// Brokers that have not applied it yet.
-    pending: Vec<u32>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ChangedSettings)]
-struct Set {
-    version: u64,
-    revision: u64,
 }
 
 /// The broker that the query names; `None` means all.
@@ -97,25 +77,15 @@ async fn read(
     Ok((etag(settings.version), Json(settings)))
 }
 
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = SettingsChange)]
-#[serde(deny_unknown_fields)]
-struct Change {
-    /// New values by name; `null` removes a setting.
-    values: BTreeMap<String, Option<String>>,
-    /// Precondition: the current version.
-    expected_version: Option<u64>,
-}
-
 async fn change(
     State(shared): State<Shared>,
     name: Named<String>,
     request: Request,
-) -> Result<Json<Set>, ApiError> {
+) -> Result<Json<ChangedSettings>, ApiError> {
     let (broker, cluster) = (broker(request.uri())?, cluster(name)?);
     let condition = version_number(request.headers())?;
     let body = json_body::read(request, &shared.limits).await?;
-    let Change {
+    let SettingsChange {
         values,
         expected_version,
     } = json_body::parse(&body, HINT_SET)?;
@@ -128,5 +98,5 @@ async fn change(
     let expected = merge_versions(condition, expected_version)?;
     let setting = (shared.services().clusters()).set_config(&cluster, broker, values, expected);
     let (version, revision) = setting.await.map_err(ApiError::conditional(condition))?;
-    Ok(Json(Set { version, revision }))
+    Ok(Json(ChangedSettings { version, revision }))
 }

@@ -8,12 +8,11 @@ use crate::placement::service::shards::Selection;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
 use crate::server::http::reference::{Parameter, Values};
+use rest::shards::WorstProblem;
 use scheduler::controller::readiness::{Readiness, ShardState};
 use scheduler::entity::{GroupId, Shard, ShardId};
 use scheduler::{Availability, DownNodes, State};
-use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use utoipa::ToSchema;
 
 const COLUMNS: &[&str] = &["shard", "problem", "leader", "leader_epoch", "shard_epoch"];
 pub(super) const SORT: Parameter = Parameter::new(
@@ -31,18 +30,6 @@ pub(super) const SEARCH: Parameter = Parameter::new(
     Values::Text,
     "Only shards whose name contains this text, in any case. Implies `sort`, by default by name.",
 );
-
-/// What keeps a shard from working or reduces its redundancy, worst first.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum WorstProblem {
-    Unavailable,
-    UnderMinIsr,
-    Stalled,
-    Failing,
-    UnderReplicated,
-    Starting,
-}
 
 /// What the center's leader knows about a cluster's leases and shard reports.
 pub(super) struct Conditions {

@@ -1,9 +1,9 @@
 //! Routes that list, show and explain shards, and transfer their leadership.
 
 use super::Shared;
-use super::explain::{ExplanationView, explain};
+use super::explain::explain;
 use super::names::{Named, cluster, shard, shard_parts};
-use super::shard_order::{Conditions, DESCENDING, Order, SEARCH, SORT, WorstProblem};
+use super::shard_order::{Conditions, DESCENDING, Order, SEARCH, SORT};
 use super::{next_of, next_page};
 use crate::placement::service::Versioned;
 use crate::placement::service::names::{ClusterName, shard_name};
@@ -17,10 +17,10 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::Uri;
+use rest::shards::ExplanationView;
+use rest::shards::{ShardView, Shards, Transfer, Transferred};
 use scheduler::controller::readiness::{Readiness, ShardState};
 use scheduler::entity::{NodeId, Shard, ShardId};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";
 
@@ -97,105 +97,56 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Shard)]
-pub(super) struct ShardView {
-    /// Shard name: `group/number`.
-    shard: String,
-    leader: Option<NodeId>,
-    /// Where clients reach the leader.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    address: Option<String>,
-    /// The preferred leader.
-    preferred: NodeId,
-    /// Brokers with a replica.
-    replicas: Vec<NodeId>,
-    /// Brokers that are building a new replica.
-    learners: Vec<NodeId>,
-    /// In-sync replicas.
-    isr: Vec<NodeId>,
-    /// Eligible leader replicas, which may be elected when no in-sync replica is available.
-    elr: Vec<NodeId>,
-    /// Increases with each change of leader.
-    leader_epoch: u64,
-    /// Increases with each change.
-    shard_epoch: u64,
-    /// The leader does not serve yet.
-    recovering: bool,
-    /// The worst state that a broker reports. Absent if the leader does not report.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    state: Option<ShardState>,
-    /// The broker on which it is starting or failing, with the progress or the cause.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    detail: Option<String>,
-    /// Its worst problem, if one is known. Only in sorted lists and explanations.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    problem: Option<WorstProblem>,
-    #[serde(skip)]
+pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -> ShardView {
+    ShardView {
+        shard: shard_name(state, id),
+        leader: shard.acting_leader().map(|leader| leader.node),
+        address: state
+            .group(id.group)
+            .and_then(|group| state.leader_of(group.cluster, id, shard).address)
+            .map(str::to_owned),
+        preferred: shard.preferred,
+        replicas: shard.replicas().collect(),
+        learners: shard.learners().collect(),
+        isr: shard.isr().collect(),
+        elr: shard.elr().collect(),
+        leader_epoch: shard.leader_epoch,
+        shard_epoch: shard.shard_epoch,
+        recovering: shard.recovering,
+        state: None,
+        detail: None,
+        problem: None,
+        id: Some(id),
+    }
+}
+
+/// Like [`shard_view`], with the shard's problem.
+pub(super) fn diagnosed(
+    conditions: &Conditions,
+    state: &scheduler::State,
     id: ShardId,
+    shard: &Shard,
+) -> ShardView {
+    ShardView {
+        problem: conditions.problem(state, id, shard).map(Into::into),
+        ..shard_view(state, id, shard)
+    }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-struct Shards {
-    shards: Vec<ShardView>,
-    /// URL of the next page.
-    next: Option<String>,
-    /// The number of matching shards. Only in sorted lists.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    total: Option<usize>,
-}
-
-impl ShardView {
-    pub(super) fn of(state: &scheduler::State, id: ShardId, shard: &Shard) -> ShardView {
-        ShardView {
-            shard: shard_name(state, id),
-            leader: shard.acting_leader().map(|leader| leader.node),
-            address: state
-                .group(id.group)
-                .and_then(|group| state.leader_of(group.cluster, id, shard).address)
-                .map(str::to_owned),
-            preferred: shard.preferred,
-            replicas: shard.replicas().collect(),
-            learners: shard.learners().collect(),
-            isr: shard.isr().collect(),
-            elr: shard.elr().collect(),
-            leader_epoch: shard.leader_epoch,
-            shard_epoch: shard.shard_epoch,
-            recovering: shard.recovering,
-            state: None,
-            detail: None,
-            problem: None,
-            id,
-        }
-    }
-
-    /// Like [`ShardView::of`], with the shard's problem.
-    pub(super) fn diagnosed(
-        conditions: &Conditions,
-        state: &scheduler::State,
-        id: ShardId,
-        shard: &Shard,
-    ) -> ShardView {
-        ShardView {
-            problem: conditions.problem(state, id, shard),
-            ..ShardView::of(state, id, shard)
-        }
-    }
-
-    /// `readiness` must be newer than the view, or a new leader could pass for ready.
-    pub(super) fn add_readiness(&mut self, readiness: &Readiness) {
-        let worst = readiness.worst(self.id);
-        let is_reported = self
-            .leader
-            .is_some_and(|it| readiness.reporting.contains(&it));
-        self.state = worst
-            .map(|it| it.state)
-            .or(is_reported.then_some(ShardState::Ready));
-        self.detail = worst.map(|it| match it.detail.as_str() {
-            "" => format!("broker {}", it.node),
-            detail => format!("broker {}: {detail}", it.node),
-        });
-    }
+/// `readiness` must be newer than the view, or a new leader could pass for ready.
+pub(super) fn add_readiness(shard: &mut ShardView, readiness: &Readiness) {
+    let worst = shard.id.and_then(|id| readiness.worst(id));
+    let is_reported = shard
+        .leader
+        .is_some_and(|it| readiness.reporting.contains(&it));
+    shard.state = worst
+        .map(|it| it.state)
+        .or(is_reported.then_some(ShardState::Ready))
+        .map(Into::into);
+    shard.detail = worst.map(|it| match it.detail.as_str() {
+        "" => format!("broker {}", it.node),
+        detail => format!("broker {}: {detail}", it.node),
+    });
 }
 
 /// The shards that the parameters of a list select.
@@ -238,9 +189,7 @@ async fn list(
         None => {
             let (limit, selection) = (query.limit()?, selection(&query)?);
             let shards = shared.services().shards();
-            let (page, _) = shards
-                .list(&cluster, &selection, limit, ShardView::of)
-                .await?;
+            let (page, _) = shards.list(&cluster, &selection, limit, shard_view).await?;
             Shards {
                 next: next_of(&page, &uri, |last| last.shard.clone()),
                 shards: page.items,
@@ -250,7 +199,7 @@ async fn list(
     };
     let readiness = shared.services().readiness().get(&cluster).await?;
     for shard in &mut list.shards {
-        shard.add_readiness(&readiness);
+        add_readiness(shard, &readiness);
     }
     Ok(Json(list))
 }
@@ -270,14 +219,7 @@ async fn sorted_page(
         .await?;
     let shards = shared.raft.published.placement.read(|state| {
         let page = all.iter().skip(skipped).take(limit);
-        let view = |id: &ShardId| {
-            Some(ShardView::diagnosed(
-                &conditions,
-                state,
-                *id,
-                state.shard(*id)?,
-            ))
-        };
+        let view = |id: &ShardId| Some(diagnosed(&conditions, state, *id, state.shard(*id)?));
         page.filter_map(view).collect()
     });
     let end = skipped.saturating_add(limit);
@@ -295,37 +237,22 @@ async fn one(
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
     let name = shard(name)?;
-    let (mut shard, _) = shared.services().shards().get(&name, ShardView::of).await?;
-    shard.add_readiness(&shared.services().readiness().get(&name.cluster).await?);
+    let (mut shard, _) = shared.services().shards().get(&name, shard_view).await?;
+    add_readiness(
+        &mut shard,
+        &shared.services().readiness().get(&name.cluster).await?,
+    );
     Ok((etag(shard.shard_epoch), Json(shard)))
 }
 
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[schema(as = ShardTransfer)]
-#[serde(default, deny_unknown_fields)]
-struct Transfer {
-    /// The new leader; by default the preferred leader.
-    to: Option<NodeId>,
-    /// Precondition: the current shard epoch.
-    expected_shard_epoch: Option<u64>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = TransferredShard)]
-pub(super) struct Transferred {
-    leader_epoch: u64,
-    shard_epoch: u64,
-    revision: u64,
-}
-
-impl Transferred {
-    pub(super) fn of(((_, shard), revision): Versioned<(ShardId, Shard)>) -> Json<Transferred> {
-        Json(Transferred {
-            leader_epoch: shard.leader_epoch,
-            shard_epoch: shard.shard_epoch,
-            revision,
-        })
-    }
+pub(super) fn transferred(
+    ((_, shard), revision): Versioned<(ShardId, Shard)>,
+) -> Json<Transferred> {
+    Json(Transferred {
+        leader_epoch: shard.leader_epoch,
+        shard_epoch: shard.shard_epoch,
+        revision,
+    })
 }
 
 async fn transfer(
@@ -337,5 +264,5 @@ async fn transfer(
     let wanted: Transfer = shared.optional_body(request, HINT_TRANSFER).await?;
     let expected = merge_versions(condition, wanted.expected_shard_epoch)?;
     let transferring = (shared.services().shards()).transfer_leader(&shard, wanted.to, expected);
-    (transferring.await.map(Transferred::of)).map_err(ApiError::conditional(condition))
+    (transferring.await.map(transferred)).map_err(ApiError::conditional(condition))
 }

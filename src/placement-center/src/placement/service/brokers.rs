@@ -6,49 +6,24 @@ use super::store::Store;
 use super::{Result, Versioned};
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
+use rest::brokers::BrokerStatus;
 use scheduler::controller::liveness::LastHeartbeat;
 use scheduler::entity::*;
 use scheduler::{BrokerEdit, Command, NodeLoad, PartialUpdate};
-use serde::Serialize;
 use serde_json::json;
-use utoipa::ToSchema;
 
-/// `state` of a broker, refined by its lease and by how it stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum BrokerStatus {
-    /// Has registered and does not serve yet.
-    Registered,
-    /// Holds a valid lease.
-    Serving,
-    /// Serves, and is being drained.
-    Draining,
-    /// Serves, and has asked to shut down.
-    Stopping,
-    /// Has shut down on purpose.
-    Stopped,
-    /// Its lease has expired, and it is not fenced yet.
-    Unresponsive,
-    /// Has crashed or is unreachable.
-    Fenced,
-    /// Was removed, and still has replicas to be replaced.
-    Removed,
-}
-
-impl BrokerStatus {
-    pub(super) fn of(broker: &Node, expired: &ExpiredLeases) -> BrokerStatus {
-        let is_expired = expired.is_expired(broker);
-        match broker.liveness {
-            Liveness::Removed => BrokerStatus::Removed,
-            Liveness::Registered => BrokerStatus::Registered,
-            Liveness::Fenced if broker.stopping => BrokerStatus::Stopped,
-            Liveness::Fenced => BrokerStatus::Fenced,
-            Liveness::Serving if broker.stopping && is_expired => BrokerStatus::Stopped,
-            Liveness::Serving if broker.stopping => BrokerStatus::Stopping,
-            Liveness::Serving if is_expired => BrokerStatus::Unresponsive,
-            Liveness::Serving if broker.draining => BrokerStatus::Draining,
-            Liveness::Serving => BrokerStatus::Serving,
-        }
+pub(super) fn broker_status(broker: &Node, expired: &ExpiredLeases) -> BrokerStatus {
+    let is_expired = expired.is_expired(broker);
+    match broker.liveness {
+        Liveness::Removed => BrokerStatus::Removed,
+        Liveness::Registered => BrokerStatus::Registered,
+        Liveness::Fenced if broker.stopping => BrokerStatus::Stopped,
+        Liveness::Fenced => BrokerStatus::Fenced,
+        Liveness::Serving if broker.stopping && is_expired => BrokerStatus::Stopped,
+        Liveness::Serving if broker.stopping => BrokerStatus::Stopping,
+        Liveness::Serving if is_expired => BrokerStatus::Unresponsive,
+        Liveness::Serving if broker.draining => BrokerStatus::Draining,
+        Liveness::Serving => BrokerStatus::Serving,
     }
 }
 
@@ -145,7 +120,7 @@ impl Brokers<'_> {
                     identity: state.node_identity(NodeKey { cluster, node }),
                     counts: state.node_load(NodeKey { cluster, node }),
                     contact: contacts.of(broker),
-                    status: BrokerStatus::of(broker, &expired),
+                    status: broker_status(broker, &expired),
                     is_expired: expired.is_expired(broker),
                     is_frozen: expired.is_frozen(broker),
                 })

@@ -7,99 +7,15 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
+use rest::groups::{Creation, PolicyPatch, Update};
 use scheduler::entity::*;
 use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, ShardCounts, State};
-use serde::{Deserialize, Serialize};
 use state::placement::{Scan, TAGGED_FORMAT, count_shards};
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use utoipa::ToSchema;
 
 /// Maximum attempts of a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 16;
-
-/// A partial policy; omitted fields are unchanged.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = PolicyChange)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct PolicyPatch {
-    #[schema(minimum = 1)]
-    pub(crate) replicas: Option<u8>,
-    #[schema(minimum = 1)]
-    pub(crate) min_isr: Option<u8>,
-    pub(crate) spread: Option<Domain>,
-    pub(crate) strictness: Option<Strictness>,
-    pub(crate) unclean: Option<Unclean>,
-    pub(crate) priority: Option<u8>,
-}
-
-impl PolicyPatch {
-    /// The policy of a new group. `min_isr` defaults to a majority of the replicas.
-    pub(crate) fn new_policy(&self, mode: GroupMode) -> Policy {
-        let replicas = self.replicas.unwrap_or(match mode {
-            GroupMode::Replicated => Policy::default().replicas,
-            GroupMode::Assignment => 1,
-        });
-        self.applied_to(&Policy {
-            replicas,
-            min_isr: replicas / 2 + 1,
-            ..Policy::default()
-        })
-    }
-
-    /// The patch that replaces a whole policy, with the defaults of a new group.
-    pub(crate) fn completed(self) -> PolicyPatch {
-        let policy = self.new_policy(GroupMode::Replicated);
-        PolicyPatch {
-            replicas: Some(policy.replicas),
-            min_isr: Some(policy.min_isr),
-            ..self
-        }
-    }
-
-    pub(crate) fn applied_to(&self, policy: &Policy) -> Policy {
-        Policy {
-            replicas: self.replicas.unwrap_or(policy.replicas),
-            min_isr: self.min_isr.unwrap_or(policy.min_isr),
-            spread: self.spread.unwrap_or(policy.spread),
-            strictness: self.strictness.unwrap_or(policy.strictness),
-            unclean: self.unclean.unwrap_or(policy.unclean),
-            priority: self.priority.unwrap_or(policy.priority),
-        }
-    }
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = NewGroup)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Creation {
-    pub(crate) name: String,
-    pub(crate) shards: u32,
-    pub(crate) policy: Option<PolicyPatch>,
-    /// Default: replicated. The policy of an assignment group has one replica.
-    pub(crate) mode: Option<GroupMode>,
-    pub(crate) rules: Option<Rules>,
-    /// The brokers of each shard, preferred leader first.
-    pub(crate) assignment: Option<Vec<Vec<NodeId>>>,
-    /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
-    /// with this id lacks, get leaders once the brokers have reported their logs.
-    pub(crate) recover_id: Option<GroupId>,
-    /// The broker that already has the group's data. It leads every shard, and the other replicas are copied from it.
-    pub(crate) adopt_from: Option<NodeId>,
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = GroupChange)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Update {
-    /// New number of shards; it cannot decrease.
-    pub(crate) shards: Option<u32>,
-    pub(crate) policy: Option<PolicyPatch>,
-    /// Replaces the rules.
-    pub(crate) rules: Option<Rules>,
-    /// Precondition: values that the current policy must have.
-    pub(crate) expected: Option<PolicyPatch>,
-}
 
 #[derive(Clone, Copy)]
 pub(crate) struct Groups<'a> {

@@ -4,21 +4,20 @@ mod intents;
 mod problems;
 
 use super::Result;
-use super::brokers::BrokerStatus;
+use super::brokers::broker_status;
 use super::leader::{ExpiredLeases, Leader};
 use super::load::Load;
 use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
-use problems::Problem;
+use rest::brokers::BrokerStatus;
+use rest::health::{Report, WorstLoss};
 use scheduler::controller::readiness::ShardState;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
-use scheduler::planner::{FailoverLoad, FailoverSimulator};
+use scheduler::planner::FailoverSimulator;
 use scheduler::{Intent, IntentState, ShardCounts};
-use serde::Serialize;
 use state::placement::Scan;
 use std::collections::BTreeMap;
-use utoipa::ToSchema;
 
 /// Brokers that the forecast compares as the next owner of an assignment shard.
 const SUCCESSORS_MAX: usize = 8;
@@ -28,46 +27,6 @@ const HOTTEST_MAX: usize = 20;
 
 /// Shards scanned between yields; takes one or two milliseconds.
 const SCAN_BATCH: usize = 5_000;
-
-/// The health of a cluster.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ClusterHealth)]
-pub(crate) struct Report {
-    /// There are no problems.
-    healthy: bool,
-    /// Most severe first.
-    problems: Vec<Problem>,
-    /// Total shards: the sum of `writable`, `unavailable`, `under_min_isr` and `stalled`.
-    shards: u64,
-    /// Shards that accept writes.
-    writable: u64,
-    /// Shards without a leader whose lease is valid, or whose leader is recovering, starting or failing.
-    unavailable: u64,
-    /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
-    under_min_isr: u64,
-    /// Shards whose writes wait until the leader removes a dead replica from the ISR.
-    stalled: u64,
-    /// Shards with fewer live in-sync replicas than their policy requires.
-    under_replicated: u64,
-    /// Shards with more replicas than necessary in one rack, zone or host.
-    crowded: u64,
-    /// Shards that a broker reports as failing. Absent if no broker reports on its shards.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failing: Option<usize>,
-    /// The same for those that are starting.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    starting: Option<usize>,
-    /// The ids of the brokers without a valid lease.
-    nodes_not_serving: Vec<NodeId>,
-    /// Among them, those that shut down on purpose.
-    nodes_stopped: Vec<NodeId>,
-    /// Among them, those that `fence_percent` keeps from being fenced.
-    nodes_frozen: Vec<NodeId>,
-    /// Work that is progressing or blocked.
-    intents: Vec<Intent>,
-    /// The worst-case effect of losing one more broker, before any replica is moved.
-    one_more_lost: WorstLoss,
-}
 
 /// Brokers that do not serve, by cause.
 #[derive(Debug, Default)]
@@ -84,7 +43,7 @@ impl Outages {
         let mut outages = Outages::default();
         // Hidden brokers never serve.
         for node in nodes.filter(|node| !node.run.hidden) {
-            match BrokerStatus::of(node, expired) {
+            match broker_status(node, expired) {
                 BrokerStatus::Serving | BrokerStatus::Draining | BrokerStatus::Stopping => continue,
                 BrokerStatus::Stopped => outages.stopped.push(node.id),
                 BrokerStatus::Fenced | BrokerStatus::Unresponsive => outages.failed.push(node.id),
@@ -151,32 +110,6 @@ impl LossForecast {
     }
 }
 
-/// The worst-case effect of losing one more broker.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Strain)]
-pub(crate) struct WorstLoss {
-    /// The broker whose loss is worst.
-    node: Option<NodeId>,
-    /// Most shards that one remaining broker would lead.
-    most_leaders: u32,
-    /// That load in thousandths of the fair share.
-    permille_of_fair: u64,
-    /// Shards that would have no leader.
-    leaderless: u32,
-}
-
-impl WorstLoss {
-    /// `nodes` maps the planner's indexes to broker ids.
-    pub(crate) fn of(strain: &FailoverLoad, nodes: &[NodeId]) -> WorstLoss {
-        WorstLoss {
-            node: nodes.get(strain.lost as usize).copied(),
-            most_leaders: strain.leaders,
-            permille_of_fair: strain.thousandths,
-            leaderless: strain.leaderless,
-        }
-    }
-}
-
 pub(crate) struct Health<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
@@ -240,25 +173,25 @@ impl Health<'_> {
             problems.extend(problems::address_clashes(state, cluster));
             problems.extend(problems::of_load(state, cluster, summary.as_ref()));
         });
-        problems.sort_by_key(|it| it.severity);
+        problems.sort_by_key(|problem| problem.severity.known());
         let count =
             |state| (!readiness.reporting.is_empty()).then(|| readiness.shards(state).count());
         Ok(Report {
-            healthy: problems.is_empty(),
-            problems,
+            healthy: Some(problems.is_empty()),
+            problems: Some(problems),
             shards: counts.total(),
-            writable: counts.writable,
+            writable: Some(counts.writable),
             unavailable: counts.unavailable,
-            under_min_isr: counts.under_min_isr,
-            stalled: counts.stalled,
+            under_min_isr: Some(counts.under_min_isr),
+            stalled: Some(counts.stalled),
             under_replicated: counts.under_replicated,
             crowded,
             failing: count(ShardState::Failing),
             starting: count(ShardState::Starting),
             nodes_not_serving: outages.not_serving,
-            nodes_stopped: outages.stopped,
-            nodes_frozen: outages.frozen,
-            intents,
+            nodes_stopped: Some(outages.stopped),
+            nodes_frozen: Some(outages.frozen),
+            intents: intents.into_iter().map(Into::into).collect(),
             one_more_lost: WorstLoss::of(&forecast.losses.worst(), &forecast.nodes),
         })
     }

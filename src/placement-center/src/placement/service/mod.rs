@@ -37,7 +37,7 @@ pub(crate) type Result<T> = std::result::Result<T, ServiceError>;
 pub(crate) type Versioned<T> = (T, u64);
 
 /// Default weight of a broker.
-pub(crate) const WEIGHT: u32 = 100;
+pub(crate) const WEIGHT: u32 = rest::brokers::WEIGHT;
 
 /// What the services of one member are built on.
 pub(crate) struct Placement {

@@ -1,7 +1,7 @@
 //! Routes that acquire and force-release names, locks and elections, and add to counters.
 
 use super::registry;
-use super::view::{ClaimView, OwnerView};
+use super::view::{claim_view, into_owner};
 use crate::placement::http::Shared;
 use crate::placement::http::names::{Named, in_cluster};
 use crate::raft::Deadline;
@@ -16,6 +16,7 @@ use crate::server::http::timeout_extension::TimeoutExtension;
 use axum::Json;
 use axum::extract::{Request, State};
 use registry::entity::{Holder, Identity, Purpose};
+use rest::claims::{ClaimView, OwnerView, Released};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -69,13 +70,6 @@ struct Acquired {
     revision: u64,
 }
 
-#[derive(Debug, Serialize, ToSchema)]
-struct Released {
-    /// False if the holder changed concurrently.
-    released: bool,
-    revision: u64,
-}
-
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Acquisition {
@@ -103,7 +97,7 @@ async fn acquire(
     let ((cluster, name), overtime) = (in_cluster(name)?, TimeoutExtension::of(&request));
     let wanted: Acquisition = shared.body(request, HINT_ACQUIRE).await?;
     let holder = Holder {
-        owner: wanted.owner.into_owner()?,
+        owner: into_owner(wanted.owner)?,
         id: wanted.id,
         value: wanted.value,
         identity: Identity::default(),
@@ -121,7 +115,7 @@ async fn acquire(
     let ((acquired, claim), revision) = claims.acquire(&cluster, bid).await?;
     Ok(Json(Acquired {
         acquired,
-        claim: claim.map(|claim| ClaimView::of(name, &claim)),
+        claim: claim.map(|claim| claim_view(name, &claim)),
         revision,
     }))
 }

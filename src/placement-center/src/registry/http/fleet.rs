@@ -9,8 +9,7 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use rest::fleet::{Message, Start, Started, Stop};
 
 const HINT_PUBLISH: &str =
     "send {\"subject\": \"reload\", \"payload\": \"certificates\", \"timeout_ms\": 30000}";
@@ -59,25 +58,6 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-/// The broadcast or rolling restart that was started.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Begun)]
-struct Started {
-    id: u64,
-    revision: u64,
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct Message {
-    subject: String,
-    #[serde(default)]
-    payload: String,
-    /// How long brokers may take to acknowledge; 0 uses the default.
-    #[serde(default)]
-    timeout_ms: u64,
-}
-
 async fn publish(
     State(shared): State<Shared>,
     name: Named<String>,
@@ -94,16 +74,6 @@ async fn publish(
     Ok((StatusCode::CREATED, Json(Started { id, revision })))
 }
 
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[schema(as = NewRestart)]
-#[serde(default, deny_unknown_fields)]
-struct Start {
-    /// Brokers to restart, in order; by default all serving brokers.
-    nodes: Vec<u32>,
-    /// Timeout per broker; 0 uses the default.
-    node_timeout_ms: u64,
-}
-
 async fn start(
     State(shared): State<Shared>,
     name: Named<String>,
@@ -115,13 +85,6 @@ async fn start(
         (registry(&shared).fleet()).start_restart(&cluster, &body.nodes, body.node_timeout_ms);
     let (id, revision) = starting.await?;
     Ok((StatusCode::CREATED, Json(Started { id, revision })))
-}
-
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[schema(as = RestartEnd)]
-#[serde(default, deny_unknown_fields)]
-struct Stop {
-    reason: String,
 }
 
 async fn stop(

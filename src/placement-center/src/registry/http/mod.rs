@@ -81,11 +81,11 @@ pub(crate) fn routes() -> Api<Shared> {
 /// Documents the response schema of a kind: one entry, or a list in the field `list`.
 fn with_schema(kind: Kind, about: RouteDoc, list: Option<&'static str>) -> RouteDoc {
     match kind {
-        Kind::Service => about.returns_one_or_page::<view::ServiceView>(list),
+        Kind::Service => about.returns_one_or_page::<rest::services::ServiceView>(list),
         Kind::Counter => about.returns_one_or_page::<view::CounterView>(list),
-        Kind::Broadcast => about.returns_one_or_page::<view::BroadcastView>(list),
-        Kind::Restart => about.returns_one_or_page::<view::RestartView>(list),
-        _ => about.returns_one_or_page::<view::ClaimView>(list),
+        Kind::Broadcast => about.returns_one_or_page::<rest::fleet::BroadcastView>(list),
+        Kind::Restart => about.returns_one_or_page::<rest::fleet::RestartView>(list),
+        _ => about.returns_one_or_page::<rest::claims::ClaimView>(list),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Routes for services: their health checks and instances.
 
 use super::registry;
-use super::view::{EntryView, InstanceView, OwnerView};
+use super::view::{EntryView, into_owner};
 use crate::placement::http::Shared;
 use crate::placement::http::names::{Named, in_cluster, named};
 use crate::placement::http::next_page;
@@ -16,6 +16,9 @@ use axum::extract::{Request, State};
 use http::Uri;
 use registry::Registration;
 use registry::entity::{Check, Incarnation, Key, Probe, Process};
+use rest::claims::OwnerView;
+use rest::services::InstanceView;
+use rest::services::{CheckBody, Nothing, Setting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -93,50 +96,21 @@ struct Registered {
     revision: u64,
 }
 
-/// A health check: exactly one of `tcp`, `http` and `grpc`, with optional overrides of the defaults.
-#[derive(Debug, Default, Deserialize, Serialize, ToSchema)]
-#[schema(as = NewCheck)]
-#[serde(default, deny_unknown_fields)]
-struct CheckBody {
-    tcp: Option<Nothing>,
-    http: Option<String>,
-    status: u32,
-    grpc: Option<String>,
-    interval_ms: u32,
-    timeout_ms: u32,
-    unhealthy_after: u32,
-    healthy_after: u32,
-}
-
-#[derive(Debug, Deserialize, Serialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct Nothing {}
-
-impl CheckBody {
-    fn into_check(self) -> Result<Check, ApiError> {
-        let probe = match (self.tcp, self.http, self.grpc) {
-            (Some(Nothing {}), None, None) => Probe::Tcp,
-            (None, Some(path), None) => discovery::http_probe(path, self.status)?,
-            (None, None, Some(service)) => Probe::Grpc { service },
-            _ => {
-                let message = "a check is one of tcp, http and grpc";
-                return Err(ApiError::bad_request(message, HINT_SET));
-            }
-        };
-        let (times, thresholds) = (
-            (self.interval_ms, self.timeout_ms),
-            (self.unhealthy_after, self.healthy_after),
-        );
-        Ok(discovery::check(probe, times, thresholds)?)
-    }
-}
-
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[schema(as = ServiceSettings)]
-#[serde(default, deny_unknown_fields)]
-struct Setting {
-    check: Option<CheckBody>,
-    protect_percent: u32,
+fn into_check(body: CheckBody) -> Result<Check, ApiError> {
+    let probe = match (body.tcp, body.http, body.grpc) {
+        (Some(Nothing {}), None, None) => Probe::Tcp,
+        (None, Some(path), None) => discovery::http_probe(path, body.status)?,
+        (None, None, Some(service)) => Probe::Grpc { service },
+        _ => {
+            let message = "a check is one of tcp, http and grpc";
+            return Err(ApiError::bad_request(message, HINT_SET));
+        }
+    };
+    let (times, thresholds) = (
+        (body.interval_ms, body.timeout_ms),
+        (body.unhealthy_after, body.healthy_after),
+    );
+    Ok(discovery::check(probe, times, thresholds)?)
 }
 
 async fn set(
@@ -146,7 +120,7 @@ async fn set(
 ) -> Result<Json<Changed>, ApiError> {
     let (cluster, name) = in_cluster(name)?;
     let body: Setting = shared.body(request, HINT_SET).await?;
-    let check = body.check.map(CheckBody::into_check).transpose()?;
+    let check = body.check.map(into_check).transpose()?;
     let setting =
         (registry(&shared).discovery()).configure(&cluster, name, check, body.protect_percent);
     Ok(Changed::at(setting.await?))
@@ -197,7 +171,7 @@ async fn register(
 ) -> Result<Json<Registered>, ApiError> {
     let (cluster, service, id) = named(name)?;
     let body: InstanceBody = shared.body(request, HINT_REGISTER).await?;
-    let owner = body.owner.map(OwnerView::into_owner).transpose()?;
+    let owner = body.owner.map(into_owner).transpose()?;
     let incarnation = body.incarnation.as_deref().map_or(Ok(0), incarnation)?;
     let (cluster, weight) = (ClusterName::Text(cluster), discovery::weight(body.weight)?);
     let describe = |cluster, service, id| Registration {

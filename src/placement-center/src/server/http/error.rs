@@ -9,10 +9,8 @@ use crate::error::{Outcome, ServiceError};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode};
-use serde::Serialize;
 use std::borrow::Cow;
 use std::fmt;
-use utoipa::ToSchema;
 
 /// A failure as the client sees it.
 #[derive(Clone, Debug)]
@@ -23,18 +21,6 @@ pub struct ApiError {
     hint: Cow<'static, str>,
     outcome: Option<Outcome>,
     leader: Option<u64>,
-}
-
-/// The body of every error response.
-#[derive(Serialize, ToSchema)]
-#[schema(as = ServiceError)]
-pub(super) struct Body<'a> {
-    /// A stable, machine-readable identifier.
-    code: &'a str,
-    /// What happened.
-    message: &'a str,
-    /// What to do about it.
-    hint: &'a str,
 }
 
 impl ApiError {
@@ -121,10 +107,10 @@ impl fmt::Display for ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let body = Json(Body {
-            code: self.code,
-            message: &self.message,
-            hint: &self.hint,
+        let body = Json(rest::ErrorBody {
+            code: self.code.to_owned(),
+            message: self.message.to_string(),
+            hint: self.hint.to_string(),
         });
         let mut response = (self.status, body).into_response();
         let headers = response.headers_mut();

@@ -6,10 +6,7 @@ use super::layers::{self, Limits};
 use axum::body::Bytes;
 use axum::extract::Request;
 use http::{StatusCode, header};
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, Visitor};
-use std::fmt;
-use std::marker::PhantomData;
+use serde::de::DeserializeOwned;
 
 /// Reads the body of a request whose content type must be JSON.
 pub async fn read(request: Request, limits: &Limits) -> Result<Bytes, ApiError> {
@@ -88,31 +85,6 @@ pub fn parse<T: DeserializeOwned>(body: &[u8], hint: &'static str) -> Result<T, 
         }
         ApiError::bad_request(format!("the body is not the expected JSON: {error}"), hint)
     })
-}
-
-/// Deserializes an object or null. By default, serde would also accept an array of field values.
-pub fn object<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
-    deserializer: D,
-) -> Result<Option<T>, D::Error> {
-    struct Objects<T>(PhantomData<T>);
-
-    impl<'de, T: Deserialize<'de>> Visitor<'de> for Objects<T> {
-        type Value = Option<T>;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("an object")
-        }
-
-        fn visit_unit<E>(self) -> Result<Option<T>, E> {
-            Ok(None)
-        }
-
-        fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<Option<T>, A::Error> {
-            T::deserialize(MapAccessDeserializer::new(fields)).map(Some)
-        }
-    }
-
-    deserializer.deserialize_any(Objects(PhantomData))
 }
 
 /// The declared type without its parameters.

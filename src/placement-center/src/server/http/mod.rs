@@ -7,7 +7,6 @@ mod console;
 pub(crate) mod decode;
 pub(crate) mod error;
 pub(crate) mod json_body;
-pub(crate) mod key;
 pub(crate) mod layers;
 mod listener;
 mod origin;

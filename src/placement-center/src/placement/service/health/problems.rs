@@ -2,41 +2,17 @@
 
 use super::Outages;
 use crate::placement::service::names::shard_name;
+use rest::health::{Problem, Severity};
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
 use scheduler::entity::{ClusterId, GroupId, NodeId, NodeKey};
 use scheduler::load::{Freshness, Summary};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
-use serde::Serialize;
 use std::collections::BTreeMap;
-use utoipa::ToSchema;
 
 /// Maximum brokers listed in one message.
 const NAMED_MAX: usize = 10;
 /// The same, if each has a sentence of its own.
 const FINDINGS_MAX: usize = 3;
-
-/// Something that makes a cluster unhealthy.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ClusterProblem)]
-pub(super) struct Problem {
-    pub(super) severity: Severity,
-    /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`,
-    /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
-    /// `starting` or `spread_broken`.
-    code: &'static str,
-    message: String,
-    remedy: String,
-}
-
-/// `critical`: writes fail or failover has stopped. `warning`: redundancy is reduced, work is blocked, or load is too
-/// high or unknown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
-#[schema(as = ProblemSeverity)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Severity {
-    Critical,
-    Warning,
-}
 
 pub(super) fn find(
     counts: &ShardCounts,
@@ -100,8 +76,8 @@ pub(super) fn find(
         .into_iter()
         .filter_map(|((severity, code), message, remedy)| {
             Some(Problem {
-                severity,
-                code,
+                severity: severity.into(),
+                code: code.into(),
                 message: message?,
                 remedy: remedy.to_owned(),
             })
@@ -132,7 +108,7 @@ pub(super) fn of_readiness(placement: &State, readiness: &Readiness) -> Vec<Prob
                     .is_some_and(|it| it.state == state)
         };
         if state == ShardState::Failing && readiness.unready.iter().any(is_down) {
-            problem.severity = Severity::Critical;
+            problem.severity = Severity::Critical.into();
         }
         Some(problem)
     });
@@ -271,8 +247,8 @@ pub(super) fn of_load(
 
 fn warning(code: &'static str, message: String, remedy: &str) -> Problem {
     Problem {
-        severity: Severity::Warning,
-        code,
+        severity: Severity::Warning.into(),
+        code: code.into(),
         message,
         remedy: remedy.to_owned(),
     }

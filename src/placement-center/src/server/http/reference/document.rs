@@ -5,7 +5,6 @@ use super::parameter::PATH_PARAMETERS;
 use super::{Operation, Parameter, Values};
 use crate::VERSION;
 use crate::server::http::access;
-use crate::server::http::error;
 use http::Method;
 use serde_json::{Map, Value, json};
 use state::auth::Rule;
@@ -108,7 +107,7 @@ const FAILURES: [(u16, &str, &str); 15] = [
 /// The whole document.
 pub(crate) fn write(operations: &[Operation]) -> Value {
     let mut schemas = Schemas::new();
-    let failure = refer::<error::Body<'_>>(&mut schemas);
+    let failure = refer::<rest::ErrorBody>(&mut schemas);
     let mut paths: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     for operation in operations {
         for refer in &operation.about.types {

@@ -1,7 +1,8 @@
-//! Request and response types of administration. They serve both as JSON between members and as REST responses.
+//! The members of the center. Members also send these types to each other.
 
+use crate::Open;
 use serde::{Deserialize, Serialize};
-use state::integrity::Integrity;
+use state::integrity::{Alarm, Integrity, StateHash};
 use utoipa::ToSchema;
 
 /// A member's role in the Raft group.
@@ -38,7 +39,8 @@ pub struct ProgressView {
     /// Milliseconds since its last message; `None` before the first.
     pub last_contact_ms: Option<u64>,
     /// How the leader replicates to it.
-    pub state: ReplicationState,
+    #[schema(value_type = ReplicationState)]
+    pub state: Open<ReplicationState>,
     /// Snapshot in progress: bytes sent and total bytes.
     pub snapshot: Option<(u64, u64)>,
 }
@@ -51,7 +53,8 @@ pub struct MemberView {
     /// Alias; empty if it has none.
     pub alias: String,
     /// Role in the Raft group.
-    pub role: MemberRole,
+    #[schema(value_type = MemberRole)]
+    pub role: Open<MemberRole>,
     /// `host:port` at which other members reach it.
     pub peer_address: String,
     /// URLs of its gRPC API; empty before its first start.
@@ -76,21 +79,6 @@ pub struct MembersView {
     pub term: u64,
     /// The members, ordered by id.
     pub members: Vec<MemberView>,
-}
-
-/// A member to add. It joins as a learner and is promoted automatically once it has caught up.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddMember {
-    /// An id that was never used; 0 lets the leader choose one.
-    pub id: u64,
-    /// Alias, unique or empty.
-    #[serde(default)]
-    pub alias: String,
-    /// `host:port` at which other members will reach it.
-    pub peer_address: String,
-    /// Disables automatic promotion.
-    #[serde(default)]
-    pub stays_learner: bool,
 }
 
 /// Whether a member can be restarted without the cluster losing its quorum.
@@ -138,7 +126,7 @@ pub struct NodeStatus {
     pub figures: Option<MemberStats>,
     /// Alarms and the results of its corruption checks; absent in version 0.1.0.
     #[serde(default)]
-    pub integrity: Option<Integrity>,
+    pub integrity: Option<IntegrityView>,
     /// The optional log records that it can apply; an older version reports none.
     #[serde(default)]
     pub features: Vec<String>,
@@ -176,4 +164,81 @@ pub struct MemberStats {
     pub watchers: u64,
     /// Lag of the slowest watcher, in revisions; absent if the measurement timed out.
     pub watch_lag: Option<u64>,
+}
+
+/// A member to add.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = NewMember)]
+#[serde(deny_unknown_fields)]
+pub struct Addition {
+    /// An id that was never used.
+    #[schema(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
+    pub id: u64,
+    /// A human-readable name.
+    #[serde(default)]
+    pub alias: String,
+    /// `host:port` at which other members will reach it.
+    pub peer_address: String,
+}
+
+/// The center's leader.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Leader {
+    pub leader: u64,
+    pub term: u64,
+    pub member: Option<MemberView>,
+}
+
+/// A leadership transfer. Without `to`, the most up-to-date voter takes over.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = LeaderTransfer)]
+#[serde(deny_unknown_fields)]
+pub struct Transfer {
+    #[serde(default)]
+    pub to: Option<Target>,
+}
+
+/// A member id or alias.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = MemberName)]
+#[serde(untagged)]
+pub enum Target {
+    Id(u64),
+    Name(String),
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Transferred {
+    pub leader: u64,
+}
+
+/// The data format of the cluster.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DataFormat {
+    #[schema(minimum = 1)]
+    pub format: u8,
+}
+
+/// What a member knows of its integrity.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Integrity)]
+pub struct IntegrityView {
+    /// Why this member refuses client requests; absent while it is not known to be corrupt.
+    pub corruption: Option<String>,
+    /// The newest hash of its state, once one was computed.
+    pub state_hash: Option<StateHash>,
+    /// The active alarms of all members.
+    #[schema(value_type = Vec<Alarm>)]
+    pub alarms: Vec<Open<Alarm>>,
+}
+
+impl From<Integrity> for IntegrityView {
+    fn from(integrity: Integrity) -> Self {
+        IntegrityView {
+            corruption: integrity.corruption,
+            state_hash: integrity.state_hash,
+            alarms: integrity.alarms.into_iter().map(Into::into).collect(),
+        }
+    }
 }

@@ -1,0 +1,109 @@
+//! Decodes responses. Commands read typed fields, and `-o json` prints what the center sent.
+
+use std::ops::Deref;
+
+use serde::de::{self, DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+
+use super::Client;
+use crate::Error;
+
+/// A `T` that serializes as the JSON that it came from, including the fields that this version does not know.
+#[derive(Debug)]
+pub struct Response<T = IgnoredAny> {
+    typed: T,
+    json: Value,
+}
+
+/// What all pages of lists have in common.
+#[derive(Deserialize)]
+struct Page {
+    next: Option<String>,
+}
+
+/// The error names the field that is wrong.
+pub fn decode<T: DeserializeOwned>(json: &Value) -> Result<T, String> {
+    serde_path_to_error::deserialize(json).map_err(|error| error.to_string())
+}
+
+/// The error for a response of the wrong shape.
+pub fn unexpected(reason: impl ToString) -> Error {
+    Error::UnexpectedResponse {
+        endpoint: "the center".to_owned(),
+        reason: reason.to_string(),
+    }
+}
+
+impl<T: DeserializeOwned> Response<T> {
+    pub fn new(json: Value) -> Result<Self, Error> {
+        let typed = decode(&json).map_err(unexpected)?;
+        Ok(Response { typed, json })
+    }
+
+    /// Decodes one field again, to print it alone. A missing field is an error.
+    pub fn part<P: DeserializeOwned>(&self, field: &str) -> Result<P, Error> {
+        let json = self
+            .json
+            .get(field)
+            .ok_or_else(|| unexpected(format!("missing field `{field}`")))?;
+        decode(json).map_err(unexpected)
+    }
+
+    /// The JSON with one field set, or removed by `None`.
+    pub fn with(&self, field: &str, value: Option<Value>) -> Value {
+        let mut fields = self.json.as_object().cloned().unwrap_or_default();
+        fields.remove(field);
+        fields.extend(value.map(|value| (field.to_owned(), value)));
+        fields.into()
+    }
+}
+
+impl<T> Deref for Response<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.typed
+    }
+}
+
+impl<T> Serialize for Response<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.json.serialize(serializer)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Response<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        let typed = decode(&json).map_err(de::Error::custom)?;
+        Ok(Response { typed, json })
+    }
+}
+
+impl Client {
+    /// Fetches pages until the field `list` has at least `limit` entries; 0 fetches all.
+    pub fn pages<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        list: &str,
+        limit: usize,
+    ) -> Result<Response<T>, Error> {
+        Response::new(self.joined_pages(path, list, limit)?)
+    }
+
+    fn joined_pages(&self, path: &str, list: &str, limit: usize) -> Result<Value, Error> {
+        let mut page: Response<Page> = self.get(path)?;
+        let mut entries: Vec<Value> = page.part(list)?;
+        // The other fields, such as the revision, are those of the first page.
+        let first = <Response>::new(page.with(list, None))?;
+        while let Some(next) = &page.next
+            && (limit == 0 || entries.len() < limit)
+        {
+            page = self.get(next)?;
+            entries.append(&mut page.part(list)?);
+        }
+        let first = <Response>::new(first.with("next", Some(page.typed.next.into())))?;
+        Ok(first.with(list, Some(entries.into())))
+    }
+}

@@ -1,0 +1,122 @@
+//! Brokers, and the changes that an administrator makes to them.
+
+use crate::Open;
+use crate::fields::{known_fields, object, present};
+use crate::health::IntentView;
+use scheduler::controller::liveness::Load;
+use scheduler::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The default weight of a broker.
+pub const WEIGHT: u32 = 100;
+
+/// A broker, its load, and its last heartbeat as seen by the center's leader.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Node)]
+pub struct BrokerView {
+    pub id: NodeId,
+    pub alias: String,
+    /// In the replicated state; `status` also considers the lease.
+    #[schema(value_type = NodeState)]
+    pub state: Open<NodeState>,
+    #[schema(value_type = BrokerStatus, required)]
+    pub status: Option<Open<BrokerStatus>>,
+    /// It is unresponsive, and `fence_percent` keeps it from being fenced.
+    #[serde(default)]
+    #[schema(required)]
+    pub fencing_frozen: bool,
+    /// The id of its data directory, if it presented one.
+    pub directory: Option<String>,
+    /// It syncs before it acknowledges, so its replicas stay eligible to lead after a crash.
+    #[serde(default)]
+    #[schema(required)]
+    pub durable: bool,
+    /// The user that it presented when it registered.
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<String>)]
+    pub user: Option<Option<String>>,
+    /// The intents that concern it.
+    #[serde(default)]
+    #[schema(required)]
+    pub intents: Vec<IntentView>,
+    /// An observer: it reads and watches, but never serves.
+    pub hidden: bool,
+    pub addresses: Vec<String>,
+    #[serde(deserialize_with = "known_fields")]
+    pub labels: Labels,
+    pub weight: u32,
+    #[serde(deserialize_with = "known_fields")]
+    pub caps: Caps,
+    /// Gets no new replicas.
+    pub cordoned: bool,
+    /// Is being drained permanently.
+    pub draining: bool,
+    /// Has asked to shut down.
+    pub stopping: bool,
+    /// End of the maintenance window, in Unix milliseconds.
+    pub maintenance_until_ms: Option<Millis>,
+    /// Number of replicas.
+    pub replicas: u32,
+    /// Number of shards that it leads.
+    pub leaders: u32,
+    /// Number of in-sync replicas.
+    pub in_sync: u32,
+    /// Epoch of its registration.
+    pub epoch: NodeEpoch,
+    /// Milliseconds since its last heartbeat.
+    pub last_contact_ms: Option<u64>,
+    pub load: Option<Load>,
+}
+
+/// `state` of a broker, refined by its lease and by how it stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BrokerStatus {
+    /// Has registered and does not serve yet.
+    Registered,
+    /// Holds a valid lease.
+    Serving,
+    /// Serves, and is being drained.
+    Draining,
+    /// Serves, and has asked to shut down.
+    Stopping,
+    /// Has shut down on purpose.
+    Stopped,
+    /// Its lease has expired, and it is not fenced yet.
+    Unresponsive,
+    /// Has crashed or is unreachable.
+    Fenced,
+    /// Was removed, and still has replicas to be replaced.
+    Removed,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Nodes)]
+pub struct Brokers {
+    pub nodes: Vec<BrokerView>,
+}
+
+/// Omitted fields are unchanged.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = NodeChange)]
+#[serde(deny_unknown_fields)]
+pub struct BrokerPatch {
+    /// Relative share of the load; the default is 100.
+    #[schema(minimum = 1)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weight: Option<u32>,
+    #[serde(default, deserialize_with = "object")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Labels>,
+    #[serde(default, deserialize_with = "object")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caps: Option<Caps>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Maintenance {
+    #[schema(minimum = 1, maximum = 44_640)]
+    pub minutes: u64,
+}

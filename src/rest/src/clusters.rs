@@ -1,0 +1,80 @@
+//! Clusters of brokers, and the settings that they distribute.
+
+use crate::Open;
+use crate::fields::known_fields;
+use scheduler::entity::{Balance, ClusterId, Limits};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+/// A cluster with its broker, group and shard counts.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Cluster)]
+pub struct ClusterView {
+    /// Full name: `kind:name`.
+    pub cluster: String,
+    pub id: ClusterId,
+    /// Random, and kept through backup and restore. Brokers store it with their data.
+    pub uuid: Option<String>,
+    pub nodes: usize,
+    pub groups: usize,
+    pub shards: usize,
+    #[serde(deserialize_with = "known_fields")]
+    pub limits: Limits,
+    #[schema(value_type = Balance)]
+    pub balance: Open<Balance>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Clusters {
+    pub clusters: Vec<ClusterView>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewCluster {
+    /// The kind of broker, such as `mqtt`.
+    pub kind: String,
+    /// Unique among the clusters of its kind.
+    pub name: String,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct CreatedCluster {
+    /// Full name: `kind:name`.
+    pub cluster: String,
+    pub id: u32,
+    pub revision: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Balancing {
+    pub balance: Balance,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Settings {
+    /// Revision of the last change; 0 if there was none.
+    pub version: u64,
+    pub values: BTreeMap<String, String>,
+    /// Brokers that have applied this version.
+    pub in_force: Vec<u32>,
+    /// Brokers that have not applied it yet.
+    pub pending: Vec<u32>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SettingsChange {
+    /// New values by name; `null` removes a setting.
+    pub values: BTreeMap<String, Option<String>>,
+    /// Precondition: the current version.
+    pub expected_version: Option<u64>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct ChangedSettings {
+    pub version: u64,
+    pub revision: u64,
+}

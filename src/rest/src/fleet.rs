@@ -1,0 +1,85 @@
+//! Broadcasts and rolling restarts.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A message broadcast to all brokers.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Broadcast)]
+pub struct BroadcastView {
+    pub id: u64,
+    pub subject: String,
+    pub payload: String,
+    pub published_ms: u64,
+    /// Deadline for acknowledgements, in Unix milliseconds.
+    pub until_ms: u64,
+    /// No more acknowledgements are awaited.
+    pub closed: bool,
+    /// Brokers that have applied it.
+    pub applied: Vec<u32>,
+    /// Brokers that have not responded.
+    pub pending: Vec<u32>,
+    pub failed: Vec<FailureView>,
+}
+
+/// A broker that failed to apply the broadcast.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = FailedBroadcast)]
+pub struct FailureView {
+    pub node: u32,
+    pub error: String,
+}
+
+/// A rolling restart of brokers.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Restart)]
+pub struct RestartView {
+    pub id: u64,
+    /// `running`, `done` or `stopped`.
+    pub state: String,
+    /// Why it was stopped.
+    pub reason: Option<String>,
+    /// The broker being restarted.
+    pub node: Option<u64>,
+    /// When that broker's restart began, in Unix milliseconds.
+    pub since_ms: Option<u64>,
+    pub done: Vec<u32>,
+    pub waiting: Vec<u32>,
+    pub node_timeout_ms: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Message {
+    pub subject: String,
+    #[serde(default)]
+    pub payload: String,
+    /// How long brokers may take to acknowledge; 0 uses the default.
+    #[serde(default)]
+    pub timeout_ms: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = NewRestart)]
+#[serde(default, deny_unknown_fields)]
+pub struct Start {
+    /// Brokers to restart, in order; by default all serving brokers.
+    pub nodes: Vec<u32>,
+    /// Timeout per broker; 0 uses the default.
+    pub node_timeout_ms: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = RestartEnd)]
+#[serde(default, deny_unknown_fields)]
+pub struct Stop {
+    pub reason: String,
+}
+
+/// The broadcast or rolling restart that was started.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Begun)]
+pub struct Started {
+    pub id: u64,
+    pub revision: u64,
+}

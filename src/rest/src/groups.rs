@@ -1,0 +1,179 @@
+//! Shard groups and their policies.
+
+use crate::Open;
+use crate::fields::known_fields;
+use scheduler::ShardCounts;
+use scheduler::entity::{
+    Domain, GroupId, GroupMode, NodeId, Policy, Rules, Strictness, Unclean, is_default,
+};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Group)]
+pub struct GroupView {
+    pub name: String,
+    pub id: GroupId,
+    /// Number of shards.
+    pub shards: usize,
+    pub policy: PolicyView,
+    /// Absent for replicated logs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(required = false, value_type = GroupMode)]
+    pub mode: Open<GroupMode>,
+    /// Absent if there are none.
+    #[serde(
+        default,
+        skip_serializing_if = "is_default",
+        deserialize_with = "known_fields"
+    )]
+    #[schema(required = false)]
+    pub rules: Rules,
+    /// Shard counts by condition; only in the list of groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<ShardCounts>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Groups {
+    pub groups: Vec<GroupView>,
+    /// URL of the next page.
+    pub next: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct CreatedGroup {
+    pub name: String,
+    pub id: GroupId,
+    pub revision: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = NewGroup)]
+#[serde(deny_unknown_fields)]
+pub struct Creation {
+    pub name: String,
+    pub shards: u32,
+    pub policy: Option<PolicyPatch>,
+    /// Default: replicated. The policy of an assignment group has one replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<GroupMode>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<Rules>,
+    /// The brokers of each shard, preferred leader first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub assignment: Option<Vec<Vec<NodeId>>>,
+    /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
+    /// with this id lacks, get leaders once the brokers have reported their logs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recover_id: Option<GroupId>,
+    /// The broker that already has the group's data. It leads every shard, and the other replicas are copied from it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub adopt_from: Option<NodeId>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = GroupChange)]
+#[serde(deny_unknown_fields)]
+pub struct Update {
+    /// New number of shards; it cannot decrease.
+    pub shards: Option<u32>,
+    pub policy: Option<PolicyPatch>,
+    /// Replaces the rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<Rules>,
+    /// Precondition: values that the current policy must have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected: Option<PolicyPatch>,
+}
+
+/// A partial policy; omitted fields are unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = PolicyChange)]
+#[serde(default, deny_unknown_fields)]
+pub struct PolicyPatch {
+    #[schema(minimum = 1)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u8>,
+    #[schema(minimum = 1)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_isr: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spread: Option<Domain>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strictness: Option<Strictness>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unclean: Option<Unclean>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<u8>,
+}
+
+impl PolicyPatch {
+    /// The policy of a new group. `min_isr` defaults to a majority of the replicas.
+    pub fn new_policy(&self, mode: GroupMode) -> Policy {
+        let replicas = self.replicas.unwrap_or(match mode {
+            GroupMode::Replicated => Policy::default().replicas,
+            GroupMode::Assignment => 1,
+        });
+        self.applied_to(&Policy {
+            replicas,
+            min_isr: replicas / 2 + 1,
+            ..Policy::default()
+        })
+    }
+
+    /// The patch that replaces a whole policy, with the defaults of a new group.
+    pub fn completed(self) -> PolicyPatch {
+        let policy = self.new_policy(GroupMode::Replicated);
+        PolicyPatch {
+            replicas: Some(policy.replicas),
+            min_isr: Some(policy.min_isr),
+            ..self
+        }
+    }
+
+    pub fn applied_to(&self, policy: &Policy) -> Policy {
+        Policy {
+            replicas: self.replicas.unwrap_or(policy.replicas),
+            min_isr: self.min_isr.unwrap_or(policy.min_isr),
+            spread: self.spread.unwrap_or(policy.spread),
+            strictness: self.strictness.unwrap_or(policy.strictness),
+            unclean: self.unclean.unwrap_or(policy.unclean),
+            priority: self.priority.unwrap_or(policy.priority),
+        }
+    }
+}
+
+/// The replication and placement policy of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Policy)]
+pub struct PolicyView {
+    /// Replicas per shard. At least 1.
+    pub replicas: u8,
+    /// Minimum in-sync replicas needed to commit a record. From 1 to `replicas`.
+    pub min_isr: u8,
+    /// The failure domain that a shard's replicas are spread over.
+    #[schema(value_type = Domain)]
+    pub spread: Open<Domain>,
+    /// Whether the spread is required or only preferred.
+    #[schema(value_type = Strictness)]
+    pub strictness: Open<Strictness>,
+    /// Whether an unclean election is allowed when no in-sync or eligible replica is left.
+    #[schema(value_type = Unclean)]
+    pub unclean: Open<Unclean>,
+    /// Groups with a higher priority fail over first.
+    pub priority: u8,
+}
+
+impl From<Policy> for PolicyView {
+    fn from(policy: Policy) -> Self {
+        PolicyView {
+            replicas: policy.replicas,
+            min_isr: policy.min_isr,
+            spread: policy.spread.into(),
+            strictness: policy.strictness.into(),
+            unclean: policy.unclean.into(),
+            priority: policy.priority,
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The health of a cluster, and its long-running work.
+
+use crate::Open;
+use scheduler::entity::NodeId;
+use scheduler::planner::FailoverLoad;
+use scheduler::{Intent, IntentKind, IntentState};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The health of a cluster.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterHealth)]
+pub struct Report {
+    /// There are no problems.
+    #[schema(value_type = bool, required)]
+    pub healthy: Option<bool>,
+    /// Most severe first.
+    #[schema(value_type = Vec<Problem>, required)]
+    pub problems: Option<Vec<Problem>>,
+    /// Total shards: the sum of `writable`, `unavailable`, `under_min_isr` and `stalled`.
+    pub shards: u64,
+    /// Shards that accept writes.
+    #[schema(value_type = u64, required)]
+    pub writable: Option<u64>,
+    /// Shards without a leader whose lease is valid, or whose leader is recovering, starting or failing.
+    pub unavailable: u64,
+    /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
+    #[schema(value_type = u64, required)]
+    pub under_min_isr: Option<u64>,
+    /// Shards whose writes wait until the leader removes a dead replica from the ISR.
+    #[schema(value_type = u64, required)]
+    pub stalled: Option<u64>,
+    /// Shards with fewer live in-sync replicas than their policy requires.
+    pub under_replicated: u64,
+    /// Shards with more replicas than necessary in one rack, zone or host.
+    pub crowded: u64,
+    /// Shards that a broker reports as failing. Absent if no broker reports on its shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing: Option<usize>,
+    /// The same for those that are starting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub starting: Option<usize>,
+    /// The ids of the brokers without a valid lease.
+    pub nodes_not_serving: Vec<NodeId>,
+    /// Among them, those that shut down on purpose.
+    #[schema(value_type = Vec<NodeId>, required)]
+    pub nodes_stopped: Option<Vec<NodeId>>,
+    /// Among them, those that `fence_percent` keeps from being fenced.
+    #[schema(value_type = Vec<NodeId>, required)]
+    pub nodes_frozen: Option<Vec<NodeId>>,
+    /// Work that is progressing or blocked.
+    #[serde(default)]
+    #[schema(required)]
+    pub intents: Vec<IntentView>,
+    /// The worst-case effect of losing one more broker, before any replica is moved.
+    pub one_more_lost: WorstLoss,
+}
+
+/// The worst-case effect of losing one more broker.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Strain)]
+pub struct WorstLoss {
+    /// The broker whose loss is worst.
+    pub node: Option<NodeId>,
+    /// Most shards that one remaining broker would lead.
+    pub most_leaders: u32,
+    /// That load in thousandths of the fair share.
+    pub permille_of_fair: u64,
+    /// Shards that would have no leader.
+    pub leaderless: u32,
+}
+
+impl WorstLoss {
+    /// `nodes` maps the planner's indexes to broker ids.
+    pub fn of(strain: &FailoverLoad, nodes: &[NodeId]) -> WorstLoss {
+        WorstLoss {
+            node: nodes.get(strain.lost as usize).copied(),
+            most_leaders: strain.leaders,
+            permille_of_fair: strain.thousandths,
+            leaderless: strain.leaderless,
+        }
+    }
+}
+
+/// Something that makes a cluster unhealthy.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterProblem)]
+pub struct Problem {
+    #[schema(value_type = Severity)]
+    pub severity: Open<Severity>,
+    /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`,
+    /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
+    /// `starting` or `spread_broken`.
+    pub code: String,
+    pub message: String,
+    pub remedy: String,
+}
+
+/// `critical`: writes fail or failover has stopped. `warning`: redundancy is reduced, work is blocked, or load is too
+/// high or unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[schema(as = ProblemSeverity)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    Critical,
+    Warning,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Intents {
+    /// A repair or a change of the replica count is not listed once it is done.
+    pub intents: Vec<IntentView>,
+}
+
+/// Work that was accepted and takes time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Intent)]
+pub struct IntentView {
+    /// What kind of work it is.
+    #[schema(value_type = IntentKind)]
+    pub kind: Open<IntentKind>,
+    /// The id of the broker, group, plan, operator or restart, by kind.
+    pub id: u64,
+    /// The broker concerned; for a rolling restart, the one that is restarting.
+    pub node: Option<NodeId>,
+    /// Names the work, such as `drain broker 3`.
+    pub title: String,
+    /// Its progress.
+    #[schema(value_type = IntentState)]
+    pub state: Open<IntentState>,
+    /// What is left to do, counted in `unit`.
+    pub remaining: u64,
+    /// `replicas`, `leaderships`, `moves`, `shards` or `brokers`.
+    pub unit: String,
+    /// The constraint that blocks it, or why it was cancelled.
+    pub reason: Option<String>,
+    /// What an administrator can do about that.
+    pub remedy: Option<String>,
+}
+
+impl From<Intent> for IntentView {
+    fn from(intent: Intent) -> Self {
+        IntentView {
+            kind: intent.kind.into(),
+            id: intent.id,
+            node: intent.node,
+            title: intent.title,
+            state: intent.state.into(),
+            remaining: intent.remaining,
+            unit: intent.unit,
+            reason: intent.reason,
+            remedy: intent.remedy,
+        }
+    }
+}
