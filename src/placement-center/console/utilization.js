@@ -8,7 +8,7 @@ import { table } from './table.js';
 import { bytes, count } from './words.js';
 
 /**
- * @typedef {'disk' | 'bytes_in' | 'bytes_out' | 'requests'} Resource
+ * @typedef {string} Resource
  * @typedef {Record<Resource, number>} Resources
  * @typedef {{ node: number | null, capacity: Resources, before: Resources, after: Resources }} NodeEffect
  * @typedef {object} Effect
@@ -20,13 +20,26 @@ import { bytes, count } from './words.js';
  * @property {NodeEffect[]} nodes
  */
 
-/** @type {{ key: Resource, name: string, format: (value: number) => string }[]} */
+const MILLICORES_PER_CORE = 1000;
+
+/** @type {{ key: Resource, name: string, format: (value: number) => string, optional?: boolean }[]} */
 export const RESOURCES = [
     { key: 'disk', name: 'Disk', format: bytes },
     { key: 'bytes_in', name: 'Network in', format: (value) => `${bytes(value)}/s` },
     { key: 'bytes_out', name: 'Network out', format: (value) => `${bytes(value)}/s` },
     { key: 'requests', name: 'Requests', format: (value) => `${count(Math.round(value))}/s` },
+    { key: 'cpu', name: 'CPU', format: (value) => `${value / MILLICORES_PER_CORE} cores`, optional: true },
+    { key: 'memory', name: 'Memory', format: bytes, optional: true },
 ];
+
+/**
+ * The resources that get a column: an optional one only if it is among these amounts.
+ * @param {Resources[]} amounts
+ * @returns {typeof RESOURCES}
+ */
+export function shownResources(amounts) {
+    return RESOURCES.filter(({ key, optional }) => !optional || amounts.some((amount) => amount[key] > 0));
+}
 
 /** Shades of the heat map above idle; see load.css. */
 const SHADES = 5;

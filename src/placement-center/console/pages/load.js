@@ -11,7 +11,7 @@ import { broker, shard } from '../links.js';
 import { part, pager } from '../pager.js';
 import { facts, mark, notice, section } from '../parts.js';
 import { table } from '../table.js';
-import { RESOURCES, heat, percent } from '../utilization.js';
+import { RESOURCES, heat, percent, shownResources } from '../utilization.js';
 import { plain, span } from '../words.js';
 
 /**
@@ -135,7 +135,7 @@ function heatMap(nodes) {
         mark(plain(reports), reports === 'fresh' ? 'good' : 'warn'),
         watermark !== 'none' && [' ', mark(`above ${watermark} watermark`, watermark === 'high' ? 'bad' : 'warn')],
     ];
-    const resources = RESOURCES.map((resource) => ({
+    const resources = shownResources(nodes.flatMap(({ capacity, used }) => [capacity, used])).map((resource) => ({
         name: resource.name,
         align: 'number',
         cell: (/** @type {NodeLoad} */ node) =>
@@ -166,7 +166,7 @@ function hottest(shards) {
         shard(hot.shard),
         hot.too_hot && [' ', mark('too hot for any broker', 'bad')],
     ];
-    const resources = RESOURCES.map(({ key, name: title, format }) => ({
+    const resources = shownResources(shards.map(({ load }) => load)).map(({ key, name: title, format }) => ({
         name: title,
         align: 'number',
         cell: (/** @type {HotShard} */ { load }) => format(load[key]),
