@@ -159,7 +159,7 @@ impl PlannerInput {
 
     /// Converts the planner's moves into a plan of at most [`MOVES_MAX`] moves. Omits additions, removals and
     /// elections, which the checkers handle. `None` if no move remains.
-    pub fn proposal(&self, plan: &planner::Plan) -> Option<NewPlan> {
+    pub fn proposal(&self, plan: &planner::Solution) -> Option<NewPlan> {
         let moves = plan.moves.iter().filter_map(|step| {
             let shard = self.shards[step.shard as usize];
             let node = |at: u32| self.nodes[at as usize];
@@ -195,16 +195,16 @@ impl PlannerInput {
 impl PlannerInput {
     /// Scores the replica counts before and after moves that the load planner chose. Moves of assignment shards are
     /// listed but do not affect the scores.
-    pub fn outcome_of(&self, moves: &[Move]) -> planner::Plan {
-        let mut plan = planner::Plan::default();
+    pub fn outcome_of(&self, moves: &[Move]) -> planner::Solution {
+        let mut plan = planner::Solution::default();
         let mut leaders: BTreeMap<usize, Option<u32>> = BTreeMap::new();
         let node = |id: NodeId| self.nodes.binary_search(&id).ok().map(|at| at as u32);
         let mut others = Vec::new();
         for step in moves {
-            let reason = planner::Reason::Load;
+            let reason = planner::Motive::Load;
             let Ok(at) = self.shards.binary_search(&step.shard()) else {
                 let change = Change::Leader { from: None, to: 0 };
-                others.push(planner::Move {
+                others.push(planner::PlannedMove {
                     shard: 0,
                     change,
                     reason,
@@ -226,7 +226,7 @@ impl PlannerInput {
                     to: node(to).unwrap_or_default(),
                 },
             };
-            plan.moves.push(planner::Move {
+            plan.moves.push(planner::PlannedMove {
                 shard: at as u32,
                 change,
                 reason,
@@ -241,8 +241,8 @@ impl PlannerInput {
 }
 
 /// Number of moves that a [proposal](PlannerInput::proposal) omits because of its size limit.
-pub fn omitted_moves(plan: &planner::Plan) -> usize {
-    let is_proposed = |step: &&planner::Move| match step.change {
+pub fn omitted_moves(plan: &planner::Solution) -> usize {
+    let is_proposed = |step: &&planner::PlannedMove| match step.change {
         Change::Replica { from, to, .. } => from.is_some() && to.is_some(),
         Change::Leader { from, .. } => from.is_some(),
     };

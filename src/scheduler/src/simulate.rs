@@ -2,7 +2,7 @@
 
 use crate::constraints::FailureDomain;
 use crate::entity::*;
-use crate::planner::{self, Change, Event, FailoverSimulator, Forecast, Plan, Problem};
+use crate::planner::{self, Change, Event, FailoverSimulator, Forecast, Problem, Solution};
 use crate::proposal::PlannerInput;
 use crate::reply::{Missing, Rejection};
 use crate::state::State;
@@ -77,7 +77,7 @@ impl Simulator {
             events,
         )?;
         before.check().map_err(invalid)?;
-        let mut plan = Plan::default();
+        let mut plan = Solution::default();
         for (options, domain, input) in &self.classes {
             let problem = self.after_events(input, (options, *domain), events)?;
             let mut part = planner::plan(&problem).map_err(invalid)?;

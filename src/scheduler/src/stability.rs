@@ -7,7 +7,7 @@ use crate::command::NewPlan;
 use crate::constraints::Targets;
 use crate::entity::*;
 use crate::load::Figures;
-use crate::planner::{self, Reason};
+use crate::planner::{self, Motive};
 use crate::proposal::PlannerInput;
 use crate::state::{NodeEntry, NodeLoad, State};
 use std::collections::BTreeSet;
@@ -97,7 +97,7 @@ impl PlannerInput {
     pub fn rebalance(&self) -> Option<NewPlan> {
         let plan = planner::plan(&self.problem).ok()?;
         // Every leader change disturbs clients, so spreading leaders within groups does not justify a plan by itself.
-        let is_cosmetic = |reason| matches!(reason, Reason::GroupLeaders { .. });
+        let is_cosmetic = |reason| matches!(reason, Motive::GroupLeaders { .. });
         if plan
             .moves
             .iter()

@@ -174,14 +174,14 @@ fn place_weighted(
 }
 
 /// Converts the planner's error, adding the number of the first shard that does not fit.
-fn refuse(rejection: planner::Rejection, group: NewGroup, first: u32) -> Rejection {
+fn refuse(rejection: planner::Unplaceable, group: NewGroup, first: u32) -> Rejection {
     match rejection {
-        planner::Rejection::Invalid(invalid) => Rejection::Invalid(invalid.to_string()),
-        planner::Rejection::Nodes { replicas, nodes } => Rejection::TooFewNodes {
+        planner::Unplaceable::Invalid(invalid) => Rejection::Invalid(invalid.to_string()),
+        planner::Unplaceable::Nodes { replicas, nodes } => Rejection::TooFewNodes {
             wanted: replicas,
             eligible: nodes,
         },
-        planner::Rejection::Room { lacking, wanted } => {
+        planner::Unplaceable::Room { lacking, wanted } => {
             let placed = (wanted - lacking) / u64::from(group.replicas);
             let placed = u32::try_from(placed).unwrap_or(u32::MAX);
             Rejection::CapsReached(first.saturating_add(placed))

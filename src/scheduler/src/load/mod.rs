@@ -10,6 +10,10 @@
 //! ones off the brokers above their goal (`shed`), and swaps those that fit nowhere (`swap`). The goals come from the
 //! lower bound (`bound`). Where that leaves room, it evens out the counts (`counts`).
 //!
+//! For example, one of three equal workers owns shards of 40 %, 20 %, 10 % and 10 % of its capacity, and the others are
+//! at 20 % each. The bound is 120 / 3 = 40 %. The shard of 40 % is large, fits where it is, and stays. The small ones
+//! make room for it: 20 % goes to one worker and both of 10 % to the other, so that all three end at 40 %.
+//!
 //! Utilization is in parts per million of a broker's capacity, unless a name says otherwise.
 
 mod balancer;

@@ -32,7 +32,7 @@ impl Run<'_> {
 
     /// Whether any node is further from its share than the tolerance allows.
     pub(super) fn is_unbalanced(&self) -> bool {
-        let tolerance = self.assignment.problem.policy.tolerance;
+        let tolerance = self.assignment.problem.tuning.tolerance;
         let mut nodes = 0..self.targets.len();
         nodes.any(|node| self.targets[node].is_off(self.assignment.load(node), tolerance))
     }

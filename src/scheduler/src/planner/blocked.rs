@@ -13,7 +13,7 @@ use super::run::Run;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Blocked {
     /// The constraint.
-    pub constraint: Constraint,
+    pub constraint: Shortage,
     /// Number of blocked shards.
     pub shards: u64,
     /// The first of them.
@@ -22,7 +22,7 @@ pub struct Blocked {
 
 /// Why a shard cannot be fully replicated and spread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Constraint {
+pub enum Shortage {
     /// No live node has an in-sync replica to copy from or to elect.
     NoSource,
     /// The group needs more replicas than there are nodes.
@@ -40,31 +40,31 @@ pub enum Constraint {
     Closed,
 }
 
-impl fmt::Display for Constraint {
+impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Constraint::NoSource => {
+            Shortage::NoSource => {
                 write!(
                     f,
                     "no serving broker has an in-sync replica; bring one back"
                 )
             }
-            Constraint::Nodes { wanted, nodes } => {
+            Shortage::Nodes { wanted, nodes } => {
                 write!(
                     f,
                     "{wanted} replicas are required, but only {nodes} brokers can hold one"
                 )
             }
-            Constraint::Full => {
+            Shortage::Full => {
                 write!(f, "all brokers that could take a replica are at their caps")
             }
-            Constraint::Racks => {
+            Shortage::Racks => {
                 write!(
                     f,
                     "all remaining brokers are in racks that have enough replicas of the shard"
                 )
             }
-            Constraint::Closed => {
+            Shortage::Closed => {
                 write!(
                     f,
                     "all brokers that could take a replica are down or cordoned"
@@ -76,7 +76,7 @@ impl fmt::Display for Constraint {
 
 /// Collects the shards that still need repair after planning.
 pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
-    let mut found: BTreeMap<Constraint, Blocked> = BTreeMap::new();
+    let mut found: BTreeMap<Shortage, Blocked> = BTreeMap::new();
     for shard in run.to_repair.iter().copied() {
         let Some(constraint) = constraint(run, shard) else {
             continue;
@@ -91,7 +91,7 @@ pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
     found.into_values().collect()
 }
 
-fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
+fn constraint(run: &Run<'_>, shard: usize) -> Option<Shortage> {
     let assignment = &run.assignment;
     let leader = assignment.leader(shard);
     let unled = leader == NONE || !assignment.node(leader).live;
@@ -106,7 +106,7 @@ fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
     if assignment.holders(shard).next().is_some()
         && assignment.leader_candidates(shard).next().is_none()
     {
-        return Some(Constraint::NoSource);
+        return Some(Shortage::NoSource);
     }
     // A change is in progress; evaluate the shard when it is done.
     if assignment.hold(shard) == Hold::Busy {
@@ -114,7 +114,7 @@ fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
     }
     let nodes = assignment.limits.nodes();
     if wanted > nodes {
-        return Some(Constraint::Nodes { wanted, nodes });
+        return Some(Shortage::Nodes { wanted, nodes });
     }
     let query = TargetQuery {
         shard,
@@ -127,10 +127,10 @@ fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
         .collect();
     let any = |test: fn(&RejectReason) -> bool| reasons.iter().any(test);
     if any(|it| matches!(it, RejectReason::Full { .. })) {
-        Some(Constraint::Full)
+        Some(Shortage::Full)
     } else if any(|it| matches!(it, RejectReason::Down | RejectReason::Cordoned)) {
-        Some(Constraint::Closed)
+        Some(Shortage::Closed)
     } else {
-        Some(Constraint::Racks)
+        Some(Shortage::Racks)
     }
 }

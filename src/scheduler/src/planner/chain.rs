@@ -3,7 +3,7 @@
 
 use super::assignment::NONE;
 use super::eligibility::TargetQuery;
-use super::reason::Reason;
+use super::motive::Motive;
 use super::run::Run;
 
 /// The parameters of a search.
@@ -94,7 +94,7 @@ impl Run<'_> {
     /// Applies the moves of a chain, which make room for the move that follows.
     pub(super) fn apply_chain(&mut self, chain: Chain) {
         for (slot, to) in chain {
-            self.relocate(slot, to, Reason::Room);
+            self.relocate(slot, to, Motive::Room);
         }
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::assignment::Assignment;
 use super::eligibility::{RejectReason, TargetQuery};
-use super::plan::{Change, Plan, Stale};
+use super::plan::{Change, Solution, Stale};
 use super::problem::Problem;
 
 /// How a node was evaluated as the target of a move.
@@ -37,7 +37,7 @@ impl fmt::Display for Evaluation {
     }
 }
 
-impl Plan {
+impl Solution {
     /// Evaluates every node as the target of move `at`, in the state just before that move. Empty if the move only
     /// removes a replica or does not exist.
     ///
@@ -47,9 +47,9 @@ impl Plan {
         let Some(step) = self.moves.get(at) else {
             return Ok(Vec::new());
         };
-        let before = Plan {
+        let before = Solution {
             moves: self.moves[..at].to_vec(),
-            ..Plan::default()
+            ..Solution::default()
         };
         let before = before.apply(problem)?;
         let assignment = Assignment::new(&before);

@@ -1,7 +1,7 @@
 //! What-if forecasts for node failures, rack failures, added nodes and weight changes.
 
 use super::failover_load::{FailoverLoad, FailoverSimulator};
-use super::plan::Plan;
+use super::plan::Solution;
 use super::problem::{Invalid, Node, Problem};
 
 /// A hypothetical event.
@@ -35,7 +35,7 @@ pub struct Load {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
     /// The plan that responds to the events.
-    pub plan: Plan,
+    pub plan: Solution,
     /// The load of each node after the plan.
     pub loads: Vec<Load>,
     /// The effect of losing one more node after the plan.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use super::assignment::NONE;
 use super::count_table::CountTable;
+use super::motive::Motive;
 use super::problem::Hold;
-use super::reason::Reason;
 use super::run::Run;
 
 /// A leadership transfer that would improve its group's spread.
@@ -41,7 +41,7 @@ impl Run<'_> {
     /// Swaps leaderships as long as that improves some group and worsens none.
     pub(super) fn spread_groups(&mut self) {
         let problem = self.assignment.problem;
-        if !problem.policy.spread_groups {
+        if !problem.tuning.spread_groups {
             return;
         }
         let mut counts = CountTable::new(problem.groups.len(), problem.nodes.len());
@@ -153,7 +153,7 @@ impl Run<'_> {
         let group = self.assignment.group(shard);
         let (from, to) = (self.assignment.leader(shard), transfer.to());
         let count = |node: u32| counts.get(group, node as usize).unwrap_or(0);
-        let reason = Reason::GroupLeaders {
+        let reason = Motive::GroupLeaders {
             from: count(from),
             to: count(to),
         };

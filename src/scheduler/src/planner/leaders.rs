@@ -1,16 +1,16 @@
 //! Rebalances leaders. A leadership transfer copies no data but disturbs clients, so transfers are minimized too.
 
 use super::assignment::NONE;
+use super::motive::{Imbalance, Motive};
 use super::pass::Pass;
 use super::problem::Hold;
-use super::reason::{Imbalance, Reason};
 use super::run::Run;
 
 impl Run<'_> {
     /// Brings each node within one leader of its share, as far as its replicas allow.
     pub(super) fn balance_leaders(&mut self) {
         self.compute_leader_targets(false);
-        let tolerance = self.assignment.problem.policy.tolerance;
+        let tolerance = self.assignment.problem.tuning.tolerance;
         let mut targets = self.leader_targets.iter().zip(&self.assignment.leads);
         if !targets.any(|(target, leads)| target.is_off(*leads, tolerance)) {
             return;
@@ -67,7 +67,7 @@ impl Run<'_> {
         let from = self.assignment.leader(shard);
         let count = |node: u32| self.assignment.leads[node as usize];
         let share = |node: u32| self.leader_targets[node as usize].high;
-        let reason = Reason::Leaders(Imbalance {
+        let reason = Motive::Leaders(Imbalance {
             from: count(from),
             from_share: share(from),
             to: count(to),

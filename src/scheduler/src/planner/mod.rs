@@ -2,6 +2,16 @@
 //! machine: integer arithmetic only, no clock, no randomness.
 //!
 //! A [`Problem`] identifies nodes and shards by index; [`plan()`] returns ordered moves, each with its reason.
+//!
+//! This planner balances counts; `load` has the one for measured load. It first gives each broker a share by its weight,
+//! within its cap and what its rack may hold (`targets`). It then makes the moves that are due anyway: elections, lost
+//! replicas, the rack spread and drains (`repair`). Replicas go from brokers above their share to those below it
+//! (`balance`), through a third broker if no direct move is allowed (`chain`). Leaderships come last, because they copy
+//! nothing (`leaders`, `groups`).
+//!
+//! For example, three equal brokers in one rack hold 12 shards of two replicas, and a fourth joins. The share falls from
+//! 8 replicas to 6, so each old broker gives two to the new one: six copies, which is also the lower bound. The share of
+//! leaders falls from 4 to 3, so each gives one replica that leads, and no further transfer is needed.
 
 mod assignment;
 mod balance;
@@ -17,13 +27,13 @@ mod groups;
 mod initial_leaders;
 mod leaders;
 mod lookup;
+mod motive;
 mod ownership;
 mod pass;
 mod place;
 mod plan;
 mod problem;
 mod racks;
-mod reason;
 mod repair;
 mod run;
 mod score;
@@ -31,18 +41,18 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
-pub use blocked::{Blocked, Constraint};
+pub use blocked::{Blocked, Shortage};
 pub use eligibility::RejectReason;
 pub use explain::Evaluation;
 pub use failover_load::{FailoverLoad, FailoverSimulator};
 pub use forecast::{Event, Forecast, Load, failover_load, loads};
 pub use lookup::shard_of;
+pub use motive::{Imbalance, Motive};
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
-pub use place::{Candidate, NewGroup, Rejection, place};
-pub use plan::{Change, Move, Plan, Stale, plan, score_of};
+pub use place::{Candidate, NewGroup, Unplaceable, place};
+pub use plan::{Change, PlannedMove, Solution, Stale, plan, score_of};
 pub use problem::{
-    Group, Hold, Invalid, NODES_MAX, Node, Policy, Problem, REPLICAS_MAX, Racks, Replica, Shard,
-    Shards, UNLIMITED, WEIGHT_MAX,
+    Group, Hold, Invalid, NODES_MAX, Node, Problem, REPLICAS_MAX, Racks, Replica, Shard, Shards,
+    Tuning, UNLIMITED, WEIGHT_MAX,
 };
-pub use reason::{Imbalance, Reason};
 pub use score::{Evenness, Score};

@@ -35,7 +35,7 @@ pub struct NewGroup {
 
 /// Why a group cannot be placed.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum Rejection {
+pub enum Unplaceable {
     /// The input is invalid.
     #[error(transparent)]
     Invalid(#[from] Invalid),
@@ -63,7 +63,7 @@ pub enum Rejection {
 ///
 /// # Errors
 /// When the request is invalid or the nodes cannot hold the group.
-pub fn place(candidates: &[Candidate], group: NewGroup) -> Result<Vec<u32>, Rejection> {
+pub fn place(candidates: &[Candidate], group: NewGroup) -> Result<Vec<u32>, Unplaceable> {
     let nodes: Vec<Node> = candidates.iter().map(|candidate| candidate.node).collect();
     check_nodes(&nodes)?;
     check_replicas(0, group.replicas)?;
@@ -78,7 +78,7 @@ fn quotas(
     candidates: &[Candidate],
     mut nodes: Vec<Node>,
     group: NewGroup,
-) -> Result<(Vec<u32>, u32), Rejection> {
+) -> Result<(Vec<u32>, u32), Unplaceable> {
     for (node, candidate) in nodes.iter_mut().zip(candidates) {
         // Treat a node that takes no replicas as having no room.
         node.replicas_max = match node.takes_replicas() {
@@ -89,7 +89,7 @@ fn quotas(
     let limits = RackLimits::new(&nodes, |_| true);
     let (replicas, usable) = (group.replicas, limits.nodes());
     if replicas > usable {
-        return Err(Rejection::Nodes {
+        return Err(Unplaceable::Nodes {
             replicas,
             nodes: usable,
         });
@@ -108,7 +108,7 @@ fn quotas(
         lacking = shares.add(lacking, vec![u64::MAX; limits.len()]);
     }
     if lacking > 0 {
-        return Err(Rejection::Room { lacking, wanted });
+        return Err(Unplaceable::Room { lacking, wanted });
     }
     Ok((shares.quotas, limits.most(replicas)))
 }

@@ -4,21 +4,21 @@
 use thiserror::Error;
 
 use super::blocked::{Blocked, blocked};
+use super::motive::Motive;
 use super::problem::{Invalid, Problem, Replica, Shard, Shards};
-use super::reason::Reason;
 use super::run::Run;
 use super::score::{Score, lower_bound, score};
 
 /// One step of a plan. Each is valid once all earlier ones are done and makes nothing worse, so a plan can be stopped
 /// anywhere. The caller limits how many run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Move {
+pub struct PlannedMove {
     /// The shard.
     pub shard: u32,
     /// The change.
     pub change: Change,
     /// Why it is made.
-    pub reason: Reason,
+    pub reason: Motive,
 }
 
 /// What a move changes.
@@ -44,10 +44,10 @@ pub enum Change {
 
 /// The planner's result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct Solution {
     /// The moves, in execution order.
-    pub moves: Vec<Move>,
-    /// Minimum number of replica copies that any plan would need; see [`Plan::copies`].
+    pub moves: Vec<PlannedMove>,
+    /// Minimum number of replica copies that any plan would need; see [`Solution::copies`].
     pub lower_bound: u64,
     /// The score before the plan.
     pub before: Score,
@@ -72,7 +72,7 @@ pub struct Stale {
 ///
 /// # Errors
 /// When the problem is invalid.
-pub fn plan(problem: &Problem) -> Result<Plan, Invalid> {
+pub fn plan(problem: &Problem) -> Result<Solution, Invalid> {
     problem.check()?;
     let mut run = Run::new(problem);
     let before = score(&run);
@@ -97,7 +97,7 @@ pub fn plan(problem: &Problem) -> Result<Plan, Invalid> {
             break;
         }
     }
-    Ok(Plan {
+    Ok(Solution {
         lower_bound,
         before,
         after: score(&run),
@@ -111,16 +111,17 @@ pub fn score_of(problem: &Problem) -> Score {
     score(&Run::new(problem))
 }
 
-impl Plan {
+impl Solution {
     /// Number of replicas copied, which is the cost of the plan.
     pub fn copies(&self) -> u64 {
-        let copied = |step: &&Move| matches!(step.change, Change::Replica { to: Some(_), .. });
+        let copied =
+            |step: &&PlannedMove| matches!(step.change, Change::Replica { to: Some(_), .. });
         self.moves.iter().filter(copied).count() as u64
     }
 
     /// Number of leadership transfers that copy no data.
     pub fn transfers(&self) -> u64 {
-        let transfer = |step: &&Move| matches!(step.change, Change::Leader { .. });
+        let transfer = |step: &&PlannedMove| matches!(step.change, Change::Leader { .. });
         self.moves.iter().filter(transfer).count() as u64
     }
 
@@ -151,13 +152,13 @@ impl Plan {
         Ok(Problem {
             nodes: problem.nodes.clone(),
             groups: problem.groups.clone(),
-            policy: problem.policy,
+            tuning: problem.tuning,
             shards,
         })
     }
 
     /// The moves that undo the plan, in order. A shard that was leaderless keeps its new leader.
-    pub fn revert(&self) -> Vec<Move> {
+    pub fn revert(&self) -> Vec<PlannedMove> {
         let back = self.moves.iter().rev().filter_map(|step| {
             let change = match step.change {
                 Change::Replica { from, to, leads } => Change::Replica {
@@ -170,8 +171,8 @@ impl Plan {
                     to: from?,
                 },
             };
-            let reason = Reason::Revert;
-            Some(Move {
+            let reason = Motive::Revert;
+            Some(PlannedMove {
                 change,
                 reason,
                 ..*step

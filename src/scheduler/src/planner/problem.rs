@@ -185,7 +185,7 @@ impl Shards {
 
 /// Rebalancing settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Policy {
+pub struct Tuning {
     /// Deviation from a node's share, in thousandths, that triggers a rebalance. Once triggered, the rebalance runs to
     /// completion. Avoids moves for small differences.
     pub tolerance: u32,
@@ -193,9 +193,9 @@ pub struct Policy {
     pub spread_groups: bool,
 }
 
-impl Default for Policy {
-    fn default() -> Policy {
-        Policy {
+impl Default for Tuning {
+    fn default() -> Tuning {
+        Tuning {
             tolerance: 20,
             spread_groups: true,
         }
@@ -212,7 +212,7 @@ pub struct Problem {
     /// The shards.
     pub shards: Shards,
     /// Rebalancing settings.
-    pub policy: Policy,
+    pub tuning: Tuning,
 }
 
 /// Why a problem is invalid.

@@ -2,8 +2,8 @@
 
 use super::assignment::NONE;
 use super::eligibility::TargetQuery;
+use super::motive::Motive;
 use super::problem::Hold;
-use super::reason::Reason;
 use super::run::Run;
 
 impl Run<'_> {
@@ -26,9 +26,9 @@ impl Run<'_> {
                 (leaves, self.leader_targets[at].fill(leads))
             });
             let reason = match (leader, down) {
-                (NONE, _) => Reason::Leaderless,
-                (_, true) => Reason::LeaderDown,
-                (_, false) => Reason::LeaderLeaves,
+                (NONE, _) => Motive::Leaderless,
+                (_, true) => Motive::LeaderDown,
+                (_, false) => Motive::LeaderLeaves,
             };
             if let Some(candidate) = candidate {
                 self.lead(shard, candidate, reason);
@@ -49,10 +49,10 @@ impl Run<'_> {
                     if (self.assignment.holders(shard).count() as u32)
                         < self.assignment.wanted(shard)
                     {
-                        self.place_replica(slot, Reason::Missing);
+                        self.place_replica(slot, Motive::Missing);
                     }
                 } else if self.assignment.node(node).leaves && !self.assignment.node(node).live {
-                    self.place_replica(slot, Reason::Lost);
+                    self.place_replica(slot, Motive::Lost);
                 }
             }
         }
@@ -76,7 +76,7 @@ impl Run<'_> {
                 (follows, !node.live, lags, node.leaves, crowded, fill)
             });
             let Some(worst) = worst else { return };
-            self.relocate(worst, NONE, Reason::Extra);
+            self.relocate(worst, NONE, Motive::Extra);
         }
     }
 
@@ -92,7 +92,7 @@ impl Run<'_> {
                     break;
                 };
                 let rack = self.assignment.node(self.assignment.at(slot)).rack;
-                if !self.place_replica(slot, Reason::Crowded { rack }) {
+                if !self.place_replica(slot, Motive::Crowded { rack }) {
                     break;
                 }
             }
@@ -130,7 +130,7 @@ impl Run<'_> {
             slots.sort_unstable();
             for slot in slots {
                 if self.is_free(slot as usize, false) {
-                    self.place_replica(slot as usize, Reason::Drain);
+                    self.place_replica(slot as usize, Motive::Drain);
                 }
             }
         }
@@ -138,9 +138,9 @@ impl Run<'_> {
 
     /// Finds a target for the replica of a slot, making room if necessary. Exceeds the rack limit only if the group
     /// allows it, and never for a move that is meant to restore the spread.
-    fn place_replica(&mut self, slot: usize, reason: Reason) -> bool {
+    fn place_replica(&mut self, slot: usize, reason: Motive) -> bool {
         let shard = self.assignment.owner(slot);
-        let parts = matches!(reason, Reason::Crowded { .. });
+        let parts = matches!(reason, Motive::Crowded { .. });
         for any_rack in [false, true] {
             if any_rack && (parts || self.assignment.strict(shard)) {
                 break;

@@ -3,14 +3,14 @@
 
 use super::assignment::{Assignment, NONE};
 use super::eligibility::TargetQuery;
-use super::plan::{Change, Move};
+use super::motive::{Imbalance, Motive};
+use super::plan::{Change, PlannedMove};
 use super::problem::{Hold, Problem, REPLICAS_MAX};
-use super::reason::{Imbalance, Reason};
 use super::targets::{NodeCapacity, Target, limit, water_fill, water_fill_racks};
 
 pub(super) struct Run<'a> {
     pub(super) assignment: Assignment<'a>,
-    pub(super) moves: Vec<Move>,
+    pub(super) moves: Vec<PlannedMove>,
     /// Node -> replicas it should hold.
     pub(super) targets: Vec<Target>,
     /// Node -> load relative to its target.
@@ -135,7 +135,7 @@ impl<'a> Run<'a> {
     }
 
     /// Moves, adds or removes the replica of a slot. Leadership moves with it.
-    pub(super) fn relocate(&mut self, slot: usize, to: u32, reason: Reason) {
+    pub(super) fn relocate(&mut self, slot: usize, to: u32, reason: Motive) {
         let shard = self.assignment.owner(slot);
         let from = self.assignment.at(slot);
         let leads = from != NONE && self.assignment.leader(shard) == from;
@@ -149,7 +149,7 @@ impl<'a> Run<'a> {
             }
         }
         let node = |node: u32| (node != NONE).then_some(node);
-        self.moves.push(Move {
+        self.moves.push(PlannedMove {
             shard: shard as u32,
             change: Change::Replica {
                 from: node(from),
@@ -161,10 +161,10 @@ impl<'a> Run<'a> {
     }
 
     /// Transfers the leadership of a shard to one of its replicas.
-    pub(super) fn lead(&mut self, shard: usize, to: u32, reason: Reason) {
+    pub(super) fn lead(&mut self, shard: usize, to: u32, reason: Motive) {
         let from = self.assignment.leader(shard);
         self.assignment.lead(shard, to);
-        self.moves.push(Move {
+        self.moves.push(PlannedMove {
             shard: shard as u32,
             change: Change::Leader {
                 from: (from != NONE).then_some(from),
@@ -175,8 +175,8 @@ impl<'a> Run<'a> {
     }
 
     /// The reason for a rebalancing move between two nodes.
-    pub(super) fn compare(&self, from: u32, to: u32) -> Reason {
-        Reason::Replicas(Imbalance {
+    pub(super) fn compare(&self, from: u32, to: u32) -> Motive {
+        Motive::Replicas(Imbalance {
             from: self.assignment.load(from as usize),
             from_share: self.targets[from as usize].high,
             to: self.assignment.load(to as usize),

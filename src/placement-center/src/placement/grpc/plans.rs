@@ -191,7 +191,7 @@ fn event(event: WhatIf) -> Result<Event> {
 }
 
 /// Converts the expected outcome of a plan that was computed from `outline`.
-fn outcome(outline: &PlannerInput, plan: &planner::Plan) -> PlanOutcome {
+fn outcome(outline: &PlannerInput, plan: &planner::Solution) -> PlanOutcome {
     let obstacles = plan.blocked.iter().map(|blocked| {
         let example = usize::try_from(blocked.example).ok();
         let example = example.and_then(|at| outline.shards.get(at));

@@ -17,7 +17,7 @@ use rest::planning::{
     SimulationResult,
 };
 use scheduler::entity::{Domain, LoadEffect};
-use scheduler::planner::{Plan, Score};
+use scheduler::planner::{Score, Solution};
 use scheduler::{PlannerInput, WhatIf};
 
 const HINT_PLAN: &str = "send {\"spread\": \"zone\"} to plan for the groups that are spread over zones, or no body for racks";
@@ -107,7 +107,7 @@ async fn simulate(
 fn outcome(
     state: &scheduler::State,
     outline: &PlannerInput,
-    plan: &Plan,
+    plan: &Solution,
     load: Option<LoadEffect>,
 ) -> Outcome {
     let blocked = plan.blocked.iter().map(|blocked| {

@@ -10,7 +10,7 @@ use crate::audit::audit_change;
 use crate::error::ServiceError;
 use crate::raft::not_applied;
 use scheduler::entity::{self, ClusterId, Domain, LoadEffect, Millis};
-use scheduler::planner::{self, Forecast, Plan};
+use scheduler::planner::{self, Forecast, Solution};
 use scheduler::{Command, LoadPlan, Missing, PlannerInput, Rejection, Simulator, State, WhatIf};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -25,7 +25,7 @@ pub(crate) struct PlanResult {
     /// Maps the plan's indices to brokers and shards.
     pub(crate) outline: PlannerInput,
     /// The planner's result.
-    pub(crate) plan: Plan,
+    pub(crate) plan: Solution,
     /// `None` if nothing needs to move.
     pub(crate) stored: Option<entity::Plan>,
     /// The predicted load, if the cluster is balanced by load.
@@ -193,7 +193,7 @@ type Planned<T> = std::result::Result<T, Rejection>;
 fn plan_by_count(
     outline: PlannerInput,
     others: Vec<PlannerInput>,
-) -> Planned<(PlannerInput, Plan)> {
+) -> Planned<(PlannerInput, Solution)> {
     let compute = |input: &PlannerInput| {
         planner::plan(&input.problem).map_err(|invalid| Rejection::Invalid(invalid.to_string()))
     };

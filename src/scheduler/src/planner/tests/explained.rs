@@ -12,7 +12,7 @@ fn explain_gives_a_reason_for_every_other_node() {
     let at = plan
         .moves
         .iter()
-        .position(|it| it.reason == Reason::Drain)
+        .position(|it| it.reason == Motive::Drain)
         .unwrap();
     let evaluations = plan.explain(&problem, at).unwrap();
     // Nodes 0, 3 and 6 share a rack; the other racks hold a replica each.
@@ -41,9 +41,9 @@ fn revert_restores_the_problem() {
     problem.nodes.push(Node::new(1, 0));
     let (plan, after) = settled(&problem);
     assert!(plan.copies() > 0 && plan.transfers() > 0);
-    let back = Plan {
+    let back = Solution {
         moves: plan.revert(),
-        ..Plan::default()
+        ..Solution::default()
     };
     assert_eq!(back.apply(&after), Ok(problem));
 }
@@ -82,7 +82,7 @@ fn imbalance_within_tolerance_is_ignored() {
     }
     even.nodes[0].weight = 1005;
     assert_eq!(plan(&even).unwrap().copies(), 0);
-    even.policy.tolerance = 0;
+    even.tuning.tolerance = 0;
     assert!(plan(&even).unwrap().copies() > 0);
 }
 

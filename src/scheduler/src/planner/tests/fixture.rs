@@ -51,7 +51,7 @@ pub fn push(problem: &mut Problem, nodes: &[u32], leader: Option<u32>) {
 }
 
 /// Plans, applies the plan, and asserts that a second plan is empty.
-pub fn settled(problem: &Problem) -> (Plan, Problem) {
+pub fn settled(problem: &Problem) -> (Solution, Problem) {
     let plan = plan(problem).unwrap();
     let after = plan.apply(problem).unwrap();
     let again = crate::planner::plan(&after).unwrap();

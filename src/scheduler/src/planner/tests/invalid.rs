@@ -57,7 +57,7 @@ fn invalid_problems_are_rejected() {
 
 #[test]
 fn empty_problem_gives_empty_plan() {
-    assert_eq!(plan(&Problem::default()), Ok(Plan::default()));
+    assert_eq!(plan(&Problem::default()), Ok(Solution::default()));
     let idle = Problem {
         nodes: vec![Node::new(1, 0)],
         ..Problem::default()
@@ -71,7 +71,7 @@ fn too_few_nodes_are_reported_as_blocked() {
     let mut problem = cluster(3, 1, 4, 3);
     problem.groups[0].replicas = 5;
     let (plan, after) = settled(&problem);
-    let constraint = Constraint::Nodes {
+    let constraint = Shortage::Nodes {
         wanted: 5,
         nodes: 3,
     };
@@ -98,7 +98,7 @@ fn exhausted_caps_are_reported_as_blocked() {
     }
     let (plan, _) = settled(&problem);
     assert_eq!(plan.blocked.len(), 1);
-    assert_eq!(plan.blocked[0].constraint, Constraint::Full);
+    assert_eq!(plan.blocked[0].constraint, Shortage::Full);
     assert!(plan.after.missing > 0);
 }
 
@@ -108,7 +108,7 @@ fn only_replica_on_a_lost_node_is_kept() {
     problem.nodes[0].live = false;
     problem.nodes[0].leaves = true;
     let (plan, after) = settled(&problem);
-    assert_eq!(plan.blocked[0].constraint, Constraint::NoSource);
+    assert_eq!(plan.blocked[0].constraint, Shortage::NoSource);
     assert_eq!(loads(&after)[0], loads(&problem)[0]);
 }
 

@@ -94,14 +94,14 @@ fn unplaceable_group_is_rejected_with_the_reason() {
     };
     assert_eq!(
         refused(&nodes, too_many),
-        Rejection::Nodes {
+        Unplaceable::Nodes {
             replicas: 5,
             nodes: 4
         }
     );
     assert_eq!(
         refused(&[], GROUP),
-        Rejection::Nodes {
+        Unplaceable::Nodes {
             replicas: 3,
             nodes: 0
         }
@@ -112,7 +112,7 @@ fn unplaceable_group_is_rejected_with_the_reason() {
     };
     assert!(matches!(
         refused(&nodes, none),
-        Rejection::Invalid(Invalid::Replicas { .. })
+        Unplaceable::Invalid(Invalid::Replicas { .. })
     ));
     nodes[3].accepts = false;
     let four = NewGroup {
@@ -121,7 +121,7 @@ fn unplaceable_group_is_rejected_with_the_reason() {
     };
     assert_eq!(
         refused(&nodes, four),
-        Rejection::Nodes {
+        Unplaceable::Nodes {
             replicas: 4,
             nodes: 3
         }
@@ -132,12 +132,12 @@ fn unplaceable_group_is_rejected_with_the_reason() {
     let wanted = 36;
     assert_eq!(
         refused(&nodes, GROUP),
-        Rejection::Room { lacking: 6, wanted }
+        Unplaceable::Room { lacking: 6, wanted }
     );
     nodes[0].weight = 0;
     assert!(matches!(
         refused(&nodes, GROUP),
-        Rejection::Invalid(Invalid::Weight { .. })
+        Unplaceable::Invalid(Invalid::Weight { .. })
     ));
     let empty = NewGroup { shards: 0, ..GROUP };
     assert_eq!(

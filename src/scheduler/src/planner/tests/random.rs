@@ -48,7 +48,7 @@ fn problem() -> impl Strategy<Value = Problem> {
             groups,
             ..Problem::default()
         };
-        problem.policy.tolerance = 0;
+        problem.tuning.tolerance = 0;
         for (group, places, state, led) in rows {
             let mut replicas: Vec<Replica> = Vec::new();
             for place in places {
@@ -98,16 +98,16 @@ fn potential(problem: &Problem) -> [u64; 5] {
     ]
 }
 
-fn one(problem: &Problem, step: Move) -> Problem {
-    let plan = Plan {
+fn one(problem: &Problem, step: PlannedMove) -> Problem {
+    let plan = Solution {
         moves: vec![step],
-        ..Plan::default()
+        ..Solution::default()
     };
     plan.apply(problem).unwrap()
 }
 
 /// Asserts that a move violates no hard constraint.
-fn check_allowed(problem: &Problem, step: &Move) {
+fn check_allowed(problem: &Problem, step: &PlannedMove) {
     let Change::Replica {
         from, to: Some(to), ..
     } = step.change
@@ -171,9 +171,9 @@ proptest! {
             let now = potential(&state);
             let counts = match step.reason {
                 // The improvement comes with the next move.
-                Reason::Room => continue,
-                Reason::Replicas(_) => !cordoned,
-                Reason::Lost | Reason::Missing | Reason::Drain | Reason::Crowded { .. } => true,
+                Motive::Room => continue,
+                Motive::Replicas(_) => !cordoned,
+                Motive::Lost | Motive::Missing | Motive::Drain | Motive::Crowded { .. } => true,
                 _ => false,
             };
             prop_assert!(now < best || !counts, "move {}: {:?} after {:?}", at, now, best);
@@ -210,11 +210,11 @@ proptest! {
         let lacking = wanted.saturating_sub((0..open.len() as u32).map(rack_room).sum());
         let placed = place(&candidates, group);
         if usable < replicas {
-            prop_assert_eq!(placed, Err(Rejection::Nodes { replicas, nodes: usable }));
+            prop_assert_eq!(placed, Err(Unplaceable::Nodes { replicas, nodes: usable }));
             return Ok(());
         }
         if lacking > 0 {
-            prop_assert_eq!(placed, Err(Rejection::Room { lacking: lacking.into(), wanted: wanted.into() }));
+            prop_assert_eq!(placed, Err(Unplaceable::Room { lacking: lacking.into(), wanted: wanted.into() }));
             return Ok(());
         }
         let placed = placed?;
@@ -238,7 +238,7 @@ proptest! {
         (racks, per_rack, shards, added) in (3_u32..6, 1_u32..5, 1_u32..200, 1_u32..4)
     ) {
         let mut problem = super::fixture::cluster(racks, per_rack, shards, 3);
-        problem.policy.tolerance = 0;
+        problem.tuning.tolerance = 0;
         problem.nodes.extend((0..added).map(|node| Node::new(1, node % racks)));
         let (plan, _) = settled(&problem);
         prop_assert!(plan.copies() >= plan.lower_bound);

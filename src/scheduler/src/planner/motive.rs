@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Why a move is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum Motive {
     /// The shard had no leader.
     Leaderless,
     /// Its leader is down.
@@ -56,28 +56,28 @@ pub struct Imbalance {
     pub to_share: u32,
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for Motive {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::Leaderless => write!(f, "the shard had no leader"),
-            Reason::LeaderDown => write!(f, "its leader is down"),
-            Reason::LeaderLeaves => write!(f, "its leader is being drained"),
-            Reason::Missing => write!(f, "the shard has too few replicas"),
-            Reason::Lost => write!(f, "the broker that held this replica is lost"),
-            Reason::Extra => write!(f, "the shard has too many replicas"),
-            Reason::Crowded { .. } => {
+            Motive::Leaderless => write!(f, "the shard had no leader"),
+            Motive::LeaderDown => write!(f, "its leader is down"),
+            Motive::LeaderLeaves => write!(f, "its leader is being drained"),
+            Motive::Missing => write!(f, "the shard has too few replicas"),
+            Motive::Lost => write!(f, "the broker that held this replica is lost"),
+            Motive::Extra => write!(f, "the shard has too many replicas"),
+            Motive::Crowded { .. } => {
                 write!(
                     f,
                     "one rack holds more replicas of the shard than necessary"
                 )
             }
-            Reason::Revert => write!(f, "reverts an earlier plan"),
-            Reason::Load => write!(f, "the measured load is unbalanced"),
-            Reason::Drain => write!(f, "the broker is being drained"),
-            Reason::Room => write!(f, "makes room for a replica that fits nowhere else"),
-            Reason::Replicas(unbalanced) => write!(f, "replicas are unbalanced: {unbalanced}"),
-            Reason::Leaders(unbalanced) => write!(f, "leaders are unbalanced: {unbalanced}"),
-            Reason::GroupLeaders { from, to } => write!(
+            Motive::Revert => write!(f, "reverts an earlier plan"),
+            Motive::Load => write!(f, "the measured load is unbalanced"),
+            Motive::Drain => write!(f, "the broker is being drained"),
+            Motive::Room => write!(f, "makes room for a replica that fits nowhere else"),
+            Motive::Replicas(unbalanced) => write!(f, "replicas are unbalanced: {unbalanced}"),
+            Motive::Leaders(unbalanced) => write!(f, "leaders are unbalanced: {unbalanced}"),
+            Motive::GroupLeaders { from, to } => write!(
                 f,
                 "leaders of the group are unbalanced: the old leader led {from} of its shards, the new one {to}"
             ),
