@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::command::{MOVES_MAX, NewPlan};
-use crate::constraints::{FailureDomain, Obstacle, Targets};
+use crate::constraints::{Candidate, Duty, FailureDomain, Obstacle, Spare, Targets};
 use crate::entity::*;
 use crate::load::Figures;
 use crate::planner::{self, Change, Hold, Problem, Racks, Replica, UNLIMITED, WEIGHT_MAX};
@@ -89,31 +89,31 @@ impl PlannerInput {
         Some(input)
     }
 
-    /// Applies the rules, the watermarks, and the room that omitted groups leave under the caps.
-    fn restrict(&mut self, state: &State, nodes: &[&Node], options: &GroupOptions) {
-        let (rules, cluster) = (&options.rules, self.cluster);
-        let is_preferred = |node: &Node| rules.allows(&node.labels) && rules.prefers(&node.labels);
-        let has_preferred = nodes
-            .iter()
-            .any(|node| node.may_receive() && is_preferred(node));
+    /// Applies the filters, and the room that omitted groups leave under the caps.
+    fn restrict(&mut self, state: &State, brokers: &[&Node], options: &GroupOptions) {
+        let cluster = self.cluster;
+        let has_preferred = brokers.iter().any(|broker| {
+            let candidate = Candidate::new(broker, &options.rules);
+            candidate.passes(Duty::Replica) && candidate.is_preferred()
+        });
         let included = planner::loads(&self.problem);
-        for ((row, node), included) in self.problem.nodes.iter_mut().zip(nodes).zip(included) {
-            let load = state.node_load(NodeKey {
-                cluster,
-                node: node.id,
-            });
-            if let Some(cap) = node.caps.replicas {
-                row.replicas_max = cap.saturating_sub(load.replicas - included.replicas);
-            }
-            if let Some(cap) = node.caps.leaders {
-                row.leaders_max = cap.saturating_sub(load.leaders - included.leaders);
-            }
-            row.accepts &= state.group_constraint(cluster, options, node).is_none();
-            row.leaves |= !rules.allows(&node.labels);
-            if has_preferred && !rules.prefers(&node.labels) {
-                row.leaders_max = 0;
-                row.leaves |= options.is_assignment();
-            }
+        for ((row, broker), included) in self.problem.nodes.iter_mut().zip(brokers).zip(included) {
+            let node = broker.id;
+            let all = state.node_load(NodeKey { cluster, node });
+            let omitted_replicas = all.replicas - included.replicas;
+            let spare = Spare::of(
+                broker.caps,
+                omitted_replicas,
+                all.leaders - included.leaders,
+            );
+            row.replicas_max = planner_cap(spare.replicas);
+            row.leaders_max = planner_cap(spare.leaders);
+            mask(
+                row,
+                &state.candidate(cluster, options, broker),
+                options,
+                has_preferred,
+            );
         }
     }
 
@@ -277,15 +277,36 @@ pub(crate) fn racks_of(policy: &Policy) -> Racks {
     }
 }
 
+/// Closes a broker of the planner to what the filters rule out. `has_preferred`: the group's zones can be kept.
+pub(crate) fn mask(
+    row: &mut planner::Node,
+    candidate: &Candidate<'_>,
+    options: &GroupOptions,
+    has_preferred: bool,
+) {
+    let is_outside_zones = has_preferred && !candidate.is_preferred();
+    row.accepts &= candidate.passes(Duty::Replica);
+    row.leaves |= !options.rules.allows(&candidate.broker.labels)
+        || is_outside_zones && options.is_assignment();
+    if is_outside_zones || !candidate.passes(Duty::Leader) {
+        row.leaders_max = 0;
+    }
+}
+
+fn planner_cap(spare: i64) -> u32 {
+    u32::try_from(spare.max(0)).unwrap_or(UNLIMITED)
+}
+
 /// Converts a broker for the planner. One that has been down for `wait` counts as lost.
 pub(crate) fn planner_node(node: &Node, rack: u32, now: Millis, wait: Millis) -> planner::Node {
     let serves = node.liveness == Liveness::Serving;
     let waited = now.saturating_sub(node.since) >= wait && node.maintenance.is_none();
+    let spare = Spare::of(node.caps, 0, 0);
     planner::Node {
         weight: node.weight.clamp(1, WEIGHT_MAX),
         rack,
-        replicas_max: node.caps.replicas.unwrap_or(UNLIMITED),
-        leaders_max: node.caps.leaders.unwrap_or(UNLIMITED),
+        replicas_max: planner_cap(spare.replicas),
+        leaders_max: planner_cap(spare.leaders),
         accepts: !node.cordoned,
         leaves: node.draining
             || node.run.hidden

@@ -1,13 +1,15 @@
 //! What-if simulation of broker failures, rack failures and added brokers, by counts. Changes nothing.
 
-use crate::constraints::FailureDomain;
+mod leaders;
+
+use crate::constraints::{Candidate, FailureDomain};
 use crate::entity::*;
 use crate::planner::{self, Change, Event, FailoverSimulator, Forecast, Problem, Solution};
-use crate::proposal::PlannerInput;
+use crate::proposal::{PlannerInput, mask};
 use crate::reply::{Missing, Rejection};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A hypothetical event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +27,44 @@ pub enum WhatIf {
     },
 }
 
+impl WhatIf {
+    /// Marks the brokers that it loses as removed, and returns whether there are any.
+    pub(crate) fn remove_lost(&self, spread: Domain, brokers: &mut [Node]) -> bool {
+        let lost = brokers.iter_mut().filter(|broker| match self {
+            WhatIf::LoseNode(id) => broker.id == *id,
+            WhatIf::LoseDomain(label) => broker.domain(spread) == Some(label),
+            WhatIf::AddNode { .. } => false,
+        });
+        lost.fold(false, |_, broker| {
+            broker.liveness = Liveness::Removed;
+            true
+        })
+    }
+}
+
+/// The broker that a simulation adds after `count` others.
+pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
+    Node {
+        // The id only makes a broker without a label a failure domain of its own.
+        id: NodeId(u32::MAX - count as u32),
+        alias: String::new(),
+        incarnation: 0,
+        epoch: 0,
+        addresses: Vec::new(),
+        labels,
+        weight,
+        caps: Caps::default(),
+        liveness: Liveness::Serving,
+        since: 0,
+        cordoned: false,
+        draining: false,
+        stopping: false,
+        unclean: false,
+        maintenance: None,
+        run: Run::default(),
+    }
+}
+
 /// A copy of a cluster to simulate events on, which takes seconds for a million shards.
 #[derive(Clone, Debug)]
 pub struct Simulator {
@@ -35,7 +75,8 @@ pub struct Simulator {
     brokers: Vec<Node>,
     /// The groups are planned by class, as the center would.
     classes: Vec<(GroupOptions, Domain, PlannerInput)>,
-    assignment_groups: BTreeSet<GroupId>,
+    /// By group of the outline.
+    options: Vec<GroupOptions>,
 }
 
 impl Simulator {
@@ -53,15 +94,15 @@ impl Simulator {
                 let input = PlannerInput::with_options(state, cluster, domain, options, now)?;
                 Some((options.clone(), domain, input))
             });
-        let assignments = state
-            .groups_with_options(cluster)
-            .filter(|(_, it)| it.is_assignment());
+        let groups = state.groups().filter(|group| group.cluster == cluster);
         Some(Simulator {
             outline: PlannerInput::of_all_groups(state, cluster, spread, now)?,
             spread,
             brokers: state.nodes(cluster).cloned().collect(),
             classes: classes.collect(),
-            assignment_groups: assignments.map(|(group, _)| group.id).collect(),
+            options: groups
+                .map(|group| state.options(group.id).clone())
+                .collect(),
         })
     }
 
@@ -96,6 +137,12 @@ impl Simulator {
             plan.moves.extend(part.moves);
             plan.blocked.extend(part.blocked);
         }
+        plan.moves = leaders::as_applied(
+            &before,
+            &self.brokers_after(events),
+            &self.options,
+            &plan.moves,
+        );
         let after = plan
             .apply(&before)
             .map_err(|stale| Rejection::Invalid(stale.to_string()))?;
@@ -105,9 +152,8 @@ impl Simulator {
             if let Change::Replica {
                 from, to: Some(to), ..
             } = step.change
-                && self
-                    .assignment_groups
-                    .contains(&self.outline.shards[step.shard as usize].group)
+                && self.options[before.shards.get(step.shard as usize).group as usize]
+                    .is_assignment()
             {
                 step.change = Change::Leader { from, to };
             }
@@ -118,6 +164,21 @@ impl Simulator {
             loads,
             plan,
         })
+    }
+
+    fn brokers_after(&self, events: &[WhatIf]) -> Vec<Node> {
+        let mut brokers = self.brokers.clone();
+        for event in events {
+            if let WhatIf::AddNode { label, weight } = event {
+                brokers.push(added_broker(
+                    brokers.len(),
+                    Labels::of(self.spread, label),
+                    *weight,
+                ));
+            }
+            event.remove_lost(self.spread, &mut brokers);
+        }
+        brokers
     }
 
     /// The problem of a class after `events`.
@@ -167,15 +228,15 @@ impl Simulator {
                         .filter(|_| domain == self.spread)
                         .map(FailureDomain::Named);
                     let rack = known.map_or(next, |it| *racks.entry(it).or_insert(next));
-                    let (mut node, own) = (
-                        planner::Node::new(*weight, rack),
-                        Labels::of(self.spread, label),
+                    let mut node = planner::Node::new(*weight, rack);
+                    let broker =
+                        added_broker(labels.len(), Labels::of(self.spread, label), *weight);
+                    mask(
+                        &mut node,
+                        &Candidate::new(&broker, &options.rules),
+                        options,
+                        true,
                     );
-                    node.leaves = !options.rules.allows(&own);
-                    if !options.rules.prefers(&own) {
-                        node.leaders_max = 0;
-                        node.leaves |= options.is_assignment();
-                    }
                     labels.push(named);
                     vec![Event::AddNode(node)]
                 }
@@ -204,8 +265,8 @@ impl Simulator {
             .iter()
             .map(|it| if it.live { it.weight } else { 0 });
         let mut losses = FailoverSimulator::new(weights.zip(loads.iter().map(|it| it.leaders)));
-        for (id, shard) in self.outline.shards.iter().zip(problem.shards.iter()) {
-            if self.assignment_groups.contains(&id.group) {
+        for shard in problem.shards.iter() {
+            if self.options[shard.group as usize].is_assignment() {
                 losses.count(shard.leader, 0..problem.nodes.len() as u32);
             } else {
                 let complete = shard.replicas.iter().filter(|replica| replica.in_sync);

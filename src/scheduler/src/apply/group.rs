@@ -4,7 +4,7 @@ use super::cluster::check_name;
 use super::scheduling::check_rules;
 use super::{ApplyResult, Edit};
 use crate::command::{GroupChange, NewGroup, Origin, SHARDS_MAX};
-use crate::constraints::{self, DomainLimit, FailureDomain};
+use crate::constraints::{self, DomainLimit, Duty, FailureDomain};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
@@ -262,29 +262,25 @@ impl Edit<'_> {
                 let Some(target) = self.state.node(key) else {
                     return refuse(Constraint::Unknown);
                 };
-                if nodes[..at].contains(node) {
-                    return refuse(Constraint::HasReplica);
-                }
-                if let Some(constraint) = target
-                    .target_constraint()
-                    .or_else(|| self.state.group_constraint(group.cluster, options, target))
-                {
-                    return refuse(constraint);
-                }
-                let load = loads
+                let mut candidate = self.state.candidate(group.cluster, options, target);
+                candidate.relation.has_replica = nodes[..at].contains(node);
+                // What rules out the broker by itself is reported before what the assignment adds up to.
+                let alone = candidate.constraint(Duty::Replica);
+                let replicas = loads
                     .entry(*node)
                     .or_insert(self.state.node_load(key).replicas);
-                *load += 1;
-                if target.caps.replicas.is_some_and(|cap| *load > cap) {
-                    return refuse(Constraint::ReplicaCap);
-                }
                 let together = near
                     .entry(FailureDomain::of(target, policy.spread))
                     .or_insert(0);
-                *together += 1;
-                if policy.strictness == Strictness::Strict && *together > limit.max_replicas {
-                    return refuse(Constraint::Domain);
+                candidate.relation.breaks_spread =
+                    policy.strictness == Strictness::Strict && *together >= limit.max_replicas;
+                if let Some(constraint) =
+                    alone.or(candidate.holding(*replicas, 0).constraint(Duty::Replica))
+                {
+                    return refuse(constraint);
                 }
+                *replicas += 1;
+                *together += 1;
             }
         }
         Ok(())

@@ -55,7 +55,8 @@ impl State {
                 (candidate?, false)
             }
         };
-        let is_better = candidate.suitable && (candidate.is_preferred || must_leave);
+        let is_better =
+            !candidate.rank.is_last_resort && (!candidate.rank.is_outside_zones || must_leave);
         is_better.then_some(candidate.leader.node)
     }
 

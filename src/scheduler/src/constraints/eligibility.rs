@@ -1,62 +1,26 @@
-//! The constraints that rule out a broker as a replica target or as a leader. The first one found is reported.
+//! Gathers what the filters need to know from the replicated state.
 
-use super::{DomainLimit, FailureDomain, spread};
+use super::{Candidate, DomainLimit, Duty, FailureDomain, Relation, spread};
 use crate::entity::*;
 use crate::reply::Constraint;
 use crate::state::{NodeEntry, State};
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-impl Node {
-    /// Why the broker takes no new replicas or leaderships at all.
-    fn state_constraint(&self) -> Option<Constraint> {
-        let reasons = [
-            (self.run.hidden, Constraint::Hidden),
-            (self.liveness != Liveness::Serving, Constraint::NotServing),
-            (self.stopping, Constraint::Stopping),
-            (self.draining, Constraint::Draining),
-            (self.maintenance.is_some(), Constraint::Maintenance),
-        ];
-        reasons
-            .into_iter()
-            .find(|(holds, _)| *holds)
-            .map(|(_, constraint)| constraint)
-    }
-
-    /// Why the broker takes no new replicas, ignoring its caps.
-    pub(crate) fn target_constraint(&self) -> Option<Constraint> {
-        self.state_constraint()
-            .or(self.cordoned.then_some(Constraint::Cordoned))
-    }
-}
-
-impl NodeEntry {
-    /// Why the broker takes no new replicas, including its caps.
-    pub(crate) fn target_constraint(&self) -> Option<Constraint> {
-        let NodeEntry { node, node_load } = self;
-        let full = node
-            .caps
-            .replicas
-            .is_some_and(|cap| node_load.replicas >= cap);
-        node.target_constraint()
-            .or(full.then_some(Constraint::ReplicaCap))
-    }
-}
-
 impl State {
-    /// Why a broker gets no new shards of a group with these options: its labels or its disk.
-    pub(crate) fn group_constraint(
+    /// A broker as a candidate for new shards of a group, whatever its caps.
+    pub(crate) fn candidate<'a>(
         &self,
         cluster: ClusterId,
-        options: &GroupOptions,
-        node: &Node,
-    ) -> Option<Constraint> {
-        if !options.rules.allows(&node.labels) {
-            return Some(Constraint::Labels);
+        options: &'a GroupOptions,
+        broker: &'a Node,
+    ) -> Candidate<'a> {
+        let node = broker.id;
+        Candidate {
+            is_disk_full: !options.is_assignment()
+                && self.watermark(NodeKey { cluster, node }) != Watermark::None,
+            ..Candidate::new(broker, &options.rules)
         }
-        let node = node.id;
-        let is_full = self.watermark(NodeKey { cluster, node }) != Watermark::None;
-        (is_full && !options.is_assignment()).then_some(Constraint::DiskFull)
     }
 
     /// Why a broker cannot become the leader or owner of a shard of `group`; `None` if it can.
@@ -69,37 +33,37 @@ impl State {
         let Some(entry) = self.nodes.get(&key) else {
             return Some(Constraint::Unknown);
         };
-        if shard.is_led_by(key.node) {
-            return Some(Constraint::LeadsAlready);
-        }
-        let (NodeEntry { node, node_load }, options) = (entry, self.options(group));
-        let replica = match shard.slot(key.node) {
-            _ if options.is_assignment() => entry
-                .target_constraint()
-                .or_else(|| self.group_constraint(key.cluster, options, node)),
-            None => Some(Constraint::NoReplica),
-            Some(slot) if slot.role == Role::Learner => Some(Constraint::NoReplica),
-            Some(slot) => (slot.sync != InSync::Yes).then_some(Constraint::NotInSync),
-        };
-        let full = node
-            .caps
-            .leaders
-            .is_some_and(|cap| node_load.leaders >= cap);
-        let leaves_zone = !options.rules.prefers(&node.labels)
-            && self.has_preferred_leader(key.cluster, &options.rules, shard);
-        replica
-            .or(node.state_constraint())
-            .or(full.then_some(Constraint::LeaderCap))
-            .or(leaves_zone.then_some(Constraint::LeaderZone))
+        let options = self.options(group);
+        let candidate = self.leader_candidate(key.cluster, &options.rules, shard, &entry.node);
+        let counts = entry.node_load;
+        candidate
+            .holding(counts.replicas, counts.leaders)
+            .constraint(Duty::leading(options))
     }
 
-    /// Whether a shard's leader is in a preferred zone and may stay the leader.
-    fn has_preferred_leader(&self, cluster: ClusterId, rules: &Rules, shard: &Shard) -> bool {
-        let leader = shard.leader.map(|leader| leader.node);
-        let leader = leader.and_then(|node| self.node(NodeKey { cluster, node }));
-        leader.is_some_and(|it| {
-            it.may_lead() && rules.prefers(&it.labels) && rules.allows(&it.labels)
-        })
+    /// A broker as the target of a transfer of the shard's leadership, whatever its caps.
+    pub(super) fn leader_candidate<'a>(
+        &self,
+        cluster: ClusterId,
+        rules: &'a Rules,
+        shard: &Shard,
+        broker: &'a Node,
+    ) -> Candidate<'a> {
+        let slot = shard.slot(broker.id);
+        let leader = shard.leader.filter(|_| !rules.leader_zones.is_empty());
+        let leader = leader.and_then(|Leader { node, .. }| self.node(NodeKey { cluster, node }));
+        let relation = Relation {
+            leads: shard.is_led_by(broker.id),
+            lacks_data: slot.is_none_or(|slot| slot.role == Role::Learner),
+            lags: slot.is_some_and(|slot| slot.sync != InSync::Yes),
+            is_led_in_zone: leader
+                .is_some_and(|leader| Candidate::new(leader, rules).keeps_lead_in_zone()),
+            ..Relation::default()
+        };
+        Candidate {
+            relation,
+            ..Candidate::new(broker, rules)
+        }
     }
 
     /// Why `to` cannot receive a replica of a shard to replace the one on `from`; `None` if it can.
@@ -151,18 +115,18 @@ impl<'a> TargetCheck<'a> {
     }
 
     pub(super) fn entry_constraint(&self, entry: &NodeEntry) -> Option<Constraint> {
-        if self.shard.slot(entry.node.id).is_some() {
-            return Some(Constraint::HasReplica);
-        }
-        let (state, group) = (self.state, self.group);
-        let own = entry.target_constraint();
-        own.or_else(|| state.group_constraint(group.cluster, state.options(group.id), &entry.node))
-            .or_else(|| self.domain_constraint(&entry.node))
-    }
-
-    fn domain_constraint(&self, node: &Node) -> Option<Constraint> {
-        let strict = self.group.policy.strictness == Strictness::Strict;
-        (strict && self.near(node) >= self.allowed()).then_some(Constraint::Domain)
+        let broker = &entry.node;
+        let mut candidate = self.state.candidate(
+            self.group.cluster,
+            self.state.options(self.group.id),
+            broker,
+        );
+        candidate.relation.has_replica = self.shard.slot(broker.id).is_some();
+        candidate.relation.breaks_spread = self.group.policy.strictness == Strictness::Strict
+            && self.near(broker) >= self.allowed();
+        candidate
+            .holding(entry.node_load.replicas, 0)
+            .constraint(Duty::Replica)
     }
 
     /// Number of the shard's replicas in a broker's domain.

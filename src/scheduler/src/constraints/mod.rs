@@ -1,13 +1,17 @@
 //! Placement constraints: which brokers may host or lead a replica, failure domain spread, and limits on moves.
 
 mod eligibility;
+mod filters;
 mod place;
+mod rank;
 mod spread;
 mod targets;
 mod usage;
 
 pub(crate) use eligibility::TargetCheck;
+pub(crate) use filters::{Candidate, Duty, Relation, Spare};
 pub use place::{place, place_by_load};
+pub(crate) use rank::Rank;
 pub use spread::Spread;
 pub(crate) use targets::{NoTarget, Obstacle, Targets};
 pub(crate) use usage::Usage;
@@ -33,19 +37,31 @@ impl DomainLimit {
         policy: &Policy,
         rules: &Rules,
     ) -> DomainLimit {
-        let staying =
-            |node: &&Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
-        let nodes = state.nodes(cluster).filter(staying);
-        let nodes = nodes.filter(|node| rules.allows(&node.labels));
-        let mut domains: Vec<FailureDomain<'_>> = nodes
-            .map(|node| FailureDomain::of(node, policy.spread))
+        DomainLimit::among(state.nodes(cluster), policy.spread, policy.replicas, rules)
+    }
+
+    /// The same for any brokers.
+    pub(crate) fn among<'a>(
+        brokers: impl Iterator<Item = &'a Node>,
+        spread: Domain,
+        replicas: u8,
+        rules: &Rules,
+    ) -> DomainLimit {
+        let stays = |broker: &&Node| {
+            broker.liveness != Liveness::Removed && !broker.draining && !broker.run.hidden
+        };
+        let usable = brokers
+            .filter(stays)
+            .filter(|broker| rules.allows(&broker.labels));
+        let mut domains: Vec<FailureDomain<'_>> = usable
+            .map(|broker| FailureDomain::of(broker, spread))
             .collect();
         domains.sort_unstable();
         domains.dedup();
         let domains = u32::try_from(domains.len()).unwrap_or(u32::MAX).max(1);
         DomainLimit {
             domains,
-            max_replicas: u32::from(policy.replicas).div_ceil(domains),
+            max_replicas: u32::from(replicas).div_ceil(domains),
         }
     }
 }

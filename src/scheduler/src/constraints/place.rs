@@ -1,10 +1,10 @@
 //! Initial placement of new shards. Checks that the policy can be satisfied; the planner chooses the brokers.
 
-use super::{DomainLimit, FailureDomain};
+use super::{Candidate, DomainLimit, Duty, FailureDomain};
 use crate::command::SHARDS_MAX;
 use crate::entity::*;
 use crate::load::{Freshness, Summary};
-use crate::planner::{self, Candidate, NewGroup};
+use crate::planner::{self, NewGroup};
 use crate::proposal::{planner_node, racks, racks_of};
 use crate::reply::Rejection;
 use crate::state::{NodeEntry, State};
@@ -70,8 +70,10 @@ pub fn place_by_load(
         return Ok(None);
     }
     // Of the brokers with one address, the first that can takes part.
-    let may_hold = |node: &&Node| {
-        node.may_receive() && state.group_constraint(cluster, options, node).is_none()
+    let may_hold = |broker: &&Node| {
+        state
+            .candidate(cluster, options, broker)
+            .passes(Duty::Replica)
     };
     let mut chosen = BTreeMap::new();
     for node in state.nodes(cluster).filter(may_hold) {
@@ -121,9 +123,14 @@ fn place_weighted(
 ) -> Result<Vec<Vec<NodeId>>, Rejection> {
     let node_entries = state.node_entries(cluster);
     let open: Vec<&NodeEntry> = node_entries
-        .filter(|entry| entry.node.may_receive() && weigh(&entry.node).is_some())
+        .filter(|entry| Candidate::without_rules(&entry.node).passes(Duty::Replica))
+        .filter(|entry| weigh(&entry.node).is_some())
         .collect();
-    let constraint = |entry: &NodeEntry| state.group_constraint(cluster, options, &entry.node);
+    let constraint = |entry: &NodeEntry| {
+        state
+            .candidate(cluster, options, &entry.node)
+            .constraint(Duty::Replica)
+    };
     let mut targets = open.clone();
     targets.retain(|entry| constraint(entry).is_none());
     let wanted = usize::from(policy.replicas);
@@ -143,7 +150,7 @@ fn place_weighted(
     let nodes: Vec<&Node> = targets.iter().map(|entry| &entry.node).collect();
     check_domains(state, cluster, policy, &options.rules, &nodes)?;
     let candidates = targets.iter().zip(racks(&nodes, policy.spread));
-    let candidates = candidates.map(|(target, rack)| Candidate {
+    let candidates = candidates.map(|(target, rack)| planner::Candidate {
         node: planner::Node {
             weight: weigh(&target.node)
                 .unwrap_or(1)

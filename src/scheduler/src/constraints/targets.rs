@@ -5,7 +5,7 @@
 //! Only the Raft leader knows the load, so it names its choice in the command. `apply` checks the choice against the
 //! replicated state, and never depends on the load.
 
-use super::{TargetCheck, Usage};
+use super::{Duty, Rank, TargetCheck, Usage};
 use crate::command::NewPlan;
 use crate::entity::*;
 use crate::load::{BUSY, Figures, Ledger, PERCENT, Unknown};
@@ -119,12 +119,6 @@ impl<'a> Targets<'a> {
             })
     }
 
-    /// Orders better brokers first: by the utilization that `added` would raise, then by `count` for their weight.
-    fn rank(&self, node: &Node, added: Resources, count: u32) -> (u64, u64) {
-        let fill = (u64::from(count) << 32) / u64::from(node.weight);
-        (self.ledger.utilization_with(node.id, added), fill)
-    }
-
     /// Picks the target for a replica that replaces the one on `from`, in a domain with the fewest replicas of the
     /// shard. If the brokers there are only busy, it waits for them rather than go where it would have to move again.
     pub(crate) fn replica(
@@ -168,16 +162,21 @@ impl<'a> Targets<'a> {
         let load = self.ledger.load(id);
         let leads = check.shard.slots().len() == 1 && from.is_some();
         let added = if leads { load.leader } else { load.follower };
-        let rank = |node: &Node| self.rank(node, added, self.ledger.tally(node.id).replicas + 1);
+        let rank = |broker: &Node| {
+            let utilization = self.ledger.utilization_with(broker.id, added);
+            Rank::new(
+                broker,
+                utilization,
+                self.ledger.tally(broker.id).replicas + 1,
+            )
+        };
         let mut ranked: Vec<_> = open.iter().map(|(node, _)| (rank(node), node.id)).collect();
         ranked.sort_unstable();
-        let best = ranked
-            .first()
-            .map_or(0, |((utilization, _), _)| *utilization);
+        let best = ranked.first().map_or(0, |(rank, _)| rank.utilization);
         let highest = (best + GAP_MAX).max(if kind == Kind::Repair { BUSY } else { 0 });
         let good = ranked
             .into_iter()
-            .take_while(|((utilization, _), _)| *utilization <= highest);
+            .take_while(|(rank, _)| rank.utilization <= highest);
         let free = good.map(|(_, node)| node).find(|node| {
             self.is_within_limits(id, from, *node) && !(is_blind && self.usage.receives(*node))
         });
@@ -232,29 +231,19 @@ impl<'a> Targets<'a> {
                 .collect(),
         };
         let added = self.ledger.leadership(id);
-        let suitable = nodes.into_iter().filter(|node| {
-            let key = NodeKey {
-                cluster,
-                node: *node,
-            };
-            state.leader_constraint(id.group, shard, key).is_none() && !self.down.contains(node)
-        });
-        let candidates = suitable.filter_map(|node| {
-            let (key, tally) = (NodeKey { cluster, node }, self.ledger.tally(node));
-            let broker = state.node(key)?;
-            let is_below = |cap: Option<u32>, count| cap.is_none_or(|cap| count < cap);
-            let may_lead = is_below(broker.caps.leaders, tally.leaders)
-                && (!options.is_assignment() || is_below(broker.caps.replicas, tally.replicas));
-            let is_outside = !options.rules.prefers(&broker.labels);
-            let penalty = penalty(node)?;
-            may_lead.then(|| {
-                (
-                    penalty,
-                    is_outside,
-                    self.rank(broker, added, tally.leaders),
-                    node,
-                )
-            })
+        let candidates = nodes.into_iter().filter_map(|node| {
+            let broker = state
+                .node(NodeKey { cluster, node })
+                .filter(|_| !self.down.contains(&node))?;
+            let tally = self.ledger.tally(node);
+            let candidate = state
+                .leader_candidate(cluster, &options.rules, shard, broker)
+                .holding(tally.replicas, tally.leaders);
+            let mut rank = candidate
+                .rank(Duty::leading(options), tally.leaders)
+                .filter(|rank| !rank.is_last_resort)?;
+            rank.utilization = self.ledger.utilization_with(node, added);
+            Some((penalty(node)?, rank, node))
         });
         let (.., to) = candidates.min()?;
         self.ledger.book_leader(id, to);

@@ -1,6 +1,7 @@
 //! Counts running moves against a cluster's limits. Derived from the running operators, so a new Raft leader gets the
 //! same counts.
 
+use super::{Candidate, Duty};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::state::State;
@@ -142,7 +143,9 @@ impl Usage {
     pub(crate) fn has_capacity(&self, state: &State, cluster: ClusterId) -> bool {
         state.node_entries(cluster).any(|entry| {
             let to = Some(entry.node.id);
-            entry.target_constraint().is_none() && self.exceeded(state, cluster, None, to).is_none()
+            let candidate =
+                Candidate::without_rules(&entry.node).holding(entry.node_load.replicas, 0);
+            candidate.passes(Duty::Replica) && self.exceeded(state, cluster, None, to).is_none()
         })
     }
 }

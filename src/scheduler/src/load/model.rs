@@ -5,10 +5,11 @@ use super::disks::Room;
 use super::layout::Class;
 use super::reports::Freshness;
 use super::snapshot::Snapshot;
+use crate::constraints::{Candidate, DomainLimit, Duty, Spare};
 use crate::entity::*;
 use crate::proposal::racks;
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Binary digits after the point in [`Scale`].
 const SCALE_BITS: u32 = 44;
@@ -68,7 +69,7 @@ pub(super) struct Broker {
     pub(super) is_member: bool,
     /// Whether it is down or draining.
     pub(super) leaves: bool,
-    pub(super) may_lead: bool,
+
     /// Whether it takes new shards, given room.
     pub(super) may_receive: bool,
     /// Bytes that it may still receive; `None` above the low watermark. Departures do not add to it, so that the moves
@@ -78,17 +79,18 @@ pub(super) struct Broker {
     low: Option<u64>,
     /// The first broker with the same address.
     clash: Option<NodeId>,
-    /// What its caps leave.
-    spare_replicas: i64,
-    spare_leaders: i64,
+    pub(super) spare: Spare,
+    pub(super) leaders: u32,
     /// The shards that it holds or has held, by index.
     pub(super) hosted: Vec<u32>,
 }
 
-/// A [`Class`] evaluated for each broker.
+/// The filters and rules of a [`Class`], evaluated for each broker.
 #[derive(Clone)]
 pub(super) struct Eligibility {
     pub(super) is_assignment: bool,
+    may_hold: Vec<bool>,
+    may_lead: Vec<bool>,
     pub(super) is_allowed: Vec<bool>,
     pub(super) is_preferred: Vec<bool>,
     pub(super) domains: Vec<u32>,
@@ -141,8 +143,9 @@ impl<'a> Model<'a> {
                 let load = model.load_on(shard, *node);
                 let broker = &mut model.brokers[*node as usize];
                 broker.used = broker.used + load;
-                broker.spare_replicas -= 1;
-                broker.spare_leaders -= i64::from(row.leader == Some(*node));
+                broker.spare.replicas -= 1;
+                broker.spare.leaders -= i64::from(row.leader == Some(*node));
+                broker.leaders += u32::from(row.leader == Some(*node));
                 broker.hosted.push(shard);
             }
         }
@@ -208,7 +211,7 @@ impl<'a> Model<'a> {
         } = shift;
         let (class, target) = (self.class(shard), self.broker(to));
         let keeps_zone = class.is_preferred[to as usize] || !class.is_preferred[from as usize];
-        let may_lead = target.may_lead && target.spare_leaders > 0 && keeps_zone;
+        let may_lead = class.may_lead[to as usize] && target.spare.has_leader() && keeps_zone;
         if !target.is_member
             || !class.is_allowed[to as usize]
             || self.leads(shard, from) && !may_lead
@@ -218,8 +221,8 @@ impl<'a> Model<'a> {
         let is_possible = match shift.is_transfer {
             true => from != to && self.is_in_sync(shard, to),
             false => {
-                target.may_receive
-                    && target.spare_replicas > 0
+                class.may_hold[to as usize]
+                    && target.spare.has_replica()
                     && !self.holds(shard, to)
                     && (class.is_assignment || self.has_room(shift, freed) && self.may_copy(shift))
             }
@@ -229,7 +232,7 @@ impl<'a> Model<'a> {
     }
 
     /// Whether a replica is in sync, or will be once the plan has copied it.
-    fn is_in_sync(&self, shard: u32, node: u32) -> bool {
+    pub(super) fn is_in_sync(&self, shard: u32, node: u32) -> bool {
         let row = &self.snapshot.layout.shards[shard as usize];
         let at = row.replicas.iter().position(|it| *it == node);
         at.is_none_or(|at| row.in_sync >> at & 1 == 1)
@@ -318,8 +321,10 @@ impl<'a> Model<'a> {
         let leader = self.shards[shard as usize].leader;
         if self.leads(shard, from) {
             self.shards[shard as usize].leader = Some(to);
-            self.brokers[source].spare_leaders += 1;
-            self.brokers[target].spare_leaders -= 1;
+            self.brokers[source].spare.leaders += 1;
+            self.brokers[target].spare.leaders -= 1;
+            self.brokers[source].leaders -= 1;
+            self.brokers[target].leaders += 1;
         }
         if shift.is_transfer {
             return;
@@ -329,7 +334,7 @@ impl<'a> Model<'a> {
         let size = self.load(shard).leader.disk;
         let broker = &mut self.brokers[target];
         broker.room = broker.room.map(|room| room.saturating_sub(size));
-        broker.spare_replicas -= 1;
+        broker.spare.replicas -= 1;
         broker.hosted.push(shard);
         if !self.class(shard).is_assignment {
             self.copies.entry(shard).or_default().push((from, to));
@@ -398,13 +403,13 @@ fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
                 },
                 is_member: !leaves && broker.reports == Freshness::Fresh,
                 leaves,
-                may_lead: node.may_lead(),
-                may_receive: node.may_receive(),
+
+                may_receive: Candidate::without_rules(node).passes(Duty::Replica),
                 room: (*watermark == Watermark::None).then_some(room),
                 low,
                 clash: layout.clashes.get(&node.id).copied(),
-                spare_replicas: node.caps.replicas.map_or(i64::MAX / 2, i64::from),
-                spare_leaders: node.caps.leaders.map_or(i64::MAX / 2, i64::from),
+                spare: Spare::of(node.caps, 0, 0),
+                leaders: 0,
                 hosted: Vec::new(),
             }
         });
@@ -412,21 +417,28 @@ fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
 }
 
 impl Eligibility {
-    fn new(class: &Class, nodes: &[Node]) -> Eligibility {
+    fn new(class: &Class, brokers: &[Node]) -> Eligibility {
         let rules = &class.options.rules;
-        let is_allowed: Vec<bool> = nodes.iter().map(|it| rules.allows(&it.labels)).collect();
-        let domains = racks(&nodes.iter().collect::<Vec<_>>(), class.spread);
-        // The domains that `DomainLimit` counts.
-        let stays =
-            |node: &Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
-        let usable = (0..nodes.len()).filter(|at| is_allowed[*at] && stays(&nodes[*at]));
-        let usable: BTreeSet<u32> = usable.map(|at| domains[at]).collect();
+        let candidates = || brokers.iter().map(|broker| Candidate::new(broker, rules));
+        let mask = |duty| {
+            candidates()
+                .map(|candidate| candidate.passes(duty))
+                .collect()
+        };
+        let limit = DomainLimit::among(brokers.iter(), class.spread, class.replicas, rules);
         Eligibility {
             is_assignment: class.options.is_assignment(),
-            is_preferred: nodes.iter().map(|it| rules.prefers(&it.labels)).collect(),
-            per_domain: usize::from(class.replicas).div_ceil(usable.len().max(1)),
-            is_allowed,
-            domains,
+            may_hold: mask(Duty::Replica),
+            may_lead: mask(Duty::leading(&class.options)),
+            is_allowed: brokers
+                .iter()
+                .map(|broker| rules.allows(&broker.labels))
+                .collect(),
+            is_preferred: candidates()
+                .map(|candidate| candidate.is_preferred())
+                .collect(),
+            domains: racks(&brokers.iter().collect::<Vec<_>>(), class.spread),
+            per_domain: limit.max_replicas as usize,
         }
     }
 }

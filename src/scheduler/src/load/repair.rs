@@ -1,6 +1,9 @@
 //! Moves that are due whatever the load: restoring the spread, and in a simulation, replacing lost replicas.
 
-use super::model::{Model, Shift};
+use super::FULL;
+use super::model::{Model, Scale, Shift};
+use crate::constraints::{Candidate, Duty, Rank};
+use std::cmp::Reverse;
 
 impl Model<'_> {
     /// Moves replicas out of the failure domains that hold more of a shard than necessary.
@@ -22,15 +25,19 @@ impl Model<'_> {
         self.coolest_move(shard, from, |to| domain(to) != domain(from))
     }
 
-    /// Moves the leaderships and replicas off the brokers that are lost or draining, as the checkers would.
+    /// Moves the leaderships and then the replicas off the brokers that are lost or draining, as the checkers would.
     pub(super) fn evacuate(&mut self) {
+        self.elect();
         for from in 0..self.brokers.len() as u32 {
             if !self.broker(from).leaves {
                 continue;
             }
             for shard in self.broker(from).hosted.clone() {
-                if let Some(shift) = self.failover(shard, from) {
-                    self.apply(shift);
+                let leader = self.shards[shard as usize].leader;
+                if self.class(shard).is_assignment
+                    || !leader.is_some_and(|leader| self.is_live(leader))
+                {
+                    continue;
                 }
                 let moved = [false, true].into_iter().find_map(|may_crowd| {
                     self.may_crowd = may_crowd;
@@ -44,16 +51,70 @@ impl Model<'_> {
         }
     }
 
-    fn failover(&self, shard: u32, from: u32) -> Option<Shift> {
-        let replicas = self.shards[shard as usize].replicas.iter().copied();
-        let successors = replicas.filter(|to| self.leads(shard, from) && self.broker(*to).may_lead);
-        let shifts = successors.map(|to| Shift {
-            shard,
-            from,
-            to,
-            is_transfer: true,
+    fn is_live(&self, broker: u32) -> bool {
+        self.snapshot.layout.nodes[broker as usize].may_follow()
+    }
+
+    /// Replaces the leaders that leave or are outside their preferred zones, the heaviest first.
+    pub(super) fn elect(&mut self) {
+        let scale = Scale::new(self.snapshot.capacity);
+        let misplaced = (0..).zip(&self.shards).filter_map(|(shard, row)| {
+            let from = row.leader?;
+            let class = self.class(shard);
+            let load = self.load(shard);
+            let added = if class.is_assignment {
+                load.leader
+            } else {
+                load.leader - load.follower
+            };
+            let is_due = self.broker(from).leaves || !class.is_preferred[from as usize];
+            is_due.then(|| {
+                (
+                    self.is_live(from),
+                    Reverse(scale.utilization(added).peak()),
+                    shard,
+                    from,
+                )
+            })
         });
-        shifts.min_by_key(|shift| self.target_peak(*shift))
+        let mut misplaced: Vec<_> = misplaced.collect();
+        misplaced.sort_unstable();
+        for (is_live, _, shard, from) in misplaced {
+            let Some((rank, shift)) = self.successor(shard, from) else {
+                continue;
+            };
+            let is_better = self.broker(from).leaves || !rank.is_outside_zones;
+            if !is_live || is_better && !rank.is_last_resort && !rank.lacks_room {
+                self.apply(shift);
+            }
+        }
+    }
+
+    /// The broker that an election would choose.
+    fn successor(&self, shard: u32, from: u32) -> Option<(Rank, Shift)> {
+        let layout = &self.snapshot.layout;
+        let options = &layout.classes[layout.shards[shard as usize].class as usize].options;
+        let is_transfer = !options.is_assignment();
+        let brokers = match is_transfer {
+            true => self.shards[shard as usize].replicas.clone(),
+            false => (0..self.brokers.len() as u32).collect(),
+        };
+        let ranked = brokers.into_iter().filter_map(|to| {
+            let shift = Shift {
+                shard,
+                from,
+                to,
+                is_transfer,
+            };
+            let mut candidate = Candidate::new(&layout.nodes[to as usize], &options.rules);
+            candidate.spare = self.broker(to).spare;
+            candidate.relation.leads = to == from;
+            candidate.relation.lags = !self.is_in_sync(shard, to);
+            let mut rank = candidate.rank(Duty::leading(options), self.broker(to).leaders)?;
+            rank.utilization = self.target_peak(shift);
+            Some((rank, shift))
+        });
+        ranked.min_by_key(|(rank, _)| *rank)
     }
 
     /// The allowed replica move that leaves its target with the lowest utilization.
@@ -71,6 +132,12 @@ impl Model<'_> {
 
     fn target_peak(&self, shift: Shift) -> u64 {
         let [_, used] = self.used_after(shift);
+        if self
+            .snapshot
+            .is_blind(shift.to as usize, used - self.broker(shift.to).used)
+        {
+            return FULL;
+        }
         self.broker(shift.to).raised(used).peak()
     }
 }

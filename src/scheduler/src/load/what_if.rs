@@ -9,7 +9,7 @@ use super::search::minimize_peak;
 use super::snapshot::{BrokerLoad, Snapshot};
 use crate::entity::*;
 use crate::reply::{Missing, Rejection};
-use crate::simulate::WhatIf;
+use crate::simulate::{WhatIf, added_broker};
 
 impl Snapshot {
     /// Predicts the load after `events`, the repairs that they cause, and a rebalance. `spread` is the kind of failure
@@ -27,31 +27,23 @@ impl Snapshot {
         let mut model = Model::new(&changed);
         model.evacuate();
         model.restore_spread();
+        model.elect();
         let bound = Bound::of(&model);
         minimize_peak(&mut model, &bound, 0, usize::MAX);
+        // A copy may have brought a replica into a preferred zone.
+        model.elect();
         Ok(effect(&Model::new(self), &model, &bound))
     }
 
     fn happen(&mut self, spread: Domain, event: &WhatIf) -> Result<(), Rejection> {
-        let nodes = self.layout.nodes.iter_mut();
-        let lose = |node: &mut Node| node.liveness = Liveness::Removed;
+        if event.remove_lost(spread, &mut self.layout.nodes) {
+            return Ok(());
+        }
         match event {
-            WhatIf::LoseNode(id) => match nodes.filter(|node| node.id == *id).map(lose).count() {
-                0 => Err(Rejection::Unknown(Missing::Node(*id))),
-                _ => Ok(()),
-            },
-            WhatIf::LoseDomain(label) => {
-                match nodes
-                    .filter(|node| node.domain(spread) == Some(label))
-                    .map(lose)
-                    .count()
-                {
-                    0 => Err(Rejection::Invalid(format!(
-                        "no broker has the label {label:?}"
-                    ))),
-                    _ => Ok(()),
-                }
-            }
+            WhatIf::LoseNode(id) => Err(Rejection::Unknown(Missing::Node(*id))),
+            WhatIf::LoseDomain(label) => Err(Rejection::Invalid(format!(
+                "no broker has the label {label:?}"
+            ))),
             WhatIf::AddNode { label, weight } => self.add_node(spread, label, *weight),
         }
     }
@@ -62,14 +54,14 @@ impl Snapshot {
         for (at, (node, broker)) in self.layout.nodes.iter().zip(&self.brokers).enumerate() {
             if broker.silence.is_some() && !self.is_blind(at, self.capacity) {
                 (total, weights) = (total + broker.capacity, weights + u128::from(node.weight));
-                example = Some((node, broker));
+                example = Some(broker);
             }
         }
         if weight == 0 {
             return Err(Rejection::Invalid("a weight must be at least 1".to_owned()));
         }
         let unknown = || Rejection::Waiting("no broker reports all capacities".to_owned());
-        let (node, broker) = example.ok_or_else(unknown)?;
+        let broker = example.ok_or_else(unknown)?;
         let labels = Labels::of(spread, label);
         let share = |it| u128::from(total[it]) * u128::from(weight) / weights;
         let mut broker = BrokerLoad {
@@ -82,20 +74,9 @@ impl Snapshot {
             0 => Room::Unlimited,
             _ => Room::Bytes(broker.low(self.settings())),
         };
-        let node = Node {
-            // The id only makes a broker without a label a failure domain of its own.
-            id: NodeId(u32::MAX - self.brokers.len() as u32),
-            labels,
-            weight,
-            caps: Caps::default(),
-            liveness: Liveness::Serving,
-            cordoned: false,
-            draining: false,
-            stopping: false,
-            maintenance: None,
-            ..node.clone()
-        };
-        self.layout.nodes.push(node);
+        self.layout
+            .nodes
+            .push(added_broker(self.brokers.len(), labels, weight));
         self.layout.watermarks.push(Watermark::None);
         self.brokers.push(broker);
         Ok(())

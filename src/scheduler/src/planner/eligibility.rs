@@ -1,4 +1,4 @@
-//! The rules for which node may take a replica, shared by planning and explaining.
+//! Reads the masks that the caller has computed from the filters, and the counts that change while a plan is made.
 
 use std::fmt;
 

@@ -11,6 +11,8 @@ pub enum Motive {
     LeaderDown,
     /// Its leader is being drained.
     LeaderLeaves,
+    /// Its leader is outside the group's preferred zones.
+    LeaderZone,
     /// The shard has fewer replicas than its group asks for.
     Missing,
     /// The replica's node is lost.
@@ -62,6 +64,7 @@ impl fmt::Display for Motive {
             Motive::Leaderless => write!(f, "the shard had no leader"),
             Motive::LeaderDown => write!(f, "its leader is down"),
             Motive::LeaderLeaves => write!(f, "its leader is being drained"),
+            Motive::LeaderZone => write!(f, "its leader is outside the preferred zones"),
             Motive::Missing => write!(f, "the shard has too few replicas"),
             Motive::Lost => write!(f, "the broker that held this replica is lost"),
             Motive::Extra => write!(f, "the shard has too many replicas"),

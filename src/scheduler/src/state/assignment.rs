@@ -3,24 +3,20 @@
 //! Such a shard is stored as a log with one replica, whose leader is the owner, so leases, handovers and epochs work as
 //! for any leader. It has no data: instead of electing another replica, the center replaces the replica.
 
-use super::leader_election::Candidate;
-use super::{NodeEntry, State};
+use super::State;
+use super::leader_election::Successor;
+use crate::constraints::Duty;
 use crate::entity::*;
 
 impl State {
     /// The best broker to own a shard of `group`, other than `except`; `None` if no broker may.
-    pub(crate) fn best_owner(&self, group: &Group, except: Option<NodeId>) -> Option<Candidate> {
+    pub(crate) fn best_owner(&self, group: &Group, except: Option<NodeId>) -> Option<Successor> {
         let rules = &self.options(group.id).rules;
-        let is_eligible = |entry: &&NodeEntry| {
-            let node = &entry.node;
-            Some(node.id) != except && node.may_receive() && rules.allows(&node.labels)
-        };
-        let eligible = self.node_entries(group.cluster).filter(is_eligible);
-        let candidates = eligible.map(|entry| {
-            let has_room = entry.target_constraint().is_none();
-            Candidate::new(entry, rules, has_room)
-        });
-        candidates.min_by(Candidate::compare)
+        let others = self
+            .node_entries(group.cluster)
+            .filter(|entry| Some(entry.node.id) != except);
+        let successors = others.filter_map(|entry| Successor::new(entry, rules, Duty::Owner));
+        successors.min_by_key(|successor| successor.rank)
     }
 
     /// Returns the shard after its owner, which may not lead any more, is replaced. A live owner that is not stopping
@@ -35,7 +31,7 @@ impl State {
         let must_leave = !is_alive || owner.stopping;
         let successor = self.best_owner(group, Some(owner.id));
         let mut after = shard.clone();
-        match successor.filter(|successor| must_leave || successor.suitable) {
+        match successor.filter(|successor| must_leave || !successor.rank.is_last_resort) {
             Some(successor) => after.set_owner(successor.leader),
             None if must_leave => {
                 after.leader = None;

@@ -7,35 +7,33 @@
 //! use it to see whether a command is needed.
 
 use super::{NodeEntry, State};
+use crate::constraints::{Candidate, Duty, Rank};
 use crate::entity::*;
 use crate::mutation::mutant;
-use std::cmp::Ordering;
 
 impl State {
     fn node_entry(&self, cluster: ClusterId, node: NodeId) -> Option<&NodeEntry> {
         self.nodes.get(&NodeKey { cluster, node })
     }
 
-    /// The best live candidate among the replicas with status `sync`. Prefers one that may take on leaderships and is
-    /// below its cap, then one in a preferred zone, then the fewest leaderships for its weight, then the shard's
-    /// preference order.
+    /// The replica with status `sync` that has the best [`Rank`]; among equals, the first in the shard's order.
     pub(crate) fn best_candidate(
         &self,
         group: &Group,
         shard: &Shard,
         sync: InSync,
         except: Option<NodeId>,
-    ) -> Option<Candidate> {
+    ) -> Option<Successor> {
         let rules = &self.options(group.id).rules;
         let slots = shard.slots().iter();
         let fitting = slots.filter(|slot| slot.sync == sync && Some(slot.node) != except);
         let candidates = fitting.filter_map(|slot| {
             let entry = self.node_entry(group.cluster, slot.node)?;
-            let alive = entry.node.liveness == Liveness::Serving && !entry.node.stopping;
-            (alive || mutant!(SuccessorUnchecked))
-                .then(|| Candidate::new(entry, rules, slot.role != Role::Removing))
+            let mut successor = Successor::new(entry, rules, Duty::Leader)?;
+            successor.rank.is_last_resort |= slot.role == Role::Removing;
+            Some(successor)
         });
-        candidates.min_by(Candidate::compare)
+        candidates.min_by_key(|successor| successor.rank)
     }
 
     /// Returns the shard after `leader` is replaced. A dead leader is always removed, even if that leaves the shard
@@ -60,7 +58,7 @@ impl State {
         let candidate = self.best_candidate(group, shard, InSync::Yes, Some(leader));
         let mut after = shard.clone();
         if alive {
-            match candidate.filter(|candidate| candidate.suitable) {
+            match candidate.filter(|candidate| !candidate.rank.is_last_resort) {
                 Some(candidate) => after.set_leader(candidate.leader, &group.policy),
                 None if node.stopping && !self.may_catch_up(group.cluster, shard) => {
                     self.make_leaderless(group.cluster, &mut after);
@@ -203,40 +201,25 @@ impl Shard {
     }
 }
 
-/// A candidate in a leader election.
+/// A broker that an election may choose.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Candidate {
+pub(crate) struct Successor {
     pub(crate) leader: Leader,
-    /// Whether it may take on leaderships, is below its cap and is not being removed.
-    pub(crate) suitable: bool,
-    /// Whether it is in one of the group's preferred zones, or the group has none.
-    pub(crate) is_preferred: bool,
-    leaders: u64,
-    weight: u64,
+    pub(crate) rank: Rank,
 }
 
-impl Candidate {
-    /// `may_hold`: the broker can keep or receive the shard's replica.
-    #[inline]
-    pub(super) fn new(entry: &NodeEntry, rules: &Rules, may_hold: bool) -> Candidate {
-        let NodeEntry { node, node_load } = entry;
-        let below = node.caps.leaders.is_none_or(|cap| node_load.leaders < cap);
-        Candidate {
+impl Successor {
+    #[inline(always)]
+    pub(super) fn new(entry: &NodeEntry, rules: &Rules, duty: Duty) -> Option<Successor> {
+        let broker = &entry.node;
+        let counts = entry.node_load;
+        let candidate = Candidate::new(broker, rules).holding(counts.replicas, counts.leaders);
+        Some(Successor {
             leader: Leader {
-                node: node.id,
-                epoch: node.epoch,
+                node: broker.id,
+                epoch: broker.epoch,
             },
-            suitable: node.may_lead() && below && may_hold,
-            is_preferred: rules.prefers(&node.labels),
-            leaders: u64::from(node_load.leaders),
-            weight: u64::from(node.weight),
-        }
-    }
-
-    /// Orders better candidates first.
-    pub(super) fn compare(&self, other: &Candidate) -> Ordering {
-        let load = (self.leaders * other.weight).cmp(&(other.leaders * self.weight));
-        let zone = other.is_preferred.cmp(&self.is_preferred);
-        other.suitable.cmp(&self.suitable).then(zone).then(load)
+            rank: candidate.rank(duty, counts.leaders)?,
+        })
     }
 }

@@ -18,6 +18,7 @@ mod load;
 mod model;
 mod moves;
 mod planned;
+mod predicted;
 mod refusals;
 mod restored;
 mod rules;

@@ -128,7 +128,8 @@ impl Fleet {
             let (mut isr, leader_epoch) = (shard.isr().collect::<Vec<_>>(), shard.leader_epoch);
             for slot in shard.slots().iter().filter(|it| it.sync != InSync::Yes) {
                 let replica = slot.node;
-                let source = leader.filter(|_| self.serves(replica));
+                let source = leader
+                    .filter(|_| self.serves(replica) && !self.lagging.contains(&(id, replica)));
                 let seconds = before.get(&(id, replica)).copied().unwrap_or(0);
                 let seconds = seconds + u64::from(source.is_some());
                 let is_complete = slot.role != Role::Learner || seconds >= self.copy_seconds;

@@ -71,6 +71,8 @@ pub struct Fleet {
     pub balances_counts: bool,
     /// How long a copy takes.
     pub copy_seconds: u64,
+    /// Replicas that never catch up.
+    pub lagging: BTreeSet<(ShardId, NodeId)>,
     pub random: Random,
     pub moved: Vec<Moved>,
     /// If set, the invariants are checked after every command.
@@ -111,6 +113,7 @@ impl Fleet {
             saturates: false,
             balances_counts: false,
             copy_seconds: 1,
+            lagging: BTreeSet::new(),
             random: Random(seed),
             moved: Vec::new(),
             previous: None,
