@@ -81,6 +81,7 @@ impl Scenario {
                 bytes_in: halves * NETWORK / 2,
                 bytes_out: halves * NETWORK / 2,
                 requests: halves * 300_000,
+                ..Resources::ZERO
             };
             fleet.add_broker(capacity, 50 * halves as u32);
         }

@@ -132,7 +132,7 @@ impl Explainer<'_> {
                     rules.describe(constraint, &node.labels)
                 )
             }
-            (None, None) => match self.brokers.copy_obstacle(self.id, node.id) {
+            (None, None) => match self.brokers.copy_obstacle(self.id, self.leaving, node.id) {
                 Some(obstacle) => format!("ineligible target: {obstacle}"),
                 None => self.explain_target(node),
             },
@@ -266,6 +266,7 @@ fn describe_operator(operator: &Operator) -> String {
         (Kind::Balance, ..) => "rebalancing".to_owned(),
         (Kind::Rule, ..) => "the group's rules do not allow the source broker".to_owned(),
         (Kind::Disk, ..) => "the source broker is above the high disk watermark".to_owned(),
+        (Kind::Memory, ..) => "the source broker is above the high memory watermark".to_owned(),
         (Kind::Manual, ..) => "requested by an administrator".to_owned(),
     };
     format!("operator {}: {why}", operator.id.0)

@@ -62,6 +62,8 @@ pub enum IntentKind {
     Rules,
     /// Replicas leave a broker above the high disk watermark.
     Disk,
+    /// Shards leave a broker above the high memory watermark.
+    Memory,
 }
 
 /// The progress of an [`Intent`].
@@ -85,7 +87,7 @@ impl Intent {
             IntentKind::Drain | IntentKind::Repair | IntentKind::ReplicaCount => "replicas",
             IntentKind::Maintenance => "leaderships",
             IntentKind::Rebalance | IntentKind::Move => "moves",
-            IntentKind::RollingRestart | IntentKind::Disk => "brokers",
+            IntentKind::RollingRestart | IntentKind::Disk | IntentKind::Memory => "brokers",
             IntentKind::Rules => "shards",
         };
         let state = match remaining {
@@ -168,7 +170,7 @@ impl State {
         let mut intents: Vec<Intent> = nodes.flatten().collect();
         intents.extend(context.replica_counts());
         intents.extend(context.rules());
-        intents.extend(context.full_disks());
+        intents.extend(context.reliefs());
         intents.extend(context.rebalance());
         intents.extend(context.moves());
         intents

@@ -60,6 +60,10 @@ mod plant {
         StatusIgnoresRoom,
         /// The lower bound includes the replicas on brokers that are down.
         DeadReplicasInBound,
+        /// A change of leader or owner ignores whether the target has the memory.
+        LeadsWithoutMemory,
+        /// A shard that has just moved needs only the memory that it reports.
+        MovedShardStaysSmall,
     }
 
     impl Mutation {

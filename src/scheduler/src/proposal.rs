@@ -117,13 +117,32 @@ impl PlannerInput {
         }
     }
 
-    /// Lets a broker gain at most `copies` replicas.
-    pub(crate) fn limit_copies(&mut self, node: NodeId, copies: usize) {
-        if let Ok(at) = self.nodes.binary_search(&node) {
-            let most = planner::loads(&self.problem)[at].replicas + copies as u32;
-            let row = &mut self.problem.nodes[at];
-            row.replicas_max = row.replicas_max.min(most);
-            row.accepts &= copies > 0;
+    /// Lets a broker that an obstacle has stopped gain no more than it does by the `fitting` moves.
+    pub(crate) fn limit_gains(&mut self, broker: NodeId, fitting: &[Move], lacks_memory: bool) {
+        let Ok(at) = self.nodes.binary_search(&broker) else {
+            return;
+        };
+        let copies = fitting
+            .iter()
+            .filter(|step| matches!(step, Move::Replica { to, .. } if *to == broker))
+            .count() as u32;
+        let leads = fitting
+            .iter()
+            .filter(|step| matches!(step, Move::Leader { to, .. } if *to == broker))
+            .count() as u32;
+        let replicas = if self.mode == GroupMode::Assignment {
+            leads
+        } else {
+            copies
+        };
+        let now = planner::loads(&self.problem)[at];
+        let row = &mut self.problem.nodes[at];
+        row.replicas_max = row.replicas_max.min(now.replicas + replicas);
+        row.accepts &= replicas > 0;
+        if lacks_memory {
+            row.leaders_max = row.leaders_max.min(now.leaders + leads);
+            // An exchange of leaderships keeps the counts, but needs room too.
+            self.problem.tuning.spread_groups = false;
         }
     }
 
@@ -317,11 +336,11 @@ pub(crate) fn planner_node(node: &Node, rack: u32, now: Millis, wait: Millis) ->
 }
 
 impl State {
-    /// Drops the copies of a plan that would take their target above the low watermark, go where the room is unknown,
+    /// Drops the moves of a plan that would take their target above the low watermark, go where the room is unknown,
     /// or put a shard on two brokers with one address. `None` if no move remains.
     ///
     /// # Errors
-    /// If none remains for another reason than a lack of room. A stored plan can wait for reports that are on their
+    /// If none remains for another reason than a full disk. A stored plan can wait for reports that are on their
     /// way, but a single move, which has no `base`, cannot.
     pub fn restricted(
         &self,
@@ -331,7 +350,7 @@ impl State {
         let may_wait = plan.base > 0;
         let obstacles = Targets::new(self, plan.cluster, figures).restrict(&mut plan, may_wait);
         let is_refusal =
-            |obstacle| plan.moves.is_empty() && !matches!(obstacle, Obstacle::Constraint(_));
+            |obstacle| plan.moves.is_empty() && obstacle != Obstacle::NoRoom(Resource::Disk);
         match obstacles
             .into_iter()
             .find(|(_, obstacle)| is_refusal(*obstacle))

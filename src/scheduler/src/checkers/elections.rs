@@ -4,7 +4,7 @@
 use super::Observations;
 use crate::apply::election::SCAN_MAX;
 use crate::command::{BATCH_MAX, Command, Cursor};
-use crate::constraints::Targets;
+use crate::constraints::{Targets, Urgency};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::state::{Evacuation, EvacuationKind, State};
@@ -67,15 +67,21 @@ pub(super) fn propose_failovers(
 }
 
 /// Chooses the successors of a broker for its heavy shards, by priority and then the heaviest first. Returns whether
-/// that was all of them.
+/// batches may take the rest. They ignore memory, so they take nothing from a broker that can wait.
 fn elect_by_load(
     state: &State,
     key: NodeKey,
     targets: &mut Targets<'_>,
     commands: &mut Vec<Command>,
 ) -> bool {
-    if !targets.ledger.is_by_load() {
-        return true;
+    let can_wait = targets.ledger.guards_leaders() && state.node(key).is_some_and(Node::may_follow);
+    let urgency = if can_wait {
+        Urgency::Planned
+    } else {
+        Urgency::Failover
+    };
+    if !targets.ledger.is_by_load() && !targets.ledger.has_memory() {
+        return !can_wait;
     }
     let weigh = targets.ledger.weigher();
     let led = state
@@ -90,13 +96,17 @@ fn elect_by_load(
             shard,
         )| {
             let weight = weigh(targets.ledger.leadership(id));
-            (weight >= HEAVY_MIN).then_some((Reverse((priority, weight)), id, shard.shard_epoch))
+            (can_wait || weight >= HEAVY_MIN).then_some((
+                Reverse((priority, weight)),
+                id,
+                shard.shard_epoch,
+            ))
         },
     );
     let mut heavy: Vec<_> = heavy.collect();
     heavy.sort_unstable();
     let mut transfers = heavy.into_iter().filter_map(|(_, shard, epoch)| {
-        let (to, expected) = (Some(targets.leader(shard)?), Some(epoch));
+        let (to, expected) = (Some(targets.leader(shard, urgency)?), Some(epoch));
         Some(Command::TransferLeader {
             shard,
             to,
@@ -104,7 +114,7 @@ fn elect_by_load(
         })
     });
     commands.extend(transfers.by_ref().take(CHOSEN_MAX));
-    transfers.next().is_none()
+    !can_wait && transfers.next().is_none()
 }
 
 /// Finishes the handovers whose deposed leader has stepped down.

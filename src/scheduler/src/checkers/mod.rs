@@ -7,6 +7,7 @@
 mod elections;
 pub(crate) mod moves;
 pub(crate) mod plans;
+pub(crate) mod relief;
 mod routine;
 pub(crate) mod rules;
 

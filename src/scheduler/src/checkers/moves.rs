@@ -1,9 +1,10 @@
-//! Proposes replica moves within the cluster's limits: repairs first, then drains, full disks and rule violations.
+//! Proposes replica moves within the cluster's limits: repairs first, then drains, full brokers and rule violations.
 
 use super::Observations;
+use super::relief::{relief_candidates, relief_kind, relieving_transfer};
 use super::rules::Violation;
 use crate::command::{Command, MoveRequest};
-use crate::constraints::{Targets, spread};
+use crate::constraints::{Targets, Urgency, spread};
 use crate::entity::*;
 use crate::reply::Rejection;
 use crate::state::{NodeEntry, State};
@@ -17,7 +18,7 @@ const ATTEMPTS_MAX: usize = 256;
 const ROTATION_PERIOD: Millis = 100;
 /// How long a move that waits for a broker may use up a limit.
 const STUCK_MS: Millis = 15_000;
-/// Most brokers whose disk one call relieves. Each costs a walk over the cluster.
+/// Most brokers that one call relieves. Each costs a walk over the cluster.
 const RELIEFS_MAX: usize = 3;
 /// Most leadership transfers that one call proposes for rule violations.
 const TRANSFERS_MAX: usize = 64;
@@ -41,7 +42,7 @@ pub(crate) fn propose(
     };
     moves.repair();
     moves.drain();
-    moves.relieve_disks();
+    moves.relieve_full();
     moves.apply_rules();
 }
 
@@ -257,37 +258,57 @@ impl Moves<'_, '_> {
         }
     }
 
-    /// Moves replicas off the brokers above the high watermark, the largest first that frees no more than necessary.
-    fn relieve_disks(&mut self) {
-        let (state, cluster) = (self.state, self.cluster.id);
-        let full = state.full_disks(cluster).filter_map(|(node, _)| {
-            let excess = self.targets.ledger.excess(node).filter(|it| *it > 0)?;
-            let spent = self.targets.usage.spent(state, cluster, Some(node));
-            spent.is_none().then_some((node, excess))
+    /// Moves shards off the brokers above a high watermark, the largest first that frees no more than necessary.
+    fn relieve_full(&mut self) {
+        let full = self.targets.ledger.full().filter_map(|(broker, size, _)| {
+            let excess = self
+                .targets
+                .ledger
+                .excess(broker, size)
+                .filter(|excess| *excess > 0)?;
+            let spent = self
+                .targets
+                .usage
+                .spent(self.state, self.cluster.id, Some(broker));
+            // Memory can also leave with a leadership, which no limit on copies holds up.
+            (spent.is_none() || size == Resource::Memory).then_some((broker, size, excess))
         });
-        let mut full: Vec<(NodeId, u64)> = full.collect();
+        let mut full: Vec<_> = full.collect();
         rotate_by_time(&mut full, self.now, RELIEFS_MAX);
-        for (node, excess) in full.into_iter().take(RELIEFS_MAX) {
-            self.relieve_disk(node, excess);
+        for (broker, size, excess) in full.into_iter().take(RELIEFS_MAX) {
+            self.relieve(broker, size, excess);
         }
     }
 
-    fn relieve_disk(&mut self, node: NodeId, excess: u64) {
-        let (state, cluster) = (self.state, self.cluster.id);
-        let candidates = relief_candidates(state, NodeKey { cluster, node }, self.targets);
-        let candidates = candidates.map(|(id, size)| {
+    fn relieve(&mut self, node: NodeId, size: Resource, excess: u64) {
+        let state = self.state;
+        let cluster = self.cluster.id;
+        let candidates = relief_candidates(state, NodeKey { cluster, node }, size, self.targets);
+        let candidates = candidates.map(|(id, bytes)| {
             (
                 state.is_unhealthy(id),
-                size > excess,
-                size.abs_diff(excess),
+                bytes > excess,
+                bytes.abs_diff(excess),
                 id,
             )
         });
         for (.., id) in urgent_and_others(candidates.collect(), self.now) {
-            if self.targets.ledger.excess(node) == Some(0) {
+            if self.targets.ledger.excess(node, size) == Some(0) {
                 return;
             }
-            self.start(id, Kind::Disk, Some(node), true);
+            let may_transfer = size == Resource::Memory
+                && !self.proposed.contains(&id)
+                && !state.is_at_handover_limit(cluster);
+            match may_transfer
+                .then(|| relieving_transfer(state, id, node, self.targets))
+                .flatten()
+            {
+                Some(transfer) => {
+                    self.proposed.insert(id);
+                    self.commands.push(transfer);
+                }
+                None => self.start(id, relief_kind(size), Some(node), true),
+            }
         }
     }
 
@@ -312,12 +333,21 @@ impl Moves<'_, '_> {
             } else if transfers > 0
                 && let Some(to) = state.leader_by_rules(group, shard)
             {
+                let to = if self.targets.ledger.guards_leaders() {
+                    let repairs = |to| state.repairs_leader(group, shard, to).then_some(());
+                    let Some(to) = self.targets.leader_by(id, Urgency::Planned, repairs) else {
+                        continue;
+                    };
+                    Some(to)
+                } else {
+                    // An owner is chosen when the command is applied, so that the shards spread over the brokers.
+                    let by_count = Some(to).filter(|_| !state.options(id.group).is_assignment());
+                    self.targets.leader(id, Urgency::Planned).or(by_count)
+                };
                 transfers -= 1;
-                // An owner is chosen when the command is applied, so that the shards spread over the brokers.
-                let by_count = Some(to).filter(|_| !state.options(id.group).is_assignment());
                 self.commands.push(Command::TransferLeader {
                     shard: id,
-                    to: self.targets.leader(id).or(by_count),
+                    to,
                     expected: Some(shard.shard_epoch),
                 });
             }
@@ -351,22 +381,6 @@ impl Moves<'_, '_> {
         };
         self.commands.push(Command::StartMove(request));
     }
-}
-
-/// The replicas whose move would free space on a broker, with their sizes.
-pub(crate) fn relief_candidates<'a>(
-    state: &'a State,
-    key: NodeKey,
-    targets: &'a Targets<'_>,
-) -> impl Iterator<Item = (ShardId, u64)> + 'a {
-    state
-        .walk(key.cluster, None)
-        .filter_map(move |(cursor, shard)| {
-            let id = cursor.shard;
-            shard.slot(key.node).and(shard.leader)?;
-            let size = targets.ledger.size(id).filter(|size| *size > 0)?;
-            state.operator_of(id).is_none().then_some((id, size))
-        })
 }
 
 /// Selects the most urgent (smallest) items and as many of the others. The others rotate over time, so that shards that

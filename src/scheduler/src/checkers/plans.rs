@@ -1,4 +1,4 @@
-//! Advances the active plan. `AdvancePlan` starts moves by the replicated state alone, which has no disk usage and, for
+//! Advances the active plan. `AdvancePlan` starts moves by the replicated state alone, which has no usage and, for
 //! a plan that balances counts, no sizes. So it is proposed only if all that it could start is safe.
 
 use crate::apply::advance::WINDOW;
@@ -27,7 +27,13 @@ pub(super) fn propose_step(
             if plan.state == PlanState::Automatic && state.cluster_load(cluster).is_some() =>
         {
             let mark = |watermark| Command::SetWatermark(NodeKey { cluster, node }, watermark);
-            commands.extend([Watermark::Low, Watermark::None].map(mark));
+            let current = state.watermark(NodeKey { cluster, node });
+            let other = if current == Watermark::Low {
+                Watermark::High
+            } else {
+                Watermark::Low
+            };
+            commands.extend([other, current].map(mark));
         }
         obstacle => match safe_copies(state, plan, targets.clone()) {
             (_, true) if obstacle.is_none() => {
@@ -39,47 +45,54 @@ pub(super) fn propose_step(
     }
 }
 
-/// The copies that the next `AdvancePlan` considers, as shard, source and target.
-fn next_copies<'a>(
-    state: &'a State,
-    plan: &'a Plan,
-) -> impl Iterator<Item = (ShardId, NodeId, NodeId)> + 'a {
+/// The moves that the next `AdvancePlan` could start.
+fn next_moves<'a>(state: &'a State, plan: &'a Plan) -> impl Iterator<Item = Move> + 'a {
     let mut seen = BTreeSet::new();
     let firsts = plan
         .moves
         .iter()
+        .copied()
         .take(WINDOW)
-        .filter(move |it| seen.insert(it.shard()));
-    firsts.filter_map(|step| {
-        let Move::Replica { shard, from, to } = *step else {
-            return None;
-        };
-        let is_possible = state.shard(shard)?.slot(from).is_some()
-            && state.replica_constraint(shard, Some(from), to).is_none();
-        is_possible.then_some((shard, from, to))
+        .filter(move |step| seen.insert(step.shard()));
+    firsts.filter(|step| match *step {
+        Move::Replica { shard, from, to } => {
+            state
+                .shard(shard)
+                .is_some_and(|shard| shard.slot(from).is_some())
+                && state.replica_constraint(shard, Some(from), to).is_none()
+        }
+        // An earlier transfer of the same command may free a cap, so the constraints of the moment do not count.
+        Move::Leader { to: node, .. } => state
+            .node(NodeKey {
+                cluster: plan.cluster,
+                node,
+            })
+            .is_some_and(Node::may_lead),
     })
 }
 
-/// The first target that has no room for its next copies any more, or does not say.
+/// The first target that has no room for its next moves any more, or does not say.
 pub(crate) fn first_obstacle(
     state: &State,
     plan: &Plan,
     mut targets: Targets<'_>,
 ) -> Option<(NodeId, Obstacle)> {
-    next_copies(state, plan).find_map(|(shard, from, to)| {
-        let obstacle = targets.copy_obstacle(shard, to);
-        targets.ledger.book_move(shard, Some(from), Some(to));
-        Some((to, obstacle?))
+    next_moves(state, plan).find_map(|step| {
+        let obstacle = targets.move_obstacle(step);
+        targets.reserve(step);
+        obstacle
     })
 }
 
 /// The copies that can start now, and whether the byte budgets allow all that `AdvancePlan` would start.
 fn safe_copies(state: &State, plan: &Plan, mut targets: Targets<'_>) -> (Vec<MoveRequest>, bool) {
     let (mut moves, mut is_within_budgets) = (Vec::new(), true);
-    for (shard, from, to) in next_copies(state, plan) {
-        let step = Move::Replica { shard, from, to };
+    for step in next_moves(state, plan) {
+        let Move::Replica { shard, from, to } = step else {
+            continue;
+        };
         let waits = state.must_wait(plan.id, &step, &targets.usage, false);
-        if waits || targets.copy_obstacle(shard, to).is_some() {
+        if waits || targets.move_obstacle(step).is_some() {
             continue;
         }
         if !targets.has_budget(shard, to) {

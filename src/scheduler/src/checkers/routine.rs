@@ -2,7 +2,7 @@
 
 use super::Observations;
 use crate::command::{Command, Session};
-use crate::constraints::Targets;
+use crate::constraints::{Targets, Urgency};
 use crate::entity::*;
 use crate::state::State;
 use std::collections::BTreeMap;
@@ -61,12 +61,12 @@ fn operator_command(
                     .is_ok_and(|it| !refuses(it))
         };
         let problem = if target.is_none_or(|target| target.liveness != Liveness::Serving) {
-            Some("is not serving")
+            Some("is not serving".to_owned())
         } else if refuses(node) && (target.is_some_and(|it| it.draining) || has_alternative()) {
-            Some("refuses the replica")
+            Some("refuses the replica".to_owned())
         } else {
-            (is_copying && targets.ledger.overflows(operator))
-                .then_some("would exceed the high disk watermark")
+            let overflow = targets.ledger.overflow(operator).filter(|_| is_copying);
+            overflow.map(|size| format!("would exceed the high {} watermark", size.name()))
         };
         if let Some(problem) = problem {
             let reason = format!("target broker {node} {problem}");
@@ -78,16 +78,25 @@ fn operator_command(
     }
     let (_, after) = state.advanced(operator).ok()?;
     let expected = shard.shard_epoch;
-    // The step would elect by counts, unless a plan has chosen the leader.
-    if after.leader != shard.leader
-        && operator.plan.is_none()
-        && let Some(to) = targets.leader(operator.shard)
-    {
-        return Some(Command::TransferLeader {
-            shard: operator.shard,
-            to: Some(to),
-            expected: Some(expected),
-        });
+    if let Some(next) = after.leader.filter(|_| after.leader != shard.leader) {
+        let has_room = targets
+            .ledger
+            .lead_obstacle(operator.shard, next.node)
+            .is_none();
+        // The step would elect by counts, unless a plan has chosen the leader.
+        let is_planned = operator.plan.is_some()
+            && (operator.to == Some(next.node) || !targets.ledger.has_memory());
+        if !is_planned && let Some(to) = targets.leader(operator.shard, Urgency::Planned) {
+            return Some(Command::TransferLeader {
+                shard: operator.shard,
+                to: Some(to),
+                expected: Some(expected),
+            });
+        }
+        if !has_room {
+            return None;
+        }
+        targets.ledger.promise_lead(operator.shard, next.node);
     }
     Some(Command::StepOperator {
         operator: id,

@@ -60,6 +60,19 @@ impl State {
         is_better.then_some(candidate.leader.node)
     }
 
+    /// Whether it repairs a [`Violation::Leader`] if a broker that passes the filters takes over.
+    pub(crate) fn repairs_leader(&self, group: &Group, shard: &Shard, to: NodeId) -> bool {
+        let options = self.options(group.id);
+        let cluster = group.cluster;
+        let labels = |node| {
+            self.node(NodeKey { cluster, node })
+                .map(|broker| &broker.labels)
+        };
+        let leader = shard.leader.and_then(|leader| labels(leader.node));
+        leader.is_some_and(|labels| !options.rules.allows(labels))
+            || labels(to).is_some_and(|labels| options.rules.prefers(labels))
+    }
+
     /// The violations among at most [`SCAN_MAX`] shards of a cluster. Each `turn` selects the next shards.
     pub(super) fn some_violations(
         &self,

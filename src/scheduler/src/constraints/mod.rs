@@ -13,7 +13,7 @@ pub(crate) use filters::{Candidate, Duty, Relation, Spare};
 pub use place::{place, place_by_load};
 pub(crate) use rank::Rank;
 pub use spread::Spread;
-pub(crate) use targets::{NoTarget, Obstacle, Targets};
+pub(crate) use targets::{NoTarget, Obstacle, Targets, Urgency};
 pub(crate) use usage::Usage;
 
 use crate::entity::*;

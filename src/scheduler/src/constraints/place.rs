@@ -84,6 +84,12 @@ pub fn place_by_load(
                 .map(|it| (*it, node.id)),
         );
     }
+    let low = u64::from(state.load_settings(cluster).low_watermark_percent) * 10;
+    let full = load
+        .iter()
+        .flat_map(|load| &load.nodes)
+        .filter(|usage| usage.permille().memory > low);
+    let full: Vec<NodeId> = full.map(|usage| usage.node).collect();
     let heaviest = state
         .nodes(cluster)
         .map(|it| u64::from(it.weight))
@@ -94,6 +100,7 @@ pub fn place_by_load(
             .get(&node.id)
             .copied()
             .unwrap_or(if load.is_some() { 0 } else { 10 });
+        let headroom = if full.contains(&node.id) { 0 } else { headroom };
         let weight = u64::from(node.weight) * headroom.pow(2) * 1_000 / heaviest;
         let takes_part = clashes
             .get(&node.id)

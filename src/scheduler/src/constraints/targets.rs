@@ -1,6 +1,6 @@
-//! Chooses the broker for a replica or a leadership. [`Targets::obstacle`] says whether a broker may take a replica,
-//! and why not; [`Targets::rank`] orders those that may. Elections, repairs, drains, running plans and the status of
-//! blocked work all use these, so they cannot disagree.
+//! Chooses the broker for a replica or a leadership: by the filters, then by what only the Raft leader knows
+//! ([`Obstacle`]), then by [`Rank`]. Elections, repairs, drains, running plans and the status of blocked work all use
+//! it, so they cannot disagree.
 //!
 //! Only the Raft leader knows the load, so it names its choice in the command. `apply` checks the choice against the
 //! replicated state, and never depends on the load.
@@ -20,18 +20,38 @@ use std::collections::{BTreeMap, BTreeSet};
 /// at most this much higher. A repair is urgent, and takes any target that is not [`BUSY`].
 const GAP_MAX: u64 = 10 * PERCENT;
 
-/// Why a broker cannot take a replica.
+/// Why a broker cannot take a replica or a leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
     #[error("{0}")]
     Constraint(Constraint),
     #[error("has the same address as broker {0}, which holds the shard")]
     SameAddress(NodeId),
+    #[error("has no room below the low {} watermark", .0.name())]
+    NoRoom(Resource),
     #[error("{0}")]
     Unknown(Unknown),
 }
 
+/// Whether a change of leader can wait for a broker with room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// It goes only to a broker that measures its memory and has room.
+    Relief,
+    /// It goes to no broker that lacks room.
+    Planned,
+    /// It prefers a broker with room.
+    Failover,
+}
+
 impl Obstacle {
+    pub(crate) fn is_lack_of_room(self) -> bool {
+        matches!(
+            self,
+            Obstacle::NoRoom(_) | Obstacle::Constraint(Constraint::DiskFull)
+        )
+    }
+
     /// Whether it ends without an administrator.
     pub(crate) fn passes(self) -> bool {
         matches!(self, Obstacle::Unknown(unknown) if unknown.passes())
@@ -90,6 +110,8 @@ impl<'a> Targets<'a> {
     fn obstacle(
         &self,
         id: ShardId,
+        kind: Kind,
+        from: Option<NodeId>,
         check: &TargetCheck<'_>,
         entry: &NodeEntry,
     ) -> Option<Obstacle> {
@@ -97,13 +119,39 @@ impl<'a> Targets<'a> {
         let constraint = check
             .entry_constraint(entry)
             .or(is_down.then_some(Constraint::NotServing));
-        let is_copied = !self.state.options(id.group).is_assignment();
-        let of_copy = || is_copied.then(|| self.copy_obstacle(id, entry.node.id))?;
-        constraint.map(Obstacle::Constraint).or_else(of_copy)
+        let to = entry.node.id;
+        let of_move = || match self.state.options(id.group).mode {
+            GroupMode::Replicated => self.copy_obstacle(id, from, to),
+            GroupMode::Assignment => {
+                let key = NodeKey {
+                    cluster: self.cluster,
+                    node: to,
+                };
+                let constraint = self
+                    .state
+                    .leader_constraint(id.group, check.shard, key)
+                    .filter(|_| kind != Kind::Repair);
+                constraint.map(Obstacle::Constraint).or_else(|| {
+                    self.ledger
+                        .lead_obstacle(id, to)
+                        .filter(|_| self.ledger.has_memory())
+                })
+            }
+        };
+        let of_relief = || (kind == Kind::Memory).then(|| self.ledger.relief_obstacle(to))?;
+        constraint
+            .map(Obstacle::Constraint)
+            .or_else(of_move)
+            .or_else(of_relief)
     }
 
     /// The part of [`Targets::obstacle`] that `apply` does not check.
-    pub(crate) fn copy_obstacle(&self, id: ShardId, to: NodeId) -> Option<Obstacle> {
+    pub(crate) fn copy_obstacle(
+        &self,
+        id: ShardId,
+        from: Option<NodeId>,
+        to: NodeId,
+    ) -> Option<Obstacle> {
         let clashes = self
             .clashes
             .get_or_init(|| self.state.address_clashes(self.cluster));
@@ -112,11 +160,7 @@ impl<'a> Targets<'a> {
             holders.find(|node| *node != to && clashes.get(node) == Some(first))
         });
         twin.map(Obstacle::SameAddress)
-            .or(match self.ledger.has_room(to, id) {
-                Ok(true) => None,
-                Ok(false) => Some(Obstacle::Constraint(Constraint::DiskFull)),
-                Err(unknown) => Some(Obstacle::Unknown(unknown)),
-            })
+            .or_else(|| self.ledger.replica_obstacle(id, from, to))
     }
 
     /// Picks the target for a replica that replaces the one on `from`, in a domain with the fewest replicas of the
@@ -130,10 +174,12 @@ impl<'a> Targets<'a> {
         let check = TargetCheck::of(self.state, id, from).ok_or(NoTarget::Busy)?;
         let cluster = self.cluster;
         let brokers = self.state.node_entries(cluster);
-        let brokers = brokers.map(|entry| (&entry.node, self.obstacle(id, &check, entry)));
+        let brokers =
+            brokers.map(|entry| (&entry.node, self.obstacle(id, kind, from, &check, entry)));
         let brokers: Vec<(&Node, Option<Obstacle>)> = brokers.collect();
-        let is_full = |obstacle| obstacle == Obstacle::Constraint(Constraint::DiskFull);
-        let is_awaited = |it: Obstacle| it.passes() || mutant!(WaitsForFullRack) && is_full(it);
+        let is_awaited = |obstacle: Obstacle| {
+            obstacle.passes() || mutant!(WaitsForFullRack) && obstacle.is_lack_of_room()
+        };
         let mut open: Vec<_> = brokers
             .iter()
             .filter(|(_, it)| it.is_none_or(is_awaited))
@@ -163,7 +209,7 @@ impl<'a> Targets<'a> {
         let leads = check.shard.slots().len() == 1 && from.is_some();
         let added = if leads { load.leader } else { load.follower };
         let rank = |broker: &Node| {
-            let utilization = self.ledger.utilization_with(broker.id, added);
+            let utilization = self.ledger.utilization_with(broker.id, id, added);
             Rank::new(
                 broker,
                 utilization,
@@ -207,10 +253,9 @@ impl<'a> Targets<'a> {
 
     /// Picks the next leader or owner of a shard by load, and accounts for it. `None` if the load is not known or no
     /// broker is fully suitable; `apply` then elects by counts.
-    pub(crate) fn leader(&mut self, id: ShardId) -> Option<NodeId> {
-        self.ledger
-            .is_by_load()
-            .then(|| self.leader_by(id, |_| Some(())))?
+    pub(crate) fn leader(&mut self, id: ShardId, urgency: Urgency) -> Option<NodeId> {
+        let is_known = self.ledger.is_by_load() || self.ledger.has_memory();
+        is_known.then(|| self.leader_by(id, urgency, |_| Some(())))?
     }
 
     /// Like [`Targets::leader`], but also by counts. Brokers with a lower `penalty` come first, and `None` rules one
@@ -218,6 +263,7 @@ impl<'a> Targets<'a> {
     pub(crate) fn leader_by<P: Ord>(
         &mut self,
         id: ShardId,
+        urgency: Urgency,
         penalty: impl Fn(NodeId) -> Option<P>,
     ) -> Option<NodeId> {
         let (state, cluster) = (self.state, self.cluster);
@@ -242,7 +288,12 @@ impl<'a> Targets<'a> {
             let mut rank = candidate
                 .rank(Duty::leading(options), tally.leaders)
                 .filter(|rank| !rank.is_last_resort)?;
-            rank.utilization = self.ledger.utilization_with(node, added);
+            rank.utilization = self.ledger.utilization_with(node, id, added);
+            rank.lacks_room = self.ledger.lead_obstacle(id, node).is_some()
+                || urgency == Urgency::Relief && self.ledger.relief_obstacle(node).is_some();
+            if rank.lacks_room && urgency != Urgency::Failover {
+                return None;
+            }
             Some((penalty(node)?, rank, node))
         });
         let (.., to) = candidates.min()?;
@@ -250,7 +301,25 @@ impl<'a> Targets<'a> {
         Some(to)
     }
 
-    /// Drops the copies of a plan that have an [obstacle](Targets::copy_obstacle), and the later moves of their shards.
+    /// What `apply` does not check about a move of a plan.
+    pub(crate) fn move_obstacle(&self, step: Move) -> Option<(NodeId, Obstacle)> {
+        match step {
+            Move::Replica { shard, from, to } => {
+                Some((to, self.copy_obstacle(shard, Some(from), to)?))
+            }
+            Move::Leader { shard, to } => Some((to, self.ledger.lead_obstacle(shard, to)?)),
+        }
+    }
+
+    /// Accounts for the room that a move of a plan takes.
+    pub(crate) fn reserve(&mut self, step: Move) {
+        match step {
+            Move::Replica { shard, from, to } => self.ledger.book_move(shard, Some(from), Some(to)),
+            Move::Leader { shard, to } => self.ledger.promise_lead(shard, to),
+        }
+    }
+
+    /// Drops the moves of a plan that have an [obstacle](Targets::move_obstacle), and the later moves of their shards.
     /// Returns the obstacles. If the plan `may_wait`, those that pass do not count.
     pub(crate) fn restrict(
         mut self,
@@ -258,28 +327,30 @@ impl<'a> Targets<'a> {
         may_wait: bool,
     ) -> Vec<(NodeId, Obstacle)> {
         let (mut dropped, mut obstacles) = (BTreeSet::new(), Vec::new());
-        plan.moves.retain(|step| match *step {
-            _ if dropped.contains(&step.shard()) => false,
-            Move::Leader { .. } => true,
-            Move::Replica { shard, from, to } => {
+        plan.moves.retain(|step| {
+            if dropped.contains(&step.shard()) {
+                return false;
+            }
+            let obstacle = self.move_obstacle(*step).filter(|(node, obstacle)| {
                 // `apply` has a better message for a broker that is unknown or down.
                 let target = self.state.node(NodeKey {
                     cluster: self.cluster,
-                    node: to,
+                    node: *node,
                 });
-                let obstacle = target
-                    .filter(|it| it.may_receive())
-                    .and_then(|_| self.copy_obstacle(shard, to));
-                let obstacle = obstacle.filter(|it| !(may_wait && it.passes()));
-                match obstacle {
-                    Some(obstacle) => {
-                        dropped.insert(shard);
-                        obstacles.push((to, obstacle));
-                    }
-                    None => self.ledger.book_move(shard, Some(from), Some(to)),
+                let matters = target.is_some_and(|broker| match step {
+                    Move::Replica { .. } => broker.may_receive(),
+                    Move::Leader { .. } => broker.may_lead() && self.ledger.has_memory(),
+                });
+                matters && !(may_wait && obstacle.passes())
+            });
+            match obstacle {
+                Some(obstacle) => {
+                    dropped.insert(step.shard());
+                    obstacles.push(obstacle);
                 }
-                obstacle.is_none()
+                None => self.reserve(*step),
             }
+            obstacle.is_none()
         });
         plan.lower_bound = plan.lower_bound.min(copies(&plan.moves));
         obstacles

@@ -1,6 +1,7 @@
 //! Gives a shard that fails on its leader to another broker, and keeps rebalancing from undoing that.
 
 use super::readiness::{Readiness, Reports, ShardState};
+use crate::constraints::Urgency;
 use crate::entity::*;
 use crate::{Command, NewPlan, Observations, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +62,7 @@ impl Failures {
                 .or_insert_with(|| observed.targets(state, cluster));
             Some(Command::TransferLeader {
                 shard: id,
-                to: Some(targets.leader_by(id, penalty)?),
+                to: Some(targets.leader_by(id, Urgency::Failover, penalty)?),
                 expected: Some(shard.shard_epoch),
             })
         });

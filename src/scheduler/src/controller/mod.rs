@@ -13,8 +13,8 @@ pub mod readiness;
 pub use load::Sample;
 pub use log_ends::LogEnd;
 
-use crate::constraints::Targets;
-use crate::entity::{ClusterId, Liveness, Millis, Move, Node, NodeKey, ShardId};
+use crate::constraints::{Obstacle, Targets};
+use crate::entity::{ClusterId, Liveness, Millis, Node, NodeKey, Resource, ShardId};
 use crate::load::Figures;
 use crate::{
     Command, DownNodes, Intent, LoadFingerprint, LogReport, Missing, Observations, Rejection,
@@ -313,22 +313,16 @@ impl<H: Host> Core<H> {
                     return None;
                 }
                 // What is left of the plan may be half of an exchange, which the next plan would undo.
-                for node in obstacles
-                    .into_iter()
-                    .map(|(node, _)| node)
-                    .collect::<BTreeSet<_>>()
-                {
-                    let arrives =
-                        |step: &&Move| matches!(step, Move::Replica { to, .. } if *to == node);
-                    let fitting = plan.moves.iter().filter(arrives).count();
-                    input.limit_copies(
-                        node,
-                        if attempt < REPLANS_MAX / 2 {
-                            fitting
-                        } else {
-                            0
-                        },
-                    );
+                let fitting = if attempt < REPLANS_MAX / 2 {
+                    &plan.moves[..]
+                } else {
+                    &[]
+                };
+                let stopped: BTreeSet<_> = obstacles.iter().map(|(broker, _)| *broker).collect();
+                for broker in stopped {
+                    let lacks_memory =
+                        obstacles.contains(&(broker, Obstacle::NoRoom(Resource::Memory)));
+                    input.limit_gains(broker, fitting, lacks_memory);
                 }
             }
             None

@@ -47,6 +47,8 @@ pub enum Kind {
     Rule,
     /// Moves a replica off a broker above the high disk watermark.
     Disk,
+    /// Moves a replica off a broker above the high memory watermark.
+    Memory,
 }
 
 /// A step of an operator, validated against the shard epoch when it is applied.

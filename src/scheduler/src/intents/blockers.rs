@@ -61,6 +61,13 @@ impl IntentContext<'_> {
         let (_, shard) = self.shard(operator.shard)?;
         let is_copying = operator.to.is_some_and(|to| shard.isr().all(|it| it != to));
         self.leader_blocker(operator.shard).or_else(|| {
+            if self
+                .state
+                .advanced(operator)
+                .is_ok_and(|(_, after)| after.leader != shard.leader)
+            {
+                return self.memory_blocker(operator.shard, |_| true);
+            }
             let reason = match self
                 .state
                 .advanced(operator)
@@ -102,7 +109,9 @@ impl IntentContext<'_> {
         // The brokers that the replica waits for, or that lack only room, come first.
         others.sort_by_key(|(_, obstacle)| match obstacle {
             _ if obstacle.passes() => 0,
-            Obstacle::Constraint(Constraint::DiskFull) | Obstacle::Unknown(_) => 1,
+            Obstacle::Constraint(Constraint::DiskFull)
+            | Obstacle::NoRoom(_)
+            | Obstacle::Unknown(_) => 1,
             _ => 2,
         });
         let (rules, cluster) = (&self.state.options(id.group).rules, self.cluster.id);
@@ -146,6 +155,14 @@ impl IntentContext<'_> {
             _ if others.first().is_some_and(|(_, why)| why.passes()) => {
                 "wait for the next load reports".to_owned()
             }
+            _ if kind == Kind::Memory
+                || matches!(
+                    others.first(),
+                    Some((_, Obstacle::NoRoom(Resource::Memory)))
+                ) =>
+            {
+                format!("{add}, or raise the watermarks")
+            }
             _ if matches!(others.first(), Some((_, Obstacle::Unknown(_)))) => {
                 format!(
                     "{add}, or copy without figures: `placement-ctl load settings --enabled false`"
@@ -173,7 +190,42 @@ impl IntentContext<'_> {
                 let remedy = "start the brokers that are down, raise their leader caps, or raise the group's --replicas";
                 (reason, remedy.to_owned())
             })
+            .or_else(|| self.memory_blocker(shard_id, |_| node.may_follow()))
         }))
+    }
+
+    /// Why none of the `wanted` brokers that pass the filters has the memory to lead or own a shard.
+    pub(super) fn memory_blocker(
+        &self,
+        id: ShardId,
+        wanted: impl Fn(NodeId) -> bool,
+    ) -> Option<Blocker> {
+        let (_, shard) = self
+            .shard(id)
+            .filter(|_| self.targets.ledger.has_memory())?;
+        let cluster = self.cluster.id;
+        let passes = |node| {
+            self.state
+                .leader_constraint(id.group, shard, NodeKey { cluster, node })
+                .is_none()
+        };
+        let brokers = self.state.nodes(cluster).map(|broker| broker.id);
+        first_of_all(
+            brokers
+                .filter(|broker| wanted(*broker) && passes(*broker))
+                .map(|broker| {
+                    let obstacle = self.targets.ledger.lead_obstacle(id, broker)?;
+                    let reason = format!(
+                        "no broker can take over shard {}: broker {broker}: {obstacle}",
+                        self.name(id)
+                    );
+                    let remedy = match obstacle.passes() {
+                        true => "wait for the next load reports".to_owned(),
+                        false => format!("{}, or raise the watermarks", remedy(broker, obstacle)?),
+                    };
+                    Some((reason, remedy))
+                }),
+        )
     }
 }
 
@@ -185,9 +237,19 @@ pub(super) fn label_remedy((label, is_required): (&String, bool)) -> String {
     )
 }
 
+/// What an administrator frees of a size.
+pub(super) fn space(size: Resource) -> &'static str {
+    if size == Resource::Disk {
+        "disk space"
+    } else {
+        size.name()
+    }
+}
+
 fn remedy(node: NodeId, obstacle: Obstacle) -> Option<String> {
     let constraint = match obstacle {
         Obstacle::Constraint(constraint) => constraint,
+        Obstacle::NoRoom(size) => return Some(format!("free {} on broker {node}", space(size))),
         Obstacle::SameAddress(_) => {
             return Some(format!("restart broker {node} with an address of its own"));
         }
@@ -205,7 +267,10 @@ fn remedy(node: NodeId, obstacle: Obstacle) -> Option<String> {
         Constraint::Cordoned => format!("uncordon broker {node}"),
         Constraint::Maintenance => format!("end the maintenance of broker {node}"),
         Constraint::ReplicaCap => format!("raise the replica cap of broker {node}"),
-        Constraint::Labels => format!("change the group's rules or the labels of broker {node}"),
+        Constraint::LeaderCap => format!("raise the leader cap of broker {node}"),
+        Constraint::LeaderZone | Constraint::Labels => {
+            format!("change the group's rules or the labels of broker {node}")
+        }
         Constraint::DiskFull => format!("free disk space on broker {node}"),
         Constraint::Domain => "set the group's --strictness to preferred".to_owned(),
         _ => return None,

@@ -1,12 +1,13 @@
-//! The status of repairing rule violations and of relieving full disks.
+//! The status of repairing rule violations and of relieving full brokers.
 
-use super::blockers::{Blocker, SHARDS_MAX, first_of_all, label_remedy};
+use super::blockers::{Blocker, SHARDS_MAX, first_of_all, label_remedy, space};
 use super::{Intent, IntentContext, IntentKind};
-use crate::checkers::moves::relief_candidates;
+use crate::checkers::relief::{relief_candidates, relief_kind, relieving_transfer};
 use crate::checkers::rules::Violation;
+use crate::constraints::Targets;
 use crate::entity::*;
 
-/// A full disk counts as blocked if no replica has started to leave it for this many report intervals.
+/// A relief counts as blocked if no replica has started to leave it for this many report intervals.
 const RELIEF_INTERVALS: u64 = 8;
 
 impl IntentContext<'_> {
@@ -43,7 +44,7 @@ impl IntentContext<'_> {
         }
         let (group, shard) = self.shard(id)?;
         if self.state.leader_by_rules(group, shard).is_some() {
-            return None;
+            return self.memory_blocker(id, |to| self.state.repairs_leader(group, shard, to));
         }
         let name = self.name(id);
         let (options, cluster) = (self.state.options(id.group), self.cluster.id);
@@ -71,40 +72,60 @@ impl IntentContext<'_> {
         Some((reason, remedy.to_owned()))
     }
 
-    /// One intent for each broker above the high watermark.
-    pub(super) fn full_disks(&self) -> impl Iterator<Item = Intent> {
-        self.state.full_disks(self.cluster.id).map(|(node, since)| {
-            let title = format!("relieve the disk of broker {node}");
-            let mut intent = Intent::new(IntentKind::Disk, node.0.into(), title, 1);
-            intent.node = Some(node);
-            intent.blocked_by(self.relief_blocker(node, since))
+    /// One intent for each disk and each memory above the high watermark.
+    pub(super) fn reliefs(&self) -> impl Iterator<Item = Intent> {
+        self.targets.ledger.full().map(|(broker, size, since)| {
+            let kind = if size == Resource::Memory {
+                IntentKind::Memory
+            } else {
+                IntentKind::Disk
+            };
+            let title = format!("relieve the {} of broker {broker}", size.name());
+            let mut intent = Intent::new(kind, broker.0.into(), title, 1);
+            intent.node = Some(broker);
+            intent.blocked_by(self.relief_blocker(broker, size, since))
         })
     }
 
-    fn relief_blocker(&self, node: NodeId, since: Millis) -> Option<Blocker> {
+    /// Why a shard cannot leave a full broker, neither with its leadership nor as a replica.
+    fn departure_blocker(
+        &self,
+        id: ShardId,
+        from: NodeId,
+        size: Resource,
+        targets: &mut Targets<'_>,
+    ) -> Option<Blocker> {
+        if size == Resource::Memory && relieving_transfer(self.state, id, from, targets).is_some() {
+            return None;
+        }
+        self.target_blocker(id, relief_kind(size), Some(from))
+    }
+
+    fn relief_blocker(&self, node: NodeId, size: Resource, since: Millis) -> Option<Blocker> {
         let leaves = |it: &&Operator| it.from == Some(node) && self.shard(it.shard).is_some();
         if self.operators().any(|operator| leaves(&operator)) {
             let running = self.operators().filter(leaves);
             return first_of_all(running.map(|operator| self.operator_blocker(operator)));
         }
-        let excess = self.targets.ledger.excess(node);
+        let excess = self.targets.ledger.excess(node, size);
         if excess.is_some_and(|excess| excess > 0) {
             let key = NodeKey {
                 cluster: self.cluster.id,
                 node,
             };
-            let mut shards = relief_candidates(self.state, key, &self.targets).peekable();
+            let mut shards = relief_candidates(self.state, key, size, &self.targets).peekable();
             if shards.peek().is_none() {
                 let reason =
                     format!("broker {node} has no replica left whose move would free space");
                 return Some((
                     reason,
-                    "free disk space, or raise the watermarks".to_owned(),
+                    format!("free {}, or raise the watermarks", space(size)),
                 ));
             }
             let shards = shards.take(SHARDS_MAX);
+            let mut targets = self.targets.clone();
             return first_of_all(
-                shards.map(|(id, _)| self.target_blocker(id, Kind::Disk, Some(node))),
+                shards.map(|(id, _)| self.departure_blocker(id, node, size, &mut targets)),
             );
         }
         let newest = self.state.operators().rev().find(leaves);

@@ -1,12 +1,14 @@
 //! Decides, sample by sample, when a cluster is rebalanced by load.
 
+use super::footprint::Footprints;
 use super::layout::Layout;
 use super::reports::Reports;
-use super::smoothing::Smoother;
+use super::smoothing::{ReportCursors, Smoother};
 use super::snapshot::Snapshot;
 use crate::command::Command;
-use crate::entity::Millis;
+use crate::entity::{Millis, NodeId};
 use crate::mutation::mutant;
+use std::collections::BTreeMap;
 
 /// Consecutive samples in which a cluster must be unbalanced before it gets a plan.
 const UNBALANCED_SAMPLES: u32 = 3;
@@ -17,6 +19,9 @@ const REPLAN_SAMPLES: u32 = 6;
 #[derive(Debug, Default)]
 pub struct Balancer {
     smoother: Smoother,
+    footprints: Footprints,
+    /// See [`Snapshot::full_memories`].
+    full_memories: BTreeMap<NodeId, Millis>,
     /// The time of the first sample and of the last.
     sampled: Option<(Millis, Millis)>,
     /// Consecutive samples in which the cluster was unbalanced.
@@ -30,14 +35,21 @@ impl Balancer {
     pub fn sample(&mut self, layout: Layout, reports: &Reports, now: Millis) -> Snapshot {
         self.sampled = Some((self.sampled.map_or(now, |(first, _)| first.min(now)), now));
         self.smoother.sample(&layout, reports, now);
-        self.snapshot(layout, reports, now)
+        self.footprints
+            .sample(&layout, ReportCursors::new(&layout, reports, now), now);
+        let snapshot = self.snapshot(layout, reports, now);
+        self.full_memories.clone_from(&snapshot.full_memories);
+        snapshot
     }
 
     /// Combines a layout with the load as of the last sample.
     pub fn snapshot(&self, layout: Layout, reports: &Reports, now: Millis) -> Snapshot {
-        let loads = self.smoother.loads(&layout);
+        let (mut loads, measured) = self.smoother.loads(&layout);
+        self.footprints.fill_in(&layout, &mut loads);
         let tenure = self.sampled.map_or(0, |(first, last)| last - first);
-        Snapshot::new(layout, loads, reports, (now, tenure))
+        let mut snapshot = Snapshot::new(layout, (loads, measured), reports, (now, tenure));
+        snapshot.find_full_memories(&self.full_memories);
+        snapshot
     }
 
     /// The commands to propose after a sample. Planning takes up to a second for 100,000 shards.

@@ -3,14 +3,14 @@
 //! - the total load divided by the total capacity, for each resource;
 //! - the same for the brokers that a rule allows, and for a failure domain that must hold a replica of every shard;
 //! - the utilization that the hottest shard causes by itself on the brokers that suit it best;
-//! - the data on a disk that belongs to no replica.
+//! - the disk space or memory that belongs to no replica.
 //!
 //! Only the balanced brokers and the replicas on them count. For example, three disks of 100 hold 90 of replicas, and
 //! one of them also 70 of other data. Spread evenly, that is 160 / 300 = 53 %, but the other data cannot leave. So the
 //! replicas go to the two other disks, whose level is 90 / 200 = 45 %, and the bound is 70 %.
 
 use super::model::{Eligibility, Model, Scale};
-use super::{BUSY, FULL, percent_of};
+use super::{BUSY, FULL, SIZES, percent_of};
 use crate::entity::*;
 use crate::mutation::mutant;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub(super) struct Bound {
     current: u64,
     /// For each broker, the highest utilization if shards could be divided freely.
     pub(super) levels: Vec<u64>,
-    /// The same without the disk.
+    /// The same without the sizes.
     rate_levels: Vec<u64>,
     /// The shards that exceed the capacity of every broker that may hold them, hottest first.
     pub(super) too_hot: Vec<u32>,
@@ -40,7 +40,12 @@ impl Bound {
     pub(super) fn of(model: &Model<'_>) -> Bound {
         let by_resource = levels(model).into_iter();
         let (levels, rate_levels): (Vec<u64>, Vec<u64>) = by_resource
-            .map(|it| (it.peak(), Resources { disk: 0, ..it }.peak()))
+            .map(|level| {
+                (
+                    level.peak(),
+                    level.only(|resource| !resource.is_size()).peak(),
+                )
+            })
             .unzip();
         let (mut hottest, mut too_hot) = (0, Vec::new());
         for (shard, row) in (0..).zip(&model.shards) {
@@ -58,7 +63,7 @@ impl Bound {
         }
         too_hot.sort_unstable_by(|a, b| b.cmp(a));
         let peak = levels.iter().copied().fold(hottest, u64::max);
-        let other_data = model.members().map(|node| other_data(model, node));
+        let other_data = model.members().map(|node| other_data(model, node).peak());
         Bound {
             lowest: other_data.fold(peak, u64::max),
             peak,
@@ -108,9 +113,12 @@ impl Bound {
         let goals = (0..).zip(largest).map(|(node, largest)| {
             let largest = model.broker(node).scale.utilization(largest);
             let (copies, level) = (self.goal(node, largest), self.rate_levels[node as usize]);
-            let transfers = Resources::from_fn(|it| match it {
-                Resource::Disk => copies.disk,
-                _ => self.aim(level, largest[it]).max(idle).min(copies[it]),
+            let transfers = Resources::from_fn(|resource| match resource.is_size() {
+                true => copies[resource],
+                false => self
+                    .aim(level, largest[resource])
+                    .max(idle)
+                    .min(copies[resource]),
             });
             Goals { copies, transfers }
         });
@@ -127,13 +135,10 @@ pub(super) struct Goals {
     pub(super) transfers: Resources,
 }
 
-/// The utilization of a broker's disk by data that belongs to no replica.
-fn other_data(model: &Model<'_>, node: u32) -> u64 {
-    let other = Resources {
-        disk: model.snapshot.brokers[node as usize].disk.other,
-        ..Resources::default()
-    };
-    model.broker(node).scale.utilization(other).disk
+/// The utilization of a broker by what belongs to no replica.
+fn other_data(model: &Model<'_>, broker: u32) -> Resources {
+    let other = model.snapshot.brokers[broker as usize].other();
+    model.broker(broker).scale.utilization(other)
 }
 
 /// The highest utilization that a shard causes by itself, on the brokers that suit it best.
@@ -266,20 +271,24 @@ fn level(model: &Model<'_>, nodes: &[u32], mut load: Resources) -> Resources {
         load =
             load - Resources::from_fn(|it| broker.used[it] * u64::from(broker.capacity[it] == 0));
     }
-    // The replicas fill the disks like water, from the one with the least other data upwards.
-    let disks = nodes
-        .iter()
-        .filter(|node| model.broker(**node).capacity.disk > 0);
-    let mut disks: Vec<(u64, u32)> = disks.map(|it| (other_data(model, *it), *it)).collect();
-    disks.sort_unstable();
-    capacity.disk = 0;
-    for (other, node) in disks {
-        if capacity.disk > 0 && other >= Scale::new(capacity).utilization(load).disk {
-            break;
+    // The replicas fill the brokers like water, from the one with the least other data upwards.
+    for size in SIZES {
+        let measuring = nodes
+            .iter()
+            .filter(|broker| model.broker(**broker).capacity[size] > 0);
+        let mut brokers: Vec<(u64, u32)> = measuring
+            .map(|broker| (other_data(model, *broker)[size], *broker))
+            .collect();
+        brokers.sort_unstable();
+        capacity[size] = 0;
+        for (other, at) in brokers {
+            if capacity[size] > 0 && other >= Scale::new(capacity).utilization(load)[size] {
+                break;
+            }
+            let broker = &model.snapshot.brokers[at as usize];
+            capacity[size] = capacity[size].saturating_add(broker.capacity[size]);
+            load[size] = load[size].saturating_add(broker.space(size).other);
         }
-        let broker = &model.snapshot.brokers[node as usize];
-        capacity.disk = capacity.disk.saturating_add(broker.capacity.disk);
-        load.disk = load.disk.saturating_add(broker.disk.other);
     }
     Scale::new(capacity).utilization(load)
 }

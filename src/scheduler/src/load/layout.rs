@@ -52,6 +52,7 @@ pub(super) struct ShardLayout {
     /// One of `replicas`.
     pub(super) leader: Option<u32>,
     pub(super) leader_epoch: u64,
+    pub(super) shard_epoch: u64,
     /// The broker that leads now.
     pub(super) current_leader: Option<u32>,
     /// The in-sync replica that is being removed.
@@ -151,6 +152,24 @@ impl Layout {
 }
 
 impl ShardLayout {
+    /// The replicas that are in sync, including one that is being removed.
+    pub(super) fn isr(&self) -> impl Iterator<Item = u32> {
+        let in_sync = (0..)
+            .zip(&self.replicas)
+            .filter(|(at, _)| self.in_sync >> at & 1 == 1);
+        in_sync.map(|(_, broker)| *broker).chain(self.leaving)
+    }
+
+    /// The part of the shard's load that falls on one of its replicas.
+    #[inline]
+    pub(super) fn load_on<'a>(&self, broker: u32, load: &'a ShardLoad) -> &'a Resources {
+        if self.leader == Some(broker) {
+            &load.leader
+        } else {
+            &load.follower
+        }
+    }
+
     /// `nodes` are the cluster's brokers, sorted.
     fn new(id: ShardId, class: u32, shard: &Shard, nodes: &[NodeId]) -> ShardLayout {
         let index = |node: NodeId| nodes.binary_search(&node).ok().map(|at| at as u32);
@@ -170,6 +189,7 @@ impl ShardLayout {
             replicas,
             leader,
             leader_epoch: shard.leader_epoch,
+            shard_epoch: shard.shard_epoch,
             current_leader: current,
             leaving: (shard
                 .removing()

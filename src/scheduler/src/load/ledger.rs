@@ -1,8 +1,9 @@
 //! The last sample of a cluster's load, brought up to date with what has moved since. The checkers decide by it.
 
-use super::disks::{Room, Unknown};
+mod room;
+
 use super::model::Scale;
-use super::reports::Freshness;
+
 use super::snapshot::{BrokerLoad, Snapshot};
 use super::{FULL, PERCENT};
 use crate::entity::*;
@@ -26,9 +27,9 @@ pub enum Figures {
 /// The bytes that have started to move to and from a broker since the sample.
 #[derive(Clone, Copy, Default)]
 struct Booked {
-    arriving: u64,
+    arriving: Resources,
     is_size_unknown: bool,
-    leaving: u64,
+    leaving: Resources,
 }
 
 /// What a broker has now.
@@ -45,6 +46,10 @@ pub(crate) struct Ledger<'a> {
     cluster: ClusterId,
     figures: &'a Figures,
     booked: BTreeMap<NodeId, Booked>,
+    /// The memory of each replica that this pass has changed.
+    promised: BTreeMap<(ShardId, NodeId), u64>,
+    /// The memory that has moved between the sample and this pass. Computed when first needed.
+    shifted: OnceCell<BTreeMap<NodeId, Booked>>,
     /// Computed when first needed, because it visits every shard.
     tallies: OnceCell<BTreeMap<NodeId, Tally>>,
     /// The average of the measured shards, which stands in for the others.
@@ -58,6 +63,8 @@ impl<'a> Ledger<'a> {
             cluster,
             figures,
             booked: BTreeMap::new(),
+            promised: BTreeMap::new(),
+            shifted: OnceCell::new(),
             tallies: OnceCell::new(),
             typical: OnceCell::new(),
         };
@@ -67,7 +74,7 @@ impl<'a> Ledger<'a> {
             let group = state.group(operator.shard.group);
             let is_here = group.is_some_and(|group| group.cluster == cluster);
             if is_here && matches!(operator.progress, Progress::Running | Progress::Done) {
-                ledger.book_move(operator.shard, operator.from, operator.to);
+                ledger.book_copy(operator.shard, operator.from, operator.to);
             }
         }
         ledger
@@ -86,81 +93,10 @@ impl<'a> Ledger<'a> {
         Some((broker, snapshot.settings()))
     }
 
-    fn booked(&self, node: NodeId) -> Booked {
-        self.booked.get(&node).copied().unwrap_or_default()
-    }
-
     /// The size of a replica, in bytes.
     pub(crate) fn size(&self, shard: ShardId) -> Option<u64> {
         let snapshot = self.snapshot()?;
         snapshot.measured[snapshot.layout.position(shard)?].size
-    }
-
-    /// Whether a new replica would leave a broker below the low watermark.
-    pub(crate) fn has_room(&self, node: NodeId, shard: ShardId) -> Result<bool, Unknown> {
-        if matches!(self.figures, Figures::Unmeasured) {
-            return Ok(true);
-        }
-        let (broker, _) = self.broker(node).ok_or(Unknown::Awaited)?;
-        let (size, booked) = (self.size(shard), self.booked(node));
-        let mut in_sync = self.state.shard(shard).into_iter().flat_map(Shard::isr);
-        match (broker.room, size) {
-            (Room::Unlimited, _) | (_, Some(0)) => Ok(true),
-            (Room::Unknown(Unknown::Silent), _) if !self.is_silent(node) => Err(Unknown::Awaited),
-            (Room::Unknown(unknown), _) => Err(unknown),
-            (Room::Bytes(0), _) => Ok(false),
-            _ if booked.is_size_unknown => Err(Unknown::Incoming),
-            (Room::Bytes(room), Some(size)) => Ok(booked.arriving.saturating_add(size) <= room),
-            _ if in_sync.all(|node| self.is_silent(node)) => Err(Unknown::Size),
-            _ => Err(Unknown::Awaited),
-        }
-    }
-
-    /// Whether the last figures, however old, say that a broker has no room for a replica.
-    pub(crate) fn had_no_room(&self, node: NodeId, shard: ShardId) -> bool {
-        let bytes = self
-            .booked(node)
-            .arriving
-            .saturating_add(self.last_size(shard));
-        self.broker(node)
-            .is_some_and(|(broker, settings)| broker.was_too_full_for(bytes, settings))
-    }
-
-    fn last_size(&self, shard: ShardId) -> u64 {
-        self.size(shard)
-            .unwrap_or_else(|| self.load(shard).leader.disk)
-    }
-
-    /// Whether a broker sends no reports, although it has served long enough before the sample.
-    fn is_silent(&self, node: NodeId) -> bool {
-        let cluster = self.cluster;
-        let since = self
-            .state
-            .node(NodeKey { cluster, node })
-            .map(|it| it.since);
-        self.snapshot().is_some_and(|snapshot| {
-            let at = snapshot.layout.broker(node);
-            let at = at.filter(|at| Some(snapshot.layout.nodes[*at].since) == since);
-            let is_unreported =
-                |it: &BrokerLoad| matches!(it.reports, Freshness::Missing | Freshness::Stale);
-            (at.map(|at| &snapshot.brokers[at]))
-                .is_some_and(|it| is_unreported(it) && !it.is_starting)
-        })
-    }
-
-    /// Bytes that a broker must give away to be relieved; `None` if that is not known.
-    pub(crate) fn excess(&self, node: NodeId) -> Option<u64> {
-        let (broker, settings) = self.broker(node)?;
-        Some((broker.excess(settings)?).saturating_sub(self.booked(node).leaving))
-    }
-
-    /// Whether an operator copies to a disk that has since filled, so that it would end above the high watermark.
-    pub(crate) fn overflows(&self, operator: &Operator) -> bool {
-        let is_sampled = (self.snapshot()).is_some_and(|it| operator.id <= it.layout.last_operator);
-        let target = operator.to.and_then(|node| self.broker(node));
-        is_sampled
-            && self.size(operator.shard) != Some(0)
-            && target.is_some_and(|(broker, settings)| broker.overflows(settings))
     }
 
     /// Whether choices go by load, and not only by counts.
@@ -201,12 +137,9 @@ impl<'a> Ledger<'a> {
 
     fn count(&self) -> BTreeMap<NodeId, Tally> {
         let brokers = self.state.node_entries(self.cluster).map(|entry| {
-            let other = self.broker(entry.node.id).map(|(it, _)| it.disk.other);
+            let other = self.broker(entry.node.id).map(|(broker, _)| broker.other());
             let tally = Tally {
-                used: Resources {
-                    disk: other.unwrap_or(0),
-                    ..Resources::default()
-                },
+                used: other.unwrap_or_default(),
                 replicas: entry.node_load.replicas,
                 leaders: entry.node_load.leaders,
             };
@@ -229,12 +162,19 @@ impl<'a> Ledger<'a> {
 
     /// The highest utilization that `added` would raise on a broker. All idle brokers rank equal, so that counts decide
     /// among them, and one whose utilization is unknown ranks as full.
-    pub(crate) fn utilization_with(&self, node: NodeId, added: Resources) -> u64 {
+    pub(crate) fn utilization_with(&self, node: NodeId, shard: ShardId, added: Resources) -> u64 {
         let Some(snapshot) = self.snapshot().filter(|_| self.is_by_load()) else {
             return 0;
         };
         let known = snapshot.layout.broker(node);
-        let Some(at) = known.filter(|at| !snapshot.is_blind(*at, added)) else {
+        let is_blind = |at| {
+            snapshot.is_blind(at, added)
+                && snapshot
+                    .layout
+                    .position(shard)
+                    .is_none_or(|shard| snapshot.is_blind_to(at, shard, added))
+        };
+        let Some(at) = known.filter(|at| !is_blind(*at)) else {
             return FULL;
         };
         let used = self.tally(node).used + added;
@@ -245,24 +185,20 @@ impl<'a> Ledger<'a> {
 
     /// Accounts for a replica move. The source gains no room until it reports that the replica is deleted.
     pub(crate) fn book_move(&mut self, shard: ShardId, from: Option<NodeId>, to: Option<NodeId>) {
-        let size = self.size(shard);
-        if let Some(source) = from.map(|node| self.booked.entry(node).or_default()) {
-            source.leaving = source.leaving.saturating_add(size.unwrap_or(0));
-        }
-        let Some(to) = to else { return };
-        let bytes = self.last_size(shard);
-        let target = self.booked.entry(to).or_default();
-        target.arriving = target.arriving.saturating_add(bytes);
-        target.is_size_unknown |= size.is_none();
-        if self.tallies.get().is_some() {
+        self.book_copy(shard, from, to);
+        let memory = self.memory_of_replacement(shard, from);
+        self.promise(shard, from, 0);
+        self.promise(shard, to, memory);
+        if let Some(to) = to.filter(|_| self.tallies.get().is_some()) {
             self.add(to, self.load(shard).follower, (1, 0));
         }
     }
 
-    /// Accounts for a new leader or owner, which was chosen by its [`tally`](Ledger::tally).
+    /// Accounts for a new leader or owner.
     pub(crate) fn book_leader(&mut self, shard: ShardId, to: NodeId) {
         let replicas = u32::from(self.state.options(shard.group).is_assignment());
         self.add(to, self.leadership(shard), (replicas, 1));
+        self.promise_lead(shard, to);
     }
 
     fn add(&mut self, node: NodeId, load: Resources, (replicas, leaders): (u32, u32)) {

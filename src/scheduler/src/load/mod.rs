@@ -19,7 +19,7 @@
 mod balancer;
 mod bound;
 mod counts;
-mod disks;
+mod footprint;
 mod large;
 mod layout;
 mod ledger;
@@ -29,6 +29,7 @@ mod repair;
 mod reports;
 mod search;
 mod shed;
+mod sizes;
 mod smoothing;
 mod snapshot;
 mod summary;
@@ -36,11 +37,11 @@ mod swap;
 mod what_if;
 
 pub use balancer::Balancer;
-pub(crate) use disks::Unknown;
 pub use layout::Layout;
 pub use ledger::Figures;
 pub(crate) use ledger::Ledger;
 pub use reports::{Freshness, REPORT_SHARDS_MAX, Report, Reports};
+pub(crate) use sizes::{SIZES, Unknown};
 pub use snapshot::Snapshot;
 pub use summary::{HOTTEST_MAX, HotShard, LoadExplanation, NodeUsage, Summary};
 

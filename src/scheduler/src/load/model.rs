@@ -1,9 +1,9 @@
 //! The placement that the load planner changes, with the load of each broker and the constraints on each change.
 
 use super::FULL;
-use super::disks::Room;
 use super::layout::Class;
 use super::reports::Freshness;
+use super::sizes::{Room, SIZES, clearly_below};
 use super::snapshot::Snapshot;
 use crate::constraints::{Candidate, DomainLimit, Duty, Spare};
 use crate::entity::*;
@@ -69,20 +69,28 @@ pub(super) struct Broker {
     pub(super) is_member: bool,
     /// Whether it is down or draining.
     pub(super) leaves: bool,
+    /// Whether it measures every resource that any broker does.
+    measures_all: bool,
 
     /// Whether it takes new shards, given room.
     pub(super) may_receive: bool,
-    /// Bytes that it may still receive; `None` above the low watermark. Departures do not add to it, so that the moves
-    /// are safe in any order.
-    room: Option<u64>,
-    /// The low watermark in bytes; `None` if its room is unknown or unlimited.
-    low: Option<u64>,
+    /// By resource; unused for a rate.
+    headrooms: [Headroom; Resource::COUNT],
     /// The first broker with the same address.
     clash: Option<NodeId>,
     pub(super) spare: Spare,
     pub(super) leaders: u32,
     /// The shards that it holds or has held, by index.
     pub(super) hosted: Vec<u32>,
+}
+
+/// What a broker may still receive of one size.
+#[derive(Clone, Copy)]
+struct Headroom {
+    /// `None` above the low watermark. Departures do not add to it, so that the moves are safe in any order.
+    bytes: Option<u64>,
+    /// The low watermark in bytes; `None` if the room is unknown or unlimited.
+    low: Option<u64>,
 }
 
 /// The filters and rules of a [`Class`], evaluated for each broker.
@@ -201,11 +209,11 @@ impl<'a> Model<'a> {
 
     /// Whether the shift keeps the rules, caps, watermarks and spread, and its effect on the target is known.
     pub(super) fn allows(&self, shift: Shift) -> bool {
-        self.allows_in_exchange(shift, 0)
+        self.allows_in_exchange(shift, &Resources::ZERO)
     }
 
-    /// The same, if the target gives away a replica of `freed` bytes in exchange.
-    pub(super) fn allows_in_exchange(&self, shift: Shift, freed: u64) -> bool {
+    /// The same, if the target gives away the sizes in `freed` in exchange.
+    pub(super) fn allows_in_exchange(&self, shift: Shift, freed: &Resources) -> bool {
         let Shift {
             shard, from, to, ..
         } = shift;
@@ -224,11 +232,11 @@ impl<'a> Model<'a> {
                 class.may_hold[to as usize]
                     && target.spare.has_replica()
                     && !self.holds(shard, to)
-                    && (class.is_assignment || self.has_room(shift, freed) && self.may_copy(shift))
+                    && (class.is_assignment
+                        || self.has_disk_for(shift, freed) && self.may_copy(shift))
             }
         };
-        is_possible
-            && !(self.snapshot).is_blind(to as usize, self.used_after(shift)[1] - target.used)
+        is_possible && !self.is_blind(shift) && self.has_memory_for(shift, freed)
     }
 
     /// Whether a replica is in sync, or will be once the plan has copied it.
@@ -238,26 +246,78 @@ impl<'a> Model<'a> {
         at.is_none_or(|at| row.in_sync >> at & 1 == 1)
     }
 
-    fn has_room(&self, Shift { shard, to, .. }: Shift, freed: u64) -> bool {
-        let (size, target) = (self.snapshot.measured[shard as usize].size, self.broker(to));
-        size.is_some_and(
-            |size| match self.counts_departures && target.low.is_some() {
-                true => size <= freed.saturating_add(target.room_after_departures().unwrap_or(0)),
-                false => target.room.is_some_and(|room| size <= room),
-            },
-        )
+    /// Whether the effect of a shift on its target is unknown.
+    #[inline]
+    pub(super) fn is_blind(&self, shift: Shift) -> bool {
+        !self.broker(shift.to).measures_all
+            && self
+                .snapshot
+                .is_blind_to(shift.to as usize, shift.shard as usize, self.added(shift))
+    }
+
+    /// What a shift adds to its target.
+    #[inline]
+    pub(super) fn added(&self, shift: Shift) -> Resources {
+        let given = self.load_on(shift.shard, shift.from);
+        if shift.is_transfer {
+            given - self.load(shift.shard).follower
+        } else {
+            given
+        }
+    }
+
+    fn has_disk_for(&self, shift: Shift, freed: &Resources) -> bool {
+        let size = self.snapshot.measured[shift.shard as usize].size;
+        size.is_some_and(|bytes| self.has_room(shift.to, Resource::Disk, bytes, freed))
+    }
+
+    pub(super) fn has_memory_for(&self, shift: Shift, freed: &Resources) -> bool {
+        self.snapshot.capacity.memory == 0
+            || self.has_room(shift.to, Resource::Memory, self.added(shift).memory, freed)
+    }
+
+    fn has_room(&self, to: u32, size: Resource, bytes: u64, freed: &Resources) -> bool {
+        let target = self.broker(to);
+        let headroom = target.headrooms[size as usize];
+        match self.counts_departures && headroom.low.is_some() {
+            true => {
+                bytes <= freed[size].saturating_add(target.room_after_departures(size).unwrap_or(0))
+            }
+            false => Some(bytes) <= headroom.bytes,
+        }
     }
 
     /// Whether any replica is too large for the room of any broker.
     pub(super) fn lacks_room(&self) -> bool {
-        let largest = self.snapshot.measured.iter().filter_map(|it| it.size).max();
-        self.members().any(|node| self.broker(node).room < largest)
+        let disk = self
+            .snapshot
+            .measured
+            .iter()
+            .filter_map(|shard| shard.size)
+            .max();
+        let memory = self
+            .snapshot
+            .loads
+            .iter()
+            .map(|load| load.leader.memory)
+            .max();
+        SIZES
+            .into_iter()
+            .zip([disk, memory])
+            .any(|(size, largest)| {
+                self.members()
+                    .any(|broker| self.broker(broker).headrooms[size as usize].bytes < largest)
+            })
     }
 
     /// Lets the brokers delete the replicas that have left, as they do between two plans.
     pub(super) fn free_departed(&mut self) {
-        for broker in self.brokers.iter_mut().filter(|it| it.low.is_some()) {
-            broker.room = broker.room_after_departures();
+        for broker in &mut self.brokers {
+            for size in SIZES {
+                if broker.headrooms[size as usize].low.is_some() {
+                    broker.headrooms[size as usize].bytes = broker.room_after_departures(size);
+                }
+            }
         }
     }
 
@@ -317,6 +377,11 @@ impl<'a> Model<'a> {
         } = shift;
         let (source, target) = (from as usize, to as usize);
         [self.brokers[source].used, self.brokers[target].used] = self.used_after(shift);
+        let added = self.added(shift);
+        for size in SIZES {
+            let room = &mut self.brokers[target].headrooms[size as usize].bytes;
+            *room = room.map(|room| room.saturating_sub(added[size]));
+        }
         self.steps.push(shift);
         let leader = self.shards[shard as usize].leader;
         if self.leads(shard, from) {
@@ -331,9 +396,7 @@ impl<'a> Model<'a> {
         }
         let replicas = self.shards[shard as usize].replicas.iter_mut();
         replicas.filter(|it| **it == from).for_each(|it| *it = to);
-        let size = self.load(shard).leader.disk;
         let broker = &mut self.brokers[target];
-        broker.room = broker.room.map(|room| room.saturating_sub(size));
         broker.spare.replicas -= 1;
         broker.hosted.push(shard);
         if !self.class(shard).is_assignment {
@@ -368,9 +431,8 @@ impl Broker {
     }
 
     /// `None` if it would not have left the low watermark.
-    fn room_after_departures(&self) -> Option<u64> {
-        self.low
-            .and_then(|low| (low - low / 100).checked_sub(self.used.disk))
+    fn room_after_departures(&self, size: Resource) -> Option<u64> {
+        clearly_below(self.headrooms[size as usize].low?).checked_sub(self.used[size])
     }
 
     /// Its utilization with the load `used`; 0 for the resources that this does not raise.
@@ -385,34 +447,38 @@ impl Broker {
 fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
     let layout = &snapshot.layout;
     let rows = layout.nodes.iter().zip(&snapshot.brokers);
-    let brokers = rows
-        .zip(&layout.watermarks)
-        .map(|((node, broker), watermark)| {
-            let leaves = node.liveness != Liveness::Serving || node.draining;
-            let (room, low) = match broker.room {
-                Room::Bytes(room) => (room, Some(broker.low(snapshot.settings()))),
+    let brokers = rows.enumerate().map(|(at, (node, broker))| {
+        let leaves = node.liveness != Liveness::Serving || node.draining;
+        let mut headrooms = broker.spaces.map(|space| {
+            let (bytes, low) = match space.room {
+                Room::Bytes(room) => (room, Some(space.low(snapshot.settings()))),
                 Room::Unlimited => (u64::MAX, None),
                 Room::Unknown(_) => (0, None),
             };
-            Broker {
-                capacity: broker.capacity,
-                scale: Scale::new(broker.capacity),
-                used: Resources {
-                    disk: broker.disk.other,
-                    ..Resources::default()
-                },
-                is_member: !leaves && broker.reports == Freshness::Fresh,
-                leaves,
-
-                may_receive: Candidate::without_rules(node).passes(Duty::Replica),
-                room: (*watermark == Watermark::None).then_some(room),
+            Headroom {
+                bytes: Some(bytes),
                 low,
-                clash: layout.clashes.get(&node.id).copied(),
-                spare: Spare::of(node.caps, 0, 0),
-                leaders: 0,
-                hosted: Vec::new(),
             }
         });
+        if layout.watermarks[at] != Watermark::None {
+            headrooms[Resource::Disk as usize].bytes = None;
+        }
+        Broker {
+            capacity: broker.capacity,
+            scale: Scale::new(broker.capacity),
+            used: broker.other(),
+            is_member: !leaves && broker.reports == Freshness::Fresh,
+            leaves,
+
+            may_receive: Candidate::without_rules(node).passes(Duty::Replica),
+            headrooms,
+            measures_all: !snapshot.is_blind(at, snapshot.capacity),
+            clash: layout.clashes.get(&node.id).copied(),
+            spare: Spare::of(node.caps, 0, 0),
+            leaders: 0,
+            hosted: Vec::new(),
+        }
+    });
     brokers.collect()
 }
 

@@ -27,11 +27,8 @@ impl Snapshot {
     pub(super) fn is_loaded(&self) -> bool {
         let model = Model::new(self);
         model.members().any(|node| {
-            let (broker, other) = (model.broker(node), self.brokers[node as usize].disk.other);
-            let shards = Resources {
-                disk: broker.used.disk.saturating_sub(other),
-                ..broker.used
-            };
+            let broker = model.broker(node);
+            let shards = broker.used - self.brokers[node as usize].other();
             broker.scale.utilization(shards).peak() >= self.thresholds().idle
         })
     }

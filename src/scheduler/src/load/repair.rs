@@ -3,6 +3,7 @@
 use super::FULL;
 use super::model::{Model, Scale, Shift};
 use crate::constraints::{Candidate, Duty, Rank};
+use crate::entity::Resources;
 use std::cmp::Reverse;
 
 impl Model<'_> {
@@ -111,6 +112,7 @@ impl Model<'_> {
             candidate.relation.leads = to == from;
             candidate.relation.lags = !self.is_in_sync(shard, to);
             let mut rank = candidate.rank(Duty::leading(options), self.broker(to).leaders)?;
+            rank.lacks_room = !self.has_memory_for(shift, &Resources::ZERO);
             rank.utilization = self.target_peak(shift);
             Some((rank, shift))
         });
@@ -131,13 +133,10 @@ impl Model<'_> {
     }
 
     fn target_peak(&self, shift: Shift) -> u64 {
-        let [_, used] = self.used_after(shift);
-        if self
-            .snapshot
-            .is_blind(shift.to as usize, used - self.broker(shift.to).used)
-        {
+        if self.is_blind(shift) {
             return FULL;
         }
+        let [_, used] = self.used_after(shift);
         self.broker(shift.to).raised(used).peak()
     }
 }

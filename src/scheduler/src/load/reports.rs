@@ -83,15 +83,15 @@ pub(super) struct Reported {
     /// Sorted by shard.
     pub(super) shards: Arc<Vec<(ShardId, Resources)>>,
     /// The last [`WARM_UP_REPORTS`] consecutive readings, oldest first.
-    pub(super) disk: Vec<DiskReading>,
+    pub(super) readings: Vec<Reading>,
 }
 
-/// The disk usage in one report, in bytes.
+/// What is used of each size according to one report.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct DiskReading {
-    pub(super) used: u64,
+pub(super) struct Reading {
+    pub(super) used: Resources,
     /// The part that no reported replica accounts for.
-    pub(super) other: u64,
+    pub(super) other: Resources,
 }
 
 impl Reports {
@@ -125,18 +125,23 @@ impl Reports {
         check_plausible(&report, total, shards.len()).map_err(Rejection::Invalid)?;
         // A changed capacity has to be confirmed like a first one.
         let continued = known.filter(|known| is_similar(known.capacity, report.capacity));
-        let mut disk = continued.map_or(Vec::new(), |known| known.disk.clone());
-        disk.drain(..disk.len().saturating_sub(WARM_UP_REPORTS - 1));
-        disk.push(DiskReading {
-            used: report.used.disk,
-            other: report.used.disk.saturating_sub(total.disk),
+        let mut readings = continued.map_or(Vec::new(), |known| known.readings.clone());
+        readings.drain(..readings.len().saturating_sub(WARM_UP_REPORTS - 1));
+        let mut used = report.used.only(Resource::is_size);
+        // A broker may know the memory of its shards, and not that of its machine.
+        if used.memory == 0 {
+            used.memory = total.memory;
+        }
+        readings.push(Reading {
+            used,
+            other: used - total,
         });
         let reported = Reported {
             epoch,
             received: now,
             capacity: report.capacity,
             shards: Arc::new(shards),
-            disk,
+            readings,
         };
         self.0.insert(node, reported);
         Ok(true)
@@ -157,7 +162,7 @@ impl Reported {
     pub(super) fn freshness(&self, interval: Millis, now: Millis) -> Freshness {
         if self.is_stale(interval, now) {
             Freshness::Stale
-        } else if self.disk.len() < WARM_UP_REPORTS {
+        } else if self.readings.len() < WARM_UP_REPORTS {
             Freshness::WarmingUp
         } else {
             Freshness::Fresh
@@ -204,10 +209,10 @@ fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(
     }
     for resource in Resource::ALL {
         let (name, total, capacity) = (resource.name(), total[resource], report.capacity[resource]);
-        if total.max(capacity) > AMOUNT_MAX {
+        if total.max(capacity).max(report.used[resource]) > AMOUNT_MAX {
             return Err(format!("{name}: loads and capacities must be at most 2^50"));
         }
-        if resource != Resource::Disk && capacity > 0 && total > capacity * OVERLOAD_MAX {
+        if !resource.is_size() && capacity > 0 && total > capacity * OVERLOAD_MAX {
             return Err(format!(
                 "{name}: the load of {total} is more than {OVERLOAD_MAX} times the capacity of {capacity}"
             ));

@@ -5,7 +5,7 @@ use super::large::place_large;
 use super::model::{Model, Shift};
 use super::shed::shed;
 use super::swap::swap;
-use super::{PERCENT, percent_of};
+use super::{PERCENT, SIZES, percent_of};
 use crate::command::MOVES_MAX;
 use crate::entity::Resource;
 use std::collections::BTreeSet;
@@ -122,7 +122,7 @@ fn improved<'a>(before: &Model<'a>, bound: &Bound, thresholds: Thresholds) -> Op
     (is_worthwhile && after.peak() <= before.peak()).then_some(after)
 }
 
-/// A broker with a full disk can take a shard only after another one has left. If that leads to a peak well below the
+/// A broker with no room can take a shard only after another one has left. If that leads to a peak well below the
 /// one that is `reached` without it, this returns the model after the moves that are safe now. A later plan uses the
 /// room.
 fn with_room_made<'a>(
@@ -158,9 +158,12 @@ fn with_room_made<'a>(
         left = replay(&mut last, left, highest);
     }
     first.only_makes_room = true;
-    let frees_disk =
-        (first.members()).any(|it| first.broker(it).used.disk < before.broker(it).used.disk);
-    (frees_disk && last.peak() <= wanted).then_some(first)
+    let frees = |size| {
+        first
+            .members()
+            .any(|broker| first.broker(broker).used[size] < before.broker(broker).used[size])
+    };
+    (SIZES.into_iter().any(frees) && last.peak() <= wanted).then_some(first)
 }
 
 /// Takes the steps that are safe and raise no utilization above `highest`. Returns the others.

@@ -56,7 +56,11 @@ pub(super) struct Measured {
 }
 
 /// Looks up what each broker has reported, for shards in ascending order.
-pub(super) struct ReportCursors<'a>(Vec<Option<&'a [(ShardId, Resources)]>>);
+pub(super) struct ReportCursors<'a> {
+    rests: Vec<Option<&'a [(ShardId, Resources)]>>,
+    /// Whether each broker measures memory.
+    pub(super) has_memory: Vec<bool>,
+}
 
 impl<'a> ReportCursors<'a> {
     /// Omits stale reports.
@@ -66,12 +70,20 @@ impl<'a> ReportCursors<'a> {
             let reported = reports.of(node).filter(|it| !it.is_stale(interval, now));
             reported.map(|reported| reported.shards.as_slice())
         });
-        ReportCursors(cursors.collect())
+        let has_memory = |broker| {
+            reports
+                .of(broker)
+                .is_some_and(|reported| reported.capacity.memory > 0)
+        };
+        ReportCursors {
+            rests: cursors.collect(),
+            has_memory: layout.nodes.iter().map(has_memory).collect(),
+        }
     }
 
     /// The load of a shard on a broker; `None` if the broker has no recent report.
     pub(super) fn load(&mut self, node: u32, shard: ShardId) -> Option<Resources> {
-        let rest = self.0[node as usize].as_mut()?;
+        let rest = self.rests[node as usize].as_mut()?;
         while rest.first().is_some_and(|(id, _)| *id < shard) {
             *rest = &rest[1..];
         }
@@ -125,10 +137,7 @@ impl Smoothed {
         }
         let (mut size, mut leader) = (None, None);
         let (mut followers, mut count) = (Resources::default(), 0);
-        let in_sync = (0..).zip(&shard.replicas);
-        let in_sync =
-            in_sync.filter_map(|(at, node)| (shard.in_sync >> at & 1 == 1).then_some(*node));
-        for node in in_sync.chain(shard.leaving) {
+        for node in shard.isr() {
             let Some(load) = cursors.load(node, shard.id) else {
                 continue;
             };

@@ -1,13 +1,14 @@
 //! The placement and the smoothed load of a cluster at one moment: the only input of every load decision.
 
-use super::disks::{Disk, Room};
 use super::layout::Layout;
 use super::reports::{Freshness, Reports};
+use super::sizes::Space;
 use super::smoothing::Measured;
 use crate::entity::*;
+use std::collections::BTreeMap;
 
 /// Report intervals in which a broker is expected to have fresh reports, after it or the center's leader has started.
-const START_INTERVALS: u64 = 4;
+pub(super) const START_INTERVALS: u64 = 4;
 
 /// A cluster's placement with its load.
 #[derive(Clone, Debug)]
@@ -22,6 +23,8 @@ pub struct Snapshot {
     pub(super) capacity: Resources,
     /// How long this leader of the center has collected reports.
     pub(super) tenure: Millis,
+    /// The brokers whose memory is above the high watermark, each with the log time at which it crossed.
+    pub(super) full_memories: BTreeMap<NodeId, Millis>,
 }
 
 /// What a broker's reports say about the broker itself.
@@ -34,8 +37,8 @@ pub(super) struct BrokerLoad {
     pub(super) is_starting: bool,
     /// 0 for a resource that it does not measure.
     pub(super) capacity: Resources,
-    pub(super) disk: Disk,
-    pub(super) room: Room,
+    /// By resource; empty for a rate.
+    pub(super) spaces: [Space; Resource::COUNT],
 }
 
 impl Snapshot {
@@ -57,8 +60,11 @@ impl Snapshot {
                     && reports != Freshness::Fresh
                     && time < START_INTERVALS * interval,
                 capacity: reported.map(|it| it.capacity).unwrap_or_default(),
-                disk: reported.map(|it| Disk::of(&it.disk)).unwrap_or_default(),
-                room: Room::Unlimited,
+                spaces: Resource::ALL.map(|size| {
+                    let space = reported
+                        .map(|reported| Space::of(size, reported.capacity, &reported.readings));
+                    space.unwrap_or_default()
+                }),
             }
         });
         let brokers: Vec<BrokerLoad> = brokers.collect();
@@ -79,8 +85,9 @@ impl Snapshot {
             measured,
             capacity,
             tenure,
+            full_memories: BTreeMap::new(),
         };
-        snapshot.measure_disks(reports, now);
+        snapshot.measure_sizes(reports, now);
         snapshot
     }
 
@@ -93,6 +100,24 @@ impl Snapshot {
         let own = self.brokers[broker].capacity;
         let mut resources = Resource::ALL.into_iter();
         resources.any(|it| own[it] == 0 && self.capacity[it] > 0 && amount[it] > 0)
+    }
+
+    /// The same for a part of a shard's load. Memory that its leader does not measure either is only an estimate.
+    pub(super) fn is_blind_to(&self, broker: usize, shard: usize, amount: Resources) -> bool {
+        let is_measured = || {
+            self.layout.shards[shard]
+                .leader
+                .is_some_and(|leader| self.brokers[leader as usize].capacity.memory > 0)
+        };
+        self.is_blind(broker, amount)
+            && (is_measured()
+                || self.is_blind(
+                    broker,
+                    Resources {
+                        memory: 0,
+                        ..amount
+                    },
+                ))
     }
 
     /// Why no load decision can be made. Balancing by load begins only with fresh reports from most serving brokers. It

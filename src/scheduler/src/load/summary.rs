@@ -1,10 +1,10 @@
 //! The load of a cluster as it is shown to people.
 
 use super::bound::Bound;
-use super::disks::Room;
 use super::model::{Model, Scale};
 use super::permille;
 use super::reports::Freshness;
+use super::sizes::{Room, SIZES};
 use super::snapshot::Snapshot;
 use crate::entity::*;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 
 /// Most shards that a summary lists.
 pub const HOTTEST_MAX: usize = 1_000;
+/// A CPU cannot be used beyond its capacity, so it counts as overloaded above this utilization.
+const CPU_SATURATED_PERCENT: u64 = 90;
 
 /// The load of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +44,7 @@ pub struct NodeUsage {
     pub watermark: Watermark,
     /// What it can sustain; 0 if it did not say.
     pub capacity: Resources,
-    /// The disk usage that it reported, and the smoothed rates of its shards.
+    /// The sizes that it reported, and the smoothed rates of its shards.
     pub used: Resources,
 }
 
@@ -101,6 +103,21 @@ impl Summary {
 }
 
 impl NodeUsage {
+    /// The most utilized of the resources that it has too little of, and that utilization in percent.
+    pub fn overload(&self, settings: &LoadSettings) -> Option<(Resource, u64)> {
+        let permille = self.permille();
+        let percent = Resources::from_fn(|resource| permille[resource].div_ceil(10));
+        let excessive = percent.only(|resource| {
+            percent[resource]
+                > match resource {
+                    Resource::Cpu => CPU_SATURATED_PERCENT,
+                    Resource::Memory => settings.high_watermark_percent.into(),
+                    _ => 100,
+                }
+        });
+        (excessive.peak() > 0).then(|| (excessive.dominant(), excessive.peak()))
+    }
+
     /// The utilization of each resource, in thousandths; 0 where the capacity is unknown.
     pub fn permille(&self) -> Resources {
         let utilization = Scale::new(self.capacity).utilization(self.used);
@@ -124,10 +141,10 @@ impl Snapshot {
             reports: self.brokers[at].reports,
             watermark: self.layout.watermarks[at],
             capacity: self.brokers[at].capacity,
-            used: Resources {
-                disk: self.brokers[at].disk.used,
-                ..model.brokers[at].used
-            },
+            used: Resources::from_fn(|resource| match resource.is_size() {
+                true => self.brokers[at].space(resource).used,
+                false => model.brokers[at].used[resource],
+            }),
         });
         let nodes: Vec<NodeUsage> = nodes.collect();
         Summary {
@@ -211,24 +228,34 @@ impl Snapshot {
             Freshness::Stale => format!("{} when last reported", peak(broker.used)),
             _ => peak(broker.used),
         };
-        let room = self.brokers[node as usize].room;
-        let fits = !matches!(room, Room::Bytes(room) if load.leader.disk > room);
+        let room = |size| self.brokers[node as usize].space(size).room;
+        let (what, added) = match model.holds(shard, node) {
+            true => ("the lead", load.leader - load.follower),
+            false if model.class(shard).is_assignment => ("the shard", load.leader),
+            false => ("a replica", load.follower),
+        };
+        let full = SIZES
+            .into_iter()
+            .find(|size| matches!(room(*size), Room::Bytes(room) if added[*size] > room));
         if model.leads(shard, node) {
             format!("load {now}, of which this shard {}", peak(load.leader))
+        } else if let Some(size) = full {
+            format!(
+                "load {now}; {what} would take it above the low {} watermark",
+                size.name()
+            )
         } else if model.holds(shard, node) {
             let as_leader = peak(broker.used + load.leader - load.follower);
             format!("load {now}, as leader {as_leader}")
         } else if model.class(shard).is_assignment {
             format!("load {now}, as owner {}", peak(broker.used + load.leader))
-        } else if let Room::Unknown(unknown) = room {
+        } else if let Room::Unknown(unknown) = room(Resource::Disk) {
             format!("load {now}, but gets no copy while it {unknown}")
-        } else if fits {
+        } else {
             format!(
                 "load {now}, with a replica {}",
                 peak(broker.used + load.follower)
             )
-        } else {
-            format!("load {now}; a replica would take it above the low disk watermark")
         }
     }
 }

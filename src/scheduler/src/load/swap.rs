@@ -89,8 +89,12 @@ fn best_exchange(
                     .filter(|it| copied(model, *it) > 0);
                 let rating = highest + (relief / 8).min(before / 100) * (1 + copies.count() as u64);
                 if rating < best.map_or(before, |(rating, _)| rating)
-                    && model.allows_in_exchange(given, taken.map_or(0, |it| copied(model, it)))
-                    && taken.is_none_or(|it| model.allows_in_exchange(it, copied(model, given)))
+                    && model.allows_in_exchange(
+                        given,
+                        &taken.map_or(Resources::ZERO, |taken| model.added(taken)),
+                    )
+                    && taken
+                        .is_none_or(|taken| model.allows_in_exchange(taken, &model.added(given)))
                 {
                     best = Some((rating, (given, taken)));
                 }
@@ -112,7 +116,7 @@ fn shifts(model: &Model<'_>, from: u32, to: u32) -> Vec<Shift> {
     });
     let shifts = shifts.filter(|it| !it.is_transfer || model.leads(it.shard, from));
     let shifts: Vec<Shift> = shifts
-        .filter(|it| model.allows_in_exchange(*it, u64::MAX))
+        .filter(|shift| model.allows_in_exchange(*shift, &Resources::from_fn(|_| u64::MAX)))
         .collect();
     let stride = shifts.len().div_ceil(SHARDS_MAX).max(1);
     shifts.into_iter().step_by(stride).collect()

@@ -1,11 +1,11 @@
 //! Predicts the load after hypothetical events.
 
 use super::bound::Bound;
-use super::disks::{Disk, Room};
 use super::model::Model;
 use super::plan::effect;
 use super::reports::Freshness;
 use super::search::minimize_peak;
+use super::sizes::Space;
 use super::snapshot::{BrokerLoad, Snapshot};
 use crate::entity::*;
 use crate::reply::{Missing, Rejection};
@@ -64,15 +64,13 @@ impl Snapshot {
         let broker = example.ok_or_else(unknown)?;
         let labels = Labels::of(spread, label);
         let share = |it| u128::from(total[it]) * u128::from(weight) / weights;
-        let mut broker = BrokerLoad {
-            capacity: Resources::from_fn(|it| u64::try_from(share(it)).unwrap_or(u64::MAX)),
+        let capacity =
+            Resources::from_fn(|resource| u64::try_from(share(resource)).unwrap_or(u64::MAX));
+        let broker = BrokerLoad {
+            capacity,
             reports: Freshness::Fresh,
-            disk: Disk::default(),
+            spaces: Resource::ALL.map(|size| Space::empty(capacity[size], self.settings())),
             ..*broker
-        };
-        broker.room = match broker.capacity.disk {
-            0 => Room::Unlimited,
-            _ => Room::Bytes(broker.low(self.settings())),
         };
         self.layout
             .nodes

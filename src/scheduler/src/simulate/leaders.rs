@@ -1,5 +1,5 @@
-//! Corrects the leaders of a simulated plan. The planner sees one class of groups at a time and lets a leadership follow
-//! its replica, whereas `apply` puts every new leader through the filters and the ranking.
+//! Corrects the leaders of a simulated plan. The planner sees one class of groups at a time and lets a leadership
+//! follow its replica, whereas `apply` puts every new leader through the filters and the ranking.
 
 use crate::constraints::{Candidate, Duty};
 use crate::entity::{GroupOptions, Node};

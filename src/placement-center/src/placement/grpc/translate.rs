@@ -347,6 +347,7 @@ pub(super) fn operator(operator: &Operator) -> wire::Operator {
         Kind::Manual => "manual",
         Kind::Rule => "rule",
         Kind::Disk => "disk",
+        Kind::Memory => "memory",
     };
     let step = |step: &Step| match step {
         Step::CatchUp => "catch up",

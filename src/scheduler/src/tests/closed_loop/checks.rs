@@ -9,7 +9,7 @@ use crate::{Intent, IntentKind, IntentState};
 use std::collections::BTreeMap;
 
 /// The center may act on old figures for this long: the slowest report, three intervals, and the next sample.
-const NEWS_MS: Millis = 35_000;
+pub(super) const NEWS_MS: Millis = 35_000;
 /// How far the peak may stay above that of the greedy search, in percent of it. The center tolerates 10 %.
 const GAP_PERCENT: u64 = 20;
 /// Most plans that noise may cause in the quiet time.
@@ -207,7 +207,9 @@ fn check_impossible(fleet: &Fleet, intent: &Intent) -> Result<(), String> {
         let target = targets.find(|to| {
             let may_copy = fleet.has_room(*to, fleet.disk_when_copied(*to) + load.leader.disk)
                 && (may_crowd || fleet.keeps_spread(*id, &replicas, (from, *to)));
-            is_allowed(*to) && (may_copy || options.is_assignment())
+            is_allowed(*to)
+                && fleet.has_memory_for(*to, fleet.memory_when_grown(*to) + load.leader.memory)
+                && (may_copy || options.is_assignment())
         });
         ensure!(
             target.is_none(),
@@ -226,10 +228,19 @@ fn check_reason(fleet: &Fleet, intent: &Intent) -> Result<(), String> {
     let size = named.map_or(0, |(_, load)| load.leader.disk);
     for (node, machine) in &fleet.machines {
         let has_room = fleet.has_room(*node, fleet.disk_when_copied(*node) + size);
+        let memory = named.map_or(0, |(_, load)| load.leader.memory);
+        let has_memory = fleet.has_memory_for(*node, fleet.memory_when_grown(*node) + memory);
         let claims = [
             ("is not serving", !fleet.serves(*node)),
             ("is being drained", fleet.broker(*node).draining),
-            ("has no room", !has_room || !fleet.is_open(*node)),
+            (
+                "has no room below the low disk",
+                !has_room || !fleet.is_open(*node),
+            ),
+            (
+                "has no room below the low memory",
+                !has_memory || !fleet.is_open(*node),
+            ),
             ("sends no load reports", !machine.sends_reports),
             ("reports no disk", machine.unmeasured.is_some()),
             ("waits for the first load reports", false),

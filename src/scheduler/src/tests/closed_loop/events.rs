@@ -21,6 +21,8 @@ pub(super) enum Event {
     StopsMeasuring(NodeId, Resource),
     /// Other data fills its disk to this percentage, which may exceed the capacity.
     DiskFills(NodeId, u64),
+    /// The same for its memory.
+    MemoryFills(NodeId, u64),
     /// The traffic goes to other shards, and takes this percentage of the fleet's network.
     LoadShifts(u64),
     /// A shard grows by half.
@@ -59,7 +61,7 @@ pub(super) fn draw_fleet(seed: u64) -> Fleet {
     fleet
 }
 
-fn pick<T: Clone>(fleet: &mut Fleet, choices: &[T]) -> T {
+pub(super) fn pick<T: Clone>(fleet: &mut Fleet, choices: &[T]) -> T {
     choices[fleet.random.below(choices.len() as u64) as usize].clone()
 }
 
@@ -76,6 +78,9 @@ fn add_broker(fleet: &mut Fleet) {
         labels.others.insert("tier".to_owned(), tier);
         labels.rack = rack.unwrap_or(&labels.rack).to_owned();
     });
+    if fleet.has_memory() {
+        super::memory::equip(fleet, node.node);
+    }
     // Reports and samples are not in step.
     fleet.machine(node.node).delay_ms = fleet.random.below(5) * 1_000;
 }
@@ -125,7 +130,12 @@ fn shift_load(fleet: &mut Fleet, percent: u64) {
     let capacity: u64 = fleet.machines.values().map(|it| it.capacity.bytes_in).sum();
     let total = (capacity * percent / 100 / 3) as f64;
     for (load, share) in fleet.loads.values_mut().zip(shares) {
-        *load = log_load((share * total) as u64, load.leader.disk);
+        let log = log_load((share * total) as u64, load.leader.disk);
+        let kept = |load: Resources| {
+            load.only(|resource| matches!(resource, Resource::Cpu | Resource::Memory))
+        };
+        load.leader = log.leader + kept(load.leader);
+        load.follower = log.follower + kept(load.follower);
     }
 }
 
@@ -135,7 +145,7 @@ fn draw_event(fleet: &mut Fleet) -> Event {
     let shard = pick(fleet, &shards);
     let mut machines = fleet.machines.iter();
     let dead = machines.find_map(|(node, it)| (it.process == Process::Dead).then_some(*node));
-    match fleet.random.below(24) {
+    match fleet.random.below(if fleet.has_memory() { 30 } else { 24 }) {
         0..=2 => Event::Dies(node),
         3..=4 => Event::Restarts(dead.unwrap_or(node)),
         5..=7 => Event::Drains(node, !fleet.broker(node).draining),
@@ -144,11 +154,19 @@ fn draw_event(fleet: &mut Fleet) -> Event {
         13 => Event::Reports(node, !fleet.machines[&node].sends_reports),
         14 => Event::AllReport(!fleet.machines[&node].sends_reports),
         15 => Event::ReportsTake(node, 6_000 + fleet.random.below(6) * 1_000),
-        16 => Event::StopsMeasuring(node, pick(fleet, &Resource::ALL)),
+        16 => {
+            let capacity = fleet.machines[&node].capacity;
+            let measured: Vec<Resource> = Resource::ALL
+                .into_iter()
+                .filter(|resource| capacity[*resource] > 0)
+                .collect();
+            Event::StopsMeasuring(node, pick(fleet, &measured))
+        }
         17..=19 => Event::DiskFills(node, pick(fleet, &[0, 60, 76, 84, 93, 104])),
         20..=21 => Event::LoadShifts(pick(fleet, &[2, 20, 40, 60])),
         22 => Event::Grows(shard),
-        _ => Event::RulesChange(shard.group, draw_rules(fleet)),
+        23 => Event::RulesChange(shard.group, draw_rules(fleet)),
+        _ => Event::MemoryFills(node, pick(fleet, &[0, 70, 78, 84, 95])),
     }
 }
 
@@ -169,6 +187,11 @@ pub(super) fn happen(fleet: &mut Fleet) -> Event {
             fleet.machine(node).other_disk = 0;
             let wanted = fleet.machines[&node].capacity.disk * percent / 100;
             fleet.machine(node).other_disk = wanted.saturating_sub(fleet.disk_when_copied(node));
+        }
+        Event::MemoryFills(node, percent) => {
+            fleet.machine(node).other_memory = 0;
+            let wanted = fleet.machines[&node].capacity.memory * percent / 100;
+            fleet.machine(node).other_memory = wanted.saturating_sub(fleet.memory_when_grown(node));
         }
         Event::LoadShifts(percent) => shift_load(fleet, percent),
         Event::Grows(shard) => {

@@ -3,6 +3,7 @@
 
 mod checks;
 mod events;
+mod memory;
 mod search;
 
 use super::fleet::{CLUSTER, Fleet};
@@ -19,6 +20,7 @@ const QUIET_SECONDS: u64 = 300;
 struct Simulation {
     fleet: Fleet,
     observer: Observer,
+    memory: memory::Guard,
     /// What has happened, for the report of a violation.
     events: Vec<(Millis, events::Event)>,
 }
@@ -26,7 +28,7 @@ struct Simulation {
 impl Simulation {
     fn run(&mut self, seconds: u64) -> Result<(), String> {
         (0..seconds).try_for_each(|_| {
-            self.fleet.run(1);
+            self.memory.run_second(&mut self.fleet)?;
             self.observer.check_second(&self.fleet)
         })
     }
@@ -36,6 +38,7 @@ impl Simulation {
         for _ in 0..2 + self.fleet.random.below(10) {
             let event = events::happen(&mut self.fleet);
             self.observer.note(&self.fleet, &event);
+            self.memory.note(&self.fleet, &event);
             self.events.push((self.fleet.now, event));
             let longest = [1, 10, 60, 200][self.fleet.random.below(4) as usize];
             let pause = self.fleet.random.below(longest);
@@ -50,10 +53,11 @@ impl Simulation {
 }
 
 /// Simulates one seed. The error describes the first violation.
-fn simulate(seed: u64) -> Result<(), String> {
+fn simulate(seed: u64, draw: fn(u64) -> Fleet) -> Result<(), String> {
     let mut simulation = Simulation {
-        fleet: events::draw_fleet(seed),
+        fleet: draw(seed),
         observer: Observer::default(),
+        memory: memory::Guard::default(),
         events: Vec::new(),
     };
     simulation.play().map_err(|violation| {
@@ -71,23 +75,39 @@ fn simulate(seed: u64) -> Result<(), String> {
     })
 }
 
-fn check_seeds(default_count: u64) {
+fn check_seeds(default_count: u64, draw: fn(u64) -> Fleet) {
     let variable = |name| std::env::var(name).ok().map(|it| it.parse().expect(name));
     let first = variable("SIM_FIRST").unwrap_or(0);
     let seeds = first..first + variable("SIM_SEEDS").unwrap_or(default_count);
-    let violations: Vec<String> = seeds.filter_map(|seed| simulate(seed).err()).collect();
+    let violations: Vec<String> = seeds
+        .filter_map(|seed| simulate(seed, draw).err())
+        .collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]
 fn placement_stays_right_in_a_sample_of_seeds() {
-    check_seeds(60);
+    check_seeds(60, events::draw_fleet);
+}
+
+#[test]
+fn placement_stays_right_with_cpu_and_memory() {
+    check_seeds(40, memory::draw_fleet);
+}
+
+#[test]
+fn a_move_that_ignores_memory_is_found() {
+    plant(Some(Mutation::LeadsWithoutMemory));
+    let mut violations = (0..200).filter_map(|seed| simulate(seed, memory::draw_fleet).err());
+    assert!(violations.any(|violation| violation.contains("takes memory over the watermark")));
+    plant(None);
 }
 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
 fn placement_stays_right_in_thousands_of_seeds() {
-    check_seeds(5_000);
+    check_seeds(5_000, events::draw_fleet);
+    check_seeds(500, memory::draw_fleet);
 }
 
 #[test]
@@ -101,11 +121,12 @@ fn every_fault_that_is_put_back_is_found() {
     ];
     for (mutation, expected) in Mutation::OF_LOAD.into_iter().zip(expected) {
         plant(Some(mutation));
-        let mut violations = (0..500).filter_map(|seed| Some((seed, simulate(seed).err()?)));
+        let mut violations =
+            (0..500).filter_map(|seed| Some((seed, simulate(seed, events::draw_fleet).err()?)));
         let found = violations.find(|(_, violation)| violation.contains(expected));
         let (seed, _) = found.unwrap_or_else(|| panic!("{mutation:?} survives"));
         plant(None);
-        assert_eq!(simulate(seed), Ok(()), "{mutation:?}");
+        assert_eq!(simulate(seed, events::draw_fleet), Ok(()), "{mutation:?}");
         println!("{mutation:?}: seed {seed}");
     }
 }

@@ -25,6 +25,10 @@ impl Fleet {
         used <= self.machines[&node].capacity.disk * ROOM_PERMILLE / 1_000
     }
 
+    pub(super) fn has_memory_for(&self, broker: NodeId, used: u64) -> bool {
+        used <= self.machines[&broker].capacity.memory * ROOM_PERMILLE / 1_000
+    }
+
     /// Whether the broker takes new work, and the center can know all of its load.
     pub(super) fn is_open(&self, node: NodeId) -> bool {
         let machine = &self.machines[&node];
@@ -104,7 +108,7 @@ struct Search<'a> {
 impl Search<'_> {
     fn peak(&self, node: NodeId, used: Resources) -> u64 {
         let capacity = self.fleet.machines[&node].capacity;
-        Resources::from_fn(|it| used[it] * 1_000 / capacity[it]).peak()
+        Resources::from_fn(|it| used[it] * 1_000 / capacity[it].max(1)).peak()
     }
 
     fn busiest(&self) -> Option<(u64, NodeId)> {
@@ -118,6 +122,12 @@ impl Search<'_> {
         let (peak, from) = self.busiest()?;
         let pairs = (self.shards.keys()).flat_map(|id| self.used.keys().map(|to| (*id, *to)));
         let options = pairs.filter_map(|(id, to)| Some((id, to, self.shifted(id, from, to)?)));
+        let options = options.filter(|(_, to, load)| {
+            load.memory == 0
+                || self
+                    .fleet
+                    .has_memory_for(*to, self.used[to].memory + load.memory)
+        });
         let highest = |(_, to, load): &(ShardId, NodeId, Resources)| {
             let source = self.peak(from, self.used[&from] - *load);
             source.max(self.peak(*to, self.used[to] + *load))

@@ -3,6 +3,7 @@
 
 mod by_load;
 mod failing;
+mod memory;
 mod status;
 mod stuck;
 mod unknown;

@@ -17,6 +17,8 @@ pub struct Machine {
     pub capacity: Resources,
     /// Bytes on its disk that belong to no replica.
     pub other_disk: u64,
+    /// The same for its memory.
+    pub other_memory: u64,
     pub sends_reports: bool,
     /// How long its reports take to arrive.
     pub delay_ms: Millis,
@@ -70,6 +72,7 @@ impl Fleet {
             process: Process::Running,
             capacity,
             other_disk: 0,
+            other_memory: 0,
             sends_reports: true,
             delay_ms: 0,
             unmeasured: None,
@@ -173,6 +176,15 @@ impl Fleet {
                     let seconds = self.copied.get(&(*id, *node)).copied().unwrap_or(0);
                     load.disk = load.disk * seconds / self.copy_seconds;
                 }
+                let mut recent = self
+                    .moved
+                    .iter()
+                    .rev()
+                    .take_while(|moved| self.now < moved.time + self.growth_ms);
+                if let Some(arrival) = recent.find(|moved| moved.shard == *id && moved.to == *node)
+                {
+                    load.memory = load.memory * (self.now - arrival.time) / self.growth_ms;
+                }
                 hosted.entry(*node).or_default().push((*id, load));
             }
         }
@@ -182,6 +194,7 @@ impl Fleet {
     fn total(&self, node: NodeId, shards: &[(ShardId, Resources)]) -> Resources {
         let other = Resources {
             disk: self.machines[&node].other_disk,
+            memory: self.machines[&node].other_memory,
             ..Resources::default()
         };
         shards.iter().fold(other, |used, (_, load)| used + *load)
@@ -198,9 +211,25 @@ impl Fleet {
         let mut used = self.used();
         for (node, used) in &mut used {
             let capacity = self.machines[node].capacity;
-            *used = Resources::from_fn(|it| used[it] * 1_000 / capacity[it]);
+            *used = Resources::from_fn(|it| used[it] * 1_000 / capacity[it].max(1));
         }
         used
+    }
+
+    /// The memory that a broker uses once its shards have grown back.
+    pub fn memory_when_grown(&self, broker: NodeId) -> u64 {
+        let held = self.loads.iter().filter_map(|(id, load)| {
+            let shard = self
+                .state
+                .shard(*id)
+                .filter(|shard| shard.slot(broker).is_some())?;
+            Some(if shard.is_led_by(broker) {
+                load.leader.memory
+            } else {
+                load.follower.memory
+            })
+        });
+        held.sum::<u64>() + self.machines[&broker].other_memory
     }
 
     /// The highest true utilization, in thousandths.
@@ -237,7 +266,7 @@ impl Fleet {
             *load = Resources::from_fn(|it| {
                 let most = capacity[it] * SATURATION_PERCENT / 100;
                 match it {
-                    Resource::Disk => load.disk,
+                    size if size.is_size() => load[size],
                     _ if self.saturates && used[it] > most => load[it] * most / used[it],
                     _ => load[it] * factor / 10_000,
                 }

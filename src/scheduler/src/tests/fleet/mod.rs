@@ -71,6 +71,8 @@ pub struct Fleet {
     pub balances_counts: bool,
     /// How long a copy takes.
     pub copy_seconds: u64,
+    /// How long the memory of a shard takes to grow back on a new leader or owner.
+    pub growth_ms: Millis,
     /// Replicas that never catch up.
     pub lagging: BTreeSet<(ShardId, NodeId)>,
     pub random: Random,
@@ -113,6 +115,7 @@ impl Fleet {
             saturates: false,
             balances_counts: false,
             copy_seconds: 1,
+            growth_ms: 0,
             lagging: BTreeSet::new(),
             random: Random(seed),
             moved: Vec::new(),

@@ -69,7 +69,7 @@ enums! {
     GroupMode { 0 Replicated, 1 Assignment }
     Role { 0 Member, 1 Learner, 2 Adding, 3 Removing }
     InSync { 0 No, 1 Yes, 2 Eligible, 3 Formerly, 4 Unverified }
-    Kind { 0 Repair, 1 Spread, 2 Drain, 3 Balance, 4 Manual, 5 Rule, 6 Disk }
+    Kind { 0 Repair, 1 Spread, 2 Drain, 3 Balance, 4 Manual, 5 Rule, 6 Disk, 7 @ 3 Memory }
     Step { 0 CatchUp, 1 TransferLeader, 2 RemoveReplica }
     Progress { 0 Running, 1 Done, 2 Cancelled(text), 3 Expired, 4 Obsolete(text) }
     Move { 0 Replica { shard, from, to }, 1 Leader { shard, to } }
@@ -216,6 +216,7 @@ enums! {
     Freshness { 0 Fresh, 1 WarmingUp, 2 Stale, 3 Missing }
     IntentKind {
         0 Drain, 1 Maintenance, 2 Repair, 3 ReplicaCount, 4 Rebalance, 5 Move, 6 RollingRestart, 7 Rules, 8 Disk,
+        9 @ 3 Memory,
     }
     IntentState { 0 Progressing, 1 Blocked, 2 Done, 3 Cancelled }
     WhatIf { 0 LoseNode(broker), 1 LoseDomain(text), 2 AddNode { label, weight } }

@@ -86,7 +86,9 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
         .filter_map(|id| readiness.worst(*id))
         .collect();
     let moves = state.running().filter(|it| match kind {
-        IntentKind::Drain | IntentKind::Repair | IntentKind::Disk => it.from == intent.node,
+        IntentKind::Drain | IntentKind::Repair | IntentKind::Disk | IntentKind::Memory => {
+            it.from == intent.node
+        }
         IntentKind::ReplicaCount | IntentKind::Rules => u64::from(it.shard.group.0) == id,
         IntentKind::Rebalance => it.plan.is_some_and(|plan| plan.0 == id),
         IntentKind::Move => it.id.0 == id,

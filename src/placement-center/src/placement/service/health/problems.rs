@@ -4,7 +4,7 @@ use super::Outages;
 use crate::placement::service::names::shard_name;
 use rest::health::{Problem, Severity};
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
-use scheduler::entity::{ClusterId, GroupId, NodeId, NodeKey};
+use scheduler::entity::{ClusterId, GroupId, NodeId, NodeKey, Resource};
 use scheduler::load::{Freshness, Summary};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
 use std::collections::BTreeMap;
@@ -199,12 +199,19 @@ pub(super) fn of_load(
             .iter()
             .filter(|it| it.reports == Freshness::Fresh)
     };
-    let overloaded = reporting().filter_map(|usage| {
-        let (node, permille) = (usage.node, usage.permille());
-        let (percent, resource) = (permille.peak().div_ceil(10), permille.dominant().name());
-        (percent > 100)
-            .then(|| format!("broker {node} is at {percent} % of its capacity for {resource}"))
-    });
+    let settings = state.load_settings(cluster);
+    let overloaded = |of_memory: bool| {
+        let findings = reporting().filter_map(|usage| {
+            let (resource, percent) = usage.overload(&settings)?;
+            let finding = format!(
+                "broker {} is at {percent} % of its capacity for {}",
+                usage.node,
+                resource.name()
+            );
+            (of_memory == (resource == Resource::Memory)).then_some(finding)
+        });
+        listed(findings.collect())
+    };
     let too_hot = (summary.too_hot > 0).then(|| {
         let hottest = summary.hottest.iter().find(|it| it.too_hot);
         let such_as = hottest.map(|it| format!(", such as {}", shard_name(state, it.shard)));
@@ -227,8 +234,13 @@ pub(super) fn of_load(
     let found = [
         (
             "overloaded",
-            listed(overloaded.collect()),
+            overloaded(false),
             "`placement-ctl load show` shows what placement can achieve; add brokers, or throttle the clients",
+        ),
+        (
+            "overloaded",
+            overloaded(true),
+            "shards move away if other brokers have room; otherwise free memory on it, or add brokers",
         ),
         (
             "too_hot",

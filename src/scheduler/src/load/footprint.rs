@@ -1,0 +1,136 @@
+//! The memory that each shard needs, as leader and as follower. A rise counts at once. A fall does not while the shard
+//! may still be growing back after a move, or its new broker would seem to have room for more.
+
+use super::layout::{Layout, ShardLayout};
+use super::smoothing::ReportCursors;
+use crate::entity::*;
+use crate::mutation::mutant;
+use std::collections::BTreeMap;
+
+/// A shard has the cooldown to grow back, and at least this many report intervals.
+const GROWTH_INTERVALS: u64 = 12;
+/// Report intervals after a change in which a report may still describe the roles before it.
+const SETTLING_INTERVALS: u64 = 2;
+
+/// The footprints of a cluster's shards, by group and number. Empty unless a broker has reported memory.
+#[derive(Debug, Default)]
+pub(super) struct Footprints(BTreeMap<GroupId, Vec<Footprint>>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Footprint {
+    leader: Need,
+    follower: Need,
+    shard_epoch: u64,
+    /// When a sample last found the shard changed.
+    changed: Option<Millis>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Need {
+    /// `None` if it was never measured.
+    bytes: Option<u64>,
+    is_growing: bool,
+}
+
+impl Footprints {
+    /// Takes one sample of every shard, and forgets deleted groups.
+    pub(super) fn sample(&mut self, layout: &Layout, mut cursors: ReportCursors<'_>, now: Millis) {
+        if self.0.is_empty() && !cursors.has_memory.contains(&true) {
+            return;
+        }
+        let mut old = std::mem::take(&mut self.0);
+        for shards in layout
+            .shards
+            .chunk_by(|one, next| one.id.group == next.id.group)
+        {
+            let group = shards[0].id.group;
+            let mut footprints = old.remove(&group).unwrap_or_default();
+            footprints.resize(shards.len(), Footprint::default());
+            for (footprint, shard) in footprints.iter_mut().zip(shards) {
+                footprint.sample(shard, &mut cursors, &layout.load.settings, now);
+            }
+            self.0.insert(group, footprints);
+        }
+    }
+
+    /// Sets the memory in the `loads` of a layout. A shard that was never measured gets the average of its group, or
+    /// else of the cluster.
+    pub(super) fn fill_in(&self, layout: &Layout, loads: &mut [ShardLoad]) {
+        let Some(overall) = average(self.0.values().flatten()) else {
+            return;
+        };
+        let mut averages = BTreeMap::new();
+        for (shard, load) in layout.shards.iter().zip(loads) {
+            let group = self.0.get(&shard.id.group).map_or(&[][..], Vec::as_slice);
+            let own = group
+                .get(shard.id.number as usize)
+                .and_then(Footprint::bytes);
+            let typical = || {
+                *averages
+                    .entry(shard.id.group)
+                    .or_insert_with(|| average(group.iter()))
+            };
+            [load.leader.memory, load.follower.memory] = own.or_else(typical).unwrap_or(overall);
+        }
+    }
+}
+
+fn average<'a>(footprints: impl Iterator<Item = &'a Footprint>) -> Option<[u64; 2]> {
+    let mut count = 0;
+    let mut sums = [0_u64; 2];
+    for bytes in footprints.filter_map(Footprint::bytes) {
+        count += 1;
+        sums = [0, 1].map(|role| sums[role].saturating_add(bytes[role]));
+    }
+    (count > 0).then(|| sums.map(|sum| sum / count))
+}
+
+impl Footprint {
+    /// As leader and as follower. A role that was never measured needs as much as the other, and a leader never less.
+    fn bytes(&self) -> Option<[u64; 2]> {
+        let leader = self.leader.bytes.max(self.follower.bytes)?;
+        Some([leader, self.follower.bytes.unwrap_or(leader)])
+    }
+
+    fn sample(
+        &mut self,
+        shard: &ShardLayout,
+        cursors: &mut ReportCursors<'_>,
+        settings: &LoadSettings,
+        now: Millis,
+    ) {
+        let known_epoch = std::mem::replace(&mut self.shard_epoch, shard.shard_epoch);
+        if known_epoch != 0 && known_epoch != shard.shard_epoch {
+            self.changed = Some(now);
+        }
+        let age = self
+            .changed
+            .map_or(Millis::MAX, |changed| now.saturating_sub(changed));
+        let is_settling = age < SETTLING_INTERVALS * settings.report_interval_ms;
+        let may_grow = age
+            < settings
+                .cooldown_ms
+                .max(GROWTH_INTERVALS * settings.report_interval_ms);
+        let mut leader = None;
+        let mut follower = None;
+        for broker in shard.isr() {
+            let load = cursors
+                .load(broker, shard.id)
+                .filter(|_| cursors.has_memory[broker as usize]);
+            let bytes = load.map(|load| load.memory);
+            if shard.current_leader == Some(broker) {
+                leader = bytes;
+            } else if !is_settling {
+                follower = follower.max(bytes);
+            }
+        }
+        for (need, bytes) in [(&mut self.leader, leader), (&mut self.follower, follower)] {
+            need.is_growing = is_settling || need.is_growing && may_grow && bytes < need.bytes;
+            need.bytes = match need.is_growing && !mutant!(MovedShardStaysSmall) {
+                // A broker that has not started the shard yet has not measured it.
+                true => need.bytes.max(bytes.filter(|bytes| *bytes > 0)),
+                false => bytes.or(need.bytes),
+            };
+        }
+    }
+}
