@@ -13,6 +13,7 @@ use super::model::{Eligibility, Model, Scale};
 use super::{BUSY, FULL, SIZES, percent_of};
 use crate::entity::*;
 use crate::mutation::mutant;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
 /// How far above the bound a plan stops, in percent of it. The last percent would cost many moves.
@@ -174,15 +175,16 @@ fn least(load: &ShardLoad) -> Resources {
 
 /// The load of one class of shards that cannot leave a set of brokers.
 struct Demand {
-    /// On the balanced brokers.
-    total: Resources,
-    /// On those of them that the rules allow.
+    /// On the balanced brokers that the rules do not allow.
+    misplaced: Resources,
+    /// On those that they allow.
     allowed: (Vec<u32>, Resources),
     domains: Vec<ForcedDomain>,
 }
 
 /// A failure domain that must hold replicas of every shard, because the others cannot hold all.
 struct ForcedDomain {
+    number: u32,
     nodes: Vec<u32>,
     /// The replicas of a shard that the other domains can hold.
     elsewhere: usize,
@@ -194,36 +196,44 @@ impl Demand {
         let allowed = model.members().filter(|it| class.is_allowed[*it as usize]);
         let allowed: Vec<u32> = allowed.collect();
         Demand {
-            total: Resources::default(),
+            misplaced: Resources::default(),
             domains: forced_domains(class, &allowed, replicas),
             allowed: (allowed, Resources::default()),
         }
     }
 
     fn add(&mut self, model: &Model<'_>, shard: u32) {
-        let (class, replicas) = (model.class(shard), &model.shards[shard as usize].replicas);
-        let counts = |node: &&u32| model.broker(**node).is_member || mutant!(DeadReplicasInBound);
-        for node in replicas.iter().filter(counts) {
-            let load = model.load_on(shard, *node);
-            self.total = self.total + load;
-            if class.is_allowed[*node as usize] {
-                self.allowed.1 = self.allowed.1 + load;
+        let class = model.class(shard);
+        // The domain of each replica that cannot leave the allowed brokers.
+        let mut confined = SmallVec::<[u32; 8]>::new();
+        for broker in model.shards[shard as usize].replicas.iter().copied() {
+            let is_member = model.broker(broker).is_member;
+            let is_allowed = class.is_allowed[broker as usize];
+            if is_member || mutant!(DeadReplicasInBound) {
+                let sum = if is_allowed {
+                    &mut self.allowed.1
+                } else {
+                    &mut self.misplaced
+                };
+                *sum = *sum + model.load_on(shard, broker);
+            }
+            if is_member && is_allowed {
+                confined.push(class.domains[broker as usize]);
             }
         }
-        let is_confined =
-            |node: &&u32| model.broker(**node).is_member && class.is_allowed[**node as usize];
-        let confined = replicas.iter().filter(is_confined).count();
+        let least = least(model.load(shard));
         for domain in &mut self.domains {
             // A shard that a repair has put elsewhere is no load of this domain.
-            let held = replicas
+            let held = confined
                 .iter()
-                .filter(|it| domain.nodes.binary_search(it).is_ok());
-            for _ in held.take(
-                confined
-                    .saturating_sub(domain.elsewhere)
-                    .min(class.per_domain),
-            ) {
-                domain.load = domain.load + least(model.load(shard));
+                .filter(|number| **number == domain.number)
+                .count();
+            let forced = confined
+                .len()
+                .saturating_sub(domain.elsewhere)
+                .min(class.per_domain);
+            for _ in 0..held.min(forced) {
+                domain.load = domain.load + least;
             }
         }
     }
@@ -242,7 +252,7 @@ fn levels(model: &Model<'_>) -> Vec<Resources> {
     let mut regions: BTreeMap<Vec<u32>, Resources> = BTreeMap::new();
     let mut total = Resources::default();
     for demand in demands {
-        total = total + demand.total;
+        total = total + demand.misplaced + demand.allowed.1;
         let domains = demand.domains.into_iter().map(|it| (it.nodes, it.load));
         let mut own: BTreeMap<Vec<u32>, Resources> = domains.collect();
         own.insert(demand.allowed.0, demand.allowed.1);
@@ -301,9 +311,10 @@ fn forced_domains(class: &Eligibility, allowed: &[u32], replicas: usize) -> Vec<
     }
     let room = |nodes: &Vec<u32>| nodes.len().min(class.per_domain);
     let total: usize = domains.values().map(room).sum();
-    let forced = domains.into_values().filter_map(|nodes| {
+    let forced = domains.into_iter().filter_map(|(number, nodes)| {
         let (elsewhere, load) = (total - room(&nodes), Resources::default());
         (elsewhere < replicas).then_some(ForcedDomain {
+            number,
             nodes,
             elsewhere,
             load,

@@ -201,6 +201,12 @@ impl Rates {
             let at = rate as usize;
             let sample = sample[rate] << FRACTION_BITS;
             let average = self.averages[at];
+            // The usual case for a resource that is not measured.
+            if sample == average {
+                self.samples[at] = WINDOW.min(self.samples[at] + 1);
+                self.outliers[at] = 0;
+                continue;
+            }
             // An outlier differs from the average by more than a factor of 1.5.
             let clamped = sample.clamp(average - average / 3, average + average / 2);
             let side = sample.cmp(&clamped) as i8;
