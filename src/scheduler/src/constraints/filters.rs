@@ -173,7 +173,7 @@ impl<'a> Candidate<'a> {
         self.constraint(duty).is_none()
     }
 
-    /// The force of the strongest filter that rejects it. Inlined, so that the list becomes straight code for a duty.
+    /// The force of the strongest filter that rejects it. Inlined, to skip the filters of other duties.
     #[inline(always)]
     pub(super) fn objection(&self, duty: Duty) -> Force {
         let mut strongest = Force::Off;

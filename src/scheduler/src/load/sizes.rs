@@ -251,13 +251,16 @@ impl Snapshot {
             }
             for node in &shard.replicas {
                 let reported = cursors.load(*node, shard.id).unwrap_or_default();
-                let mut needed = *shard.load_on(*node, last);
-                needed.disk = measured.size.unwrap_or(reported.disk.max(last.leader.disk));
+                let size = measured
+                    .size
+                    .unwrap_or_else(|| reported.disk.max(last.leader.disk));
                 receives_unknown[*node as usize] |=
                     measured.size.is_none() && shard.leader.is_some();
-                for size in SIZES {
-                    self.brokers[*node as usize].spaces[size as usize]
-                        .assign(needed[size], reported[size]);
+                let spaces = &mut self.brokers[*node as usize].spaces;
+                spaces[Resource::Disk as usize].assign(size, reported.disk);
+                if self.capacity.memory > 0 {
+                    spaces[Resource::Memory as usize]
+                        .assign(shard.load_on(*node, last).memory, reported.memory);
                 }
             }
         }

@@ -110,14 +110,19 @@ impl Smoother {
 
     /// The last known load of each shard of the layout, and how much of it has been measured.
     pub(super) fn loads(&self, layout: &Layout) -> (Vec<ShardLoad>, Vec<Measured>) {
+        let mut group = (None, None);
         let load = |shard: &ShardLayout| {
-            let smoothed = self.0.get(&shard.id.group)?.get(shard.id.number as usize)?;
+            if group.0 != Some(shard.id.group) {
+                group = (Some(shard.id.group), self.0.get(&shard.id.group));
+            }
+            let smoothed = group.1?.get(shard.id.number as usize)?;
             // Whatever an owner stores stays behind when the shard moves.
             let (size, is_sized) = match layout.is_assignment(shard) {
                 true => (0, true),
                 false => (smoothed.size, smoothed.is_sized),
             };
-            let [leader, own] = [smoothed.leader, smoothed.follower].map(|it| it.with_size(size));
+            let [leader, own] =
+                [&smoothed.leader, &smoothed.follower].map(|rates| rates.with_size(size));
             let is_noise = |it| leader[it].abs_diff(own[it]) <= leader[it] / SAME_RATE_DIVISOR;
             let follower = Resources::from_fn(|it| if is_noise(it) { leader[it] } else { own[it] });
             let load = ShardLoad { leader, follower };

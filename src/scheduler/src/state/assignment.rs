@@ -15,8 +15,7 @@ impl State {
         let others = self
             .node_entries(group.cluster)
             .filter(|entry| Some(entry.node.id) != except);
-        let successors = others.filter_map(|entry| Successor::new(entry, rules, Duty::Owner));
-        successors.min_by_key(|successor| successor.rank)
+        Successor::best(others.map(|entry| (entry, false)), rules, Duty::Owner)
     }
 
     /// Returns the shard after its owner, which may not lead any more, is replaced. A live owner that is not stopping

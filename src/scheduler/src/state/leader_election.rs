@@ -29,11 +29,9 @@ impl State {
         let fitting = slots.filter(|slot| slot.sync == sync && Some(slot.node) != except);
         let candidates = fitting.filter_map(|slot| {
             let entry = self.node_entry(group.cluster, slot.node)?;
-            let mut successor = Successor::new(entry, rules, Duty::Leader)?;
-            successor.rank.is_last_resort |= slot.role == Role::Removing;
-            Some(successor)
+            Some((entry, slot.role == Role::Removing))
         });
-        candidates.min_by_key(|successor| successor.rank)
+        Successor::best(candidates, rules, Duty::Leader)
     }
 
     /// Returns the shard after `leader` is replaced. A dead leader is always removed, even if that leaves the shard
@@ -209,17 +207,35 @@ pub(crate) struct Successor {
 }
 
 impl Successor {
+    /// The first of the brokers with the best rank. Each comes with whether its replica is being removed.
     #[inline(always)]
-    pub(super) fn new(entry: &NodeEntry, rules: &Rules, duty: Duty) -> Option<Successor> {
-        let broker = &entry.node;
-        let counts = entry.node_load;
-        let candidate = Candidate::new(broker, rules).holding(counts.replicas, counts.leaders);
-        Some(Successor {
-            leader: Leader {
-                node: broker.id,
-                epoch: broker.epoch,
-            },
-            rank: candidate.rank(duty, counts.leaders)?,
-        })
+    pub(super) fn best<'a>(
+        brokers: impl Iterator<Item = (&'a NodeEntry, bool)>,
+        rules: &Rules,
+        duty: Duty,
+    ) -> Option<Successor> {
+        let mut best: Option<Successor> = None;
+        for (entry, is_leaving) in brokers {
+            let broker = &entry.node;
+            let counts = entry.node_load;
+            let wins = |rank: Rank| best.as_ref().is_none_or(|best| rank < best.rank);
+            // Filters only worsen a rank, so most brokers need not go through them.
+            if !wins(Rank::new(broker, 0, counts.leaders)) {
+                continue;
+            }
+            let candidate = Candidate::new(broker, rules).holding(counts.replicas, counts.leaders);
+            let Some(mut rank) = candidate.rank(duty, counts.leaders) else {
+                continue;
+            };
+            rank.is_last_resort |= is_leaving;
+            if wins(rank) {
+                let leader = Leader {
+                    node: broker.id,
+                    epoch: broker.epoch,
+                };
+                best = Some(Successor { leader, rank });
+            }
+        }
+        best
     }
 }
