@@ -15,7 +15,8 @@ pub const CLUSTER: &str = r#"{"cluster":"log:main","id":1,"nodes":3,"groups":1,"
 const SHARD: &str = r#""preferred":3,"replicas":[3,1],"learners":[],"isr":[3],"elr":[],"leader_epoch":9,
     "shard_epoch":9,"recovering":false"#;
 
-const QUALITY: &str = r#"{"leaderless":1,"missing":0,"crowded":0,"leaving":0,"emptiest_permille":0,"fullest_permille":0}"#;
+const QUALITY: &str = r#"{"leaderless":1,"missing":0,"crowded":0,"leaving":0,
+    "emptiest_permille":0,"fullest_permille":0}"#;
 
 const BLOCKED: &str = "blocked, 20 replicas left: no other broker\n  remedy: add one\n";
 
@@ -130,7 +131,8 @@ fn commands_send_expected_requests_and_print_responses() {
         ("plan revert 4", "POST", "/plans/4/revert",
             "plan 5 reverts it; to run it: placement-ctl plan approve 5\n"),
         ("simulate --fail rack=b --fail node=3 --add rack=a", "POST",
-            r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},{"add_node":{"label":"a","weight":100}}],"spread":"rack"}"#, simulated),
+            concat!(r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},"#,
+                r#"{"add_node":{"label":"a","weight":100}}],"spread":"rack"}"#), simulated),
     ];
     for (command, method, request, shown) in cases {
         let server = Server::start(api);

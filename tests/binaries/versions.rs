@@ -1,10 +1,13 @@
 //! `placement-ctl` against centers of other versions: a proxy rewrites the responses of a real one.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use anyhow::Result;
 use harness::{Brokers, Cluster, wait};
 use serde_json::{Value, json};
 
 use super::administration::Server;
+use super::brokers::{CLUSTER, NODE};
 use super::process::{TIMEOUT, text};
 
 /// The fields whose values are enums.
@@ -133,4 +136,43 @@ fn older_and_newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
         "{output:?}"
     );
     Ok(())
+}
+
+#[test]
+fn edits_replace_all_values_only_on_an_older_center() {
+    #[rustfmt::skip]
+    let cases = [
+        ("broker labels 3 a=b", "bad_request", "unknown field `set_labels`", Some(r#""others":{"a":"b"},"rack":"a""#)),
+        ("broker caps 3 --leaders 5", "bad_request", "unknown field `leader_cap`", Some(r#"{"caps":{"leaders":5,"#)),
+        ("cluster limits --total 9", "method_not_allowed", "", Some(r#"{"cluster":9,"node_in":1,"#)),
+        ("broker labels 3 a=b", "bad_request", "too many labels", None),
+        ("cluster limits --total 9", "refused", "", None),
+    ];
+    for (line, code, message, replacement) in cases {
+        let has_refused = AtomicBool::new(false);
+        let server = Server::start(move |request| {
+            if request.starts_with("PATCH") && !has_refused.swap(true, Ordering::Relaxed) {
+                let error = json!({ "code": code, "message": message, "hint": "" });
+                return (400, "", error.to_string());
+            }
+            let body = if request.contains("/nodes/") {
+                NODE
+            } else {
+                CLUSTER
+            };
+            (200, "", body.to_owned())
+        });
+        let arguments: Vec<_> = line.split(' ').chain(["--cluster", "log:main"]).collect();
+        let output = server.ctl(&arguments);
+        assert_eq!(
+            output.status.success(),
+            replacement.is_some(),
+            "{line}: {output:?}"
+        );
+        let requests = server.requests().join("\n");
+        assert!(
+            replacement.is_none_or(|body| requests.contains(body)),
+            "{requests}"
+        );
+    }
 }

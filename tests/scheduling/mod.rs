@@ -1,6 +1,7 @@
 //! Assignment groups, rules and load balancing with real processes.
 
 mod assignments;
+mod edits;
 mod load;
 
 use std::process::Command;

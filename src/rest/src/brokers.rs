@@ -6,6 +6,7 @@ use crate::health::IntentView;
 use scheduler::controller::liveness::Load;
 use scheduler::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// The default weight of a broker.
@@ -112,6 +113,19 @@ pub struct BrokerPatch {
     #[serde(default, deserialize_with = "object")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub caps: Option<Caps>,
+    /// Sets `rack`, `zone`, `host` or any other label, and keeps the rest; `null` removes a label.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub set_labels: BTreeMap<String, Option<String>>,
+    /// Sets only the cap on replicas; `null` removes it.
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u32>)]
+    pub replica_cap: Option<Option<u32>>,
+    /// Sets only the cap on leaders; `null` removes it.
+    #[serde(default, deserialize_with = "present")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u32>)]
+    pub leader_cap: Option<Option<u32>>,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

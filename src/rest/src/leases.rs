@@ -1,4 +1,4 @@
-//! Leases.
+//! Leases, and the keys that are attached to them.
 
 use crate::key::Key;
 use serde::{Deserialize, Serialize};

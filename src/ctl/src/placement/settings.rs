@@ -7,6 +7,7 @@ use clap::Args;
 use rest::brokers::{BrokerPatch, BrokerView, Brokers};
 use rest::clusters::{ClusterView, Settings, SettingsChange};
 use rest::groups::{GroupView, Groups};
+use scheduler::LimitsChange;
 use scheduler::entity::{self, Domain, NodeState, Strictness};
 
 use super::names::NodeName;
@@ -177,7 +178,11 @@ impl Labels {
                 labels: Some(from_names(labels.clone())),
                 ..BrokerPatch::default()
             };
-            let _: Response = api.client.patch(broker_path, &whole)?;
+            let edit = BrokerPatch {
+                set_labels: patch,
+                ..BrokerPatch::default()
+            };
+            edit_broker(api, broker_path, &edit, &whole)?;
             let is_changed =
                 |name: &str| labels.contains_key(name) && labels.get(name) != stored.get(name);
             for domain in DOMAINS.into_iter().filter(|(name, _)| is_changed(name)) {
@@ -186,6 +191,23 @@ impl Labels {
             }
         }
         Ok(api.output.print(&labels, values_table)?)
+    }
+}
+
+/// A center before version 0.4.0 refuses `edit` and gets `whole`, which can overwrite a concurrent change.
+fn edit_broker(
+    api: &ClusterApi<'_>,
+    path: &str,
+    edit: &BrokerPatch,
+    whole: &BrokerPatch,
+) -> Result<Response, Error> {
+    match api.client.patch(path, edit) {
+        Err(Error::Http { code, message, .. })
+            if code == "bad_request" && message.contains("unknown field") =>
+        {
+            api.client.patch(path, whole)
+        }
+        result => result,
     }
 }
 
@@ -246,7 +268,12 @@ impl Caps {
                 caps: Some(caps),
                 ..BrokerPatch::default()
             };
-            let _: Response = api.client.patch(broker_path, &whole)?;
+            let edit = BrokerPatch {
+                replica_cap: self.replicas,
+                leader_cap: self.leaders,
+                ..BrokerPatch::default()
+            };
+            edit_broker(api, broker_path, &edit, &whole)?;
             broker = api.client.get(broker_path)?;
         }
         Ok(api.output.print(&broker.part::<Response>("caps")?, facts)?)
@@ -288,17 +315,24 @@ impl Config {
 impl Limits {
     pub(super) fn run(&self, api: &ClusterApi<'_>) -> Result<(), Error> {
         let mut cluster: Response<ClusterView> = api.get("")?;
-        let stored = &cluster.limits;
-        let limits = entity::Limits {
-            node_in: self.node_in.unwrap_or(stored.node_in),
-            node_out: self.node_out.unwrap_or(stored.node_out),
-            rack_in: self.rack_in.unwrap_or(stored.rack_in),
-            cluster: self.total.unwrap_or(stored.cluster),
-            replace_after: self.replace_after_ms.unwrap_or(stored.replace_after),
-            operator_timeout: self.operator_timeout_ms.unwrap_or(stored.operator_timeout),
+        let change = LimitsChange {
+            node_in: self.node_in,
+            node_out: self.node_out,
+            rack_in: self.rack_in,
+            cluster: self.total,
+            replace_after: self.replace_after_ms,
+            operator_timeout: self.operator_timeout_ms,
         };
-        if limits != *stored {
-            let _: Response = api.client.put(&format!("{}/limits", api.path), &limits)?;
+        let whole = change.applied_to(&cluster.limits);
+        if whole != cluster.limits {
+            let path = format!("{}/limits", api.path);
+            let _: Response = match api.client.patch(&path, &change) {
+                // A center before version 0.4.0 only replaces all limits.
+                Err(Error::Http { code, .. }) if code == "method_not_allowed" => {
+                    api.client.put(&path, &whole)?
+                }
+                result => result?,
+            };
             cluster = api.get("")?;
         }
         if self.replace_after_ms == Some(0) {

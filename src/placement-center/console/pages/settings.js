@@ -142,8 +142,8 @@ function limiting(limits, visit) {
         confirm: 'Save',
         run: async (_, { replace, patience, ...counts }) => {
             const given = Object.entries(counts).map(([name, value]) => [name, Number(value)]);
-            return change('PUT', `${visit.cluster}/limits`, {
-                ...(await visit.get(visit.cluster)).limits,
+            if (given.length === 0 && !replace && !patience) return undefined;
+            return change('PATCH', `${visit.cluster}/limits`, {
                 ...Object.fromEntries(given),
                 ...(replace && { replace_after_ms: Math.round(replace * MINUTE_MS) }),
                 ...(patience && { operator_timeout_ms: Math.round(patience * MINUTE_MS) }),

@@ -33,11 +33,13 @@ use http::{StatusCode, Uri};
 use names::{Named, cluster};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rest::clusters::{Balancing, ClusterView, Clusters, CreatedCluster, NewCluster};
+use scheduler::LimitsChange;
 use scheduler::entity::{ClusterId, Limits};
 use serde::de::DeserializeOwned;
 
 const HINT_CREATE: &str = "send {\"kind\": \"mqtt\", \"name\": \"main\"}";
 const HINT_BALANCE: &str = "send {\"balance\": \"automatic\"} or {\"balance\": \"manual\"}";
+const HINT_CHANGE_LIMITS: &str = "send the limits to change, such as {\"node_in\": 4}";
 const HINT_LIMITS: &str = "send all limits, such as {\"node_in\": 4, \"node_out\": 8, \"rack_in\": 32, \"cluster\": 128, \
      \"replace_after_ms\": 600000, \"operator_timeout_ms\": 3600000}";
 
@@ -90,6 +92,16 @@ pub(crate) fn routes() -> Api<Shared> {
             about("set_limits", "Sets the limits on concurrent moves.")
                 .takes::<Limits>(HINT_LIMITS)
                 .returns::<Changed>(200),
+        )
+        .patch(
+            "/v1/clusters/{cluster}/limits",
+            change_limits,
+            about(
+                "change_limits",
+                "Changes the limits on concurrent moves. Omitted limits are unchanged.",
+            )
+            .takes::<LimitsChange>(HINT_CHANGE_LIMITS)
+            .returns::<Changed>(200),
         )
         .put(
             "/v1/clusters/{cluster}/balance",
@@ -232,6 +244,23 @@ async fn set_limits(
     let (cluster, limits) = (cluster(name)?, shared.body(request, HINT_LIMITS).await?);
     let clusters = shared.services().clusters();
     Ok(Changed::at(clusters.set_limits(&cluster, limits).await?))
+}
+
+async fn change_limits(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let cluster = cluster(name)?;
+    let change: LimitsChange = shared.body(request, HINT_CHANGE_LIMITS).await?;
+    if change == LimitsChange::default() {
+        return Err(ApiError::bad_request(
+            "the request changes nothing",
+            HINT_CHANGE_LIMITS,
+        ));
+    }
+    let clusters = shared.services().clusters();
+    Ok(Changed::at(clusters.change_limits(&cluster, change).await?))
 }
 
 async fn set_balance(

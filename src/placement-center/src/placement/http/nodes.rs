@@ -15,11 +15,13 @@ use axum::extract::{Request, State};
 use http::Uri;
 use rest::brokers::BrokerView;
 use rest::brokers::{BrokerPatch, Brokers, Maintenance};
+use scheduler::BrokerEdit;
 use scheduler::entity::NodeId;
 use view::broker_view;
 
 const HINT_CHANGE: &str = "send any of {\"weight\": 200, \"labels\": {\"rack\": \"a\"}, \"caps\": {\"replicas\": 5000}}; \
-                           labels and caps are replaced as a whole";
+                           labels and caps are replaced as a whole, while set_labels, replica_cap and leader_cap \
+                           change single ones";
 const HINT_MAINTENANCE: &str = "send {\"minutes\": 30}";
 
 /// Longest maintenance: a month.
@@ -135,28 +137,22 @@ async fn describe(
     request: Request,
 ) -> Result<Json<Changed>, ApiError> {
     let name = in_cluster(name)?;
-    let BrokerPatch {
-        weight,
-        labels,
-        caps,
-    } = shared.body(request, HINT_CHANGE).await?;
-    if weight.is_none() && labels.is_none() && caps.is_none() {
+    let patch: BrokerPatch = shared.body(request, HINT_CHANGE).await?;
+    let edit = BrokerEdit {
+        weight: patch.weight,
+        labels: patch.labels,
+        caps: patch.caps,
+        set_labels: patch.set_labels,
+        replica_cap: patch.replica_cap,
+        leader_cap: patch.leader_cap,
+    };
+    if edit == BrokerEdit::default() {
         return Err(ApiError::bad_request(
             "the request changes nothing",
             HINT_CHANGE,
         ));
     }
-    change_broker(
-        &shared,
-        name,
-        BrokerChange::Edit(scheduler::BrokerEdit {
-            weight,
-            labels,
-            caps,
-            ..Default::default()
-        }),
-    )
-    .await
+    change_broker(&shared, name, BrokerChange::Edit(edit)).await
 }
 
 async fn mark(
