@@ -5,7 +5,6 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::audit::{audit_change, wording};
-use crate::error::ServiceError;
 use crate::placement::controller::{
     BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports,
 };
@@ -71,7 +70,7 @@ impl Load<'_> {
                 .await?;
             self.store.read_at(revision, |_| ()).await?;
         }
-        let format = self.format()?;
+        let format = self.store.format()?;
         let total = report
             .shards
             .iter()
@@ -87,14 +86,6 @@ impl Load<'_> {
             true => self.record(session, report, needed).await,
             false => Ok(receipt),
         }
-    }
-
-    fn format(self) -> Result<u8> {
-        self.store
-            .raft
-            .state
-            .format()
-            .map_err(ServiceError::internal)
     }
 
     /// Records the resources that a data format has. Others must not reach the leader, whose plans and responses
@@ -125,7 +116,7 @@ impl Load<'_> {
     /// Returns whether the center has a data format, after raising it if every member reads it.
     async fn raise_format(self, format: u8) -> bool {
         let mut failed = self.raise_failed.lock().await;
-        if self.format().is_ok_and(|current| current >= format) {
+        if self.store.format().is_ok_and(|current| current >= format) {
             return true;
         }
         if failed.is_some_and(|time| time.elapsed() < RAISE_INTERVAL) {

@@ -114,7 +114,14 @@ impl<'a> Store<'a> {
     ) -> Result<Versioned<T>> {
         let encoded = machine::encode_placement(&command);
         let format = Machine::data_format(&encoded);
-        if format >= TAGGED_FORMAT {
+        if format >= TAGGED_FORMAT && format > self.format()? {
+            // Even a rejected command would raise the format and end rollbacks, so it is tried on a copy first.
+            let mut copy = self.local().read(State::clone);
+            if let Reply::Refused(rejection) =
+                copy.apply(0, self.raft.handle.time_ms(), command).reply
+            {
+                return Err(rejection.into());
+            }
             self.members
                 .require_format(format, None, self.deadline)
                 .await?;
@@ -185,6 +192,11 @@ impl<'a> Store<'a> {
     pub(super) async fn require_scheduling(self) -> Result<()> {
         self.require(SCHEDULING_FEATURE, State::has_scheduling_records)
             .await
+    }
+
+    /// The data format of this member's state.
+    pub(super) fn format(self) -> Result<u8> {
+        self.raft.state.format().map_err(ServiceError::internal)
     }
 
     /// Whether every member is known to read a data format.
