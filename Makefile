@@ -160,7 +160,8 @@ upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	@for release in $(or $(OLD),$(RELEASES)); do \
 	    old=$$(tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
-	    [[ $$("$$old" --help) != *--storage-large-values-raise-format* ]] || skip+=" --skip ::format_1_"; \
+	    [[ $$("$$old" --help) == *--storage-large-values-raise-format* ]] && other=1 || other=2; \
+	    skip+=" --skip ::format_$${other}_"; \
 	    "$$old" --version; \
 	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
 	        $(or $(ARGS),upgrade::); \

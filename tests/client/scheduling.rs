@@ -7,7 +7,8 @@ use harness::{Server, wait};
 use placement_client::Client;
 use placement_client::broker::{Assignment, Broker, LoadReport, OwnedShard};
 use placement_client::cluster::{
-    LoadSettings, NodeState, Policy, Resources, Rules, ShardId, is_assignment_group,
+    LoadSettings, NewGroup, NodeState, Policy, Resource, Resources, Rules, ShardId,
+    is_assignment_group,
 };
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -130,5 +131,66 @@ async fn reported_load_reaches_the_center_and_follows_changes() -> Result<()> {
         timeout(DEADLINE, shown).await??;
     }
     ensure!(reporter.interval() == Duration::from_millis(100));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cpu_and_memory_reach_the_center_and_raise_its_format() -> Result<()> {
+    let server = Server::center()?;
+    let format = || std::fs::read_to_string(server.data().join("FORMAT"));
+    let client = client([server.url()])?;
+    let worker = Worker::start(&client, 1).await?;
+    let group = client
+        .create_assignment_group(&name(), "jobs", 1, Rules::default())
+        .await?;
+    let settings = LoadSettings {
+        report_interval_ms: Some(100),
+        ..LoadSettings::default()
+    };
+    client.set_load_settings(&name(), settings).await?;
+    let mut reporter = worker.broker.load_reporter();
+    let mut report = LoadReport::default();
+    reporter
+        .send(report.set_capacity(Resource::Requests, 100))
+        .await?;
+    ensure!(format()?.ends_with("format 1\n"));
+
+    let shard = ShardId {
+        group: group.id,
+        number: 0,
+    };
+    report
+        .set_capacity(Resource::Cpu, 2_000)
+        .set_load(shard, Resource::Cpu, 500);
+    report
+        .set_capacity(Resource::Memory, 9_000)
+        .set_load(shard, Resource::Memory, 300);
+    report.memory_used_bytes = 400;
+    let shown = async {
+        loop {
+            reporter.send(&report).await?;
+            let loads = client.broker_loads(&name()).await?;
+            let used = [Resource::Cpu, Resource::Memory, Resource::Disk]
+                .map(|resource| loads.first()?.used(resource));
+            if used == [Some(500), Some(400), None] {
+                return anyhow::Ok(());
+            }
+            wait::back_off().await;
+        }
+    };
+    timeout(DEADLINE, shown).await??;
+    ensure!(format()?.ends_with("format 3\n"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_adoption_needs_only_the_broker_with_the_data() -> Result<()> {
+    let server = Server::center()?;
+    let client = client([server.url()])?;
+    let _source = serving(&client, 1).await?;
+    let group = NewGroup::new("orders", 1);
+    ensure!(client.create(&name(), group.clone()).await.is_err());
+    let adopted = client.create(&name(), group.adopt_from(1)).await?;
+    ensure!(adopted.policy.context("a policy")?.replicas == 3);
     Ok(())
 }

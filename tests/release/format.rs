@@ -82,7 +82,7 @@ fn format_is_raised_on_all_members_or_on_none() -> Result<()> {
     let shown: Value = serde_json::from_slice(&shown)?;
     assert_eq!(shown["members"][2]["format"], 2);
     ensure!(refusal(raise(server, 1)).contains("cannot be lowered"));
-    ensure!(refusal(raise(server, 3)).contains("no data format 3"));
+    ensure!(refusal(raise(server, 4)).contains("no data format 4"));
 
     // Once raised, the format needs no member's consent.
     cluster.kill(absent)?;
@@ -125,7 +125,7 @@ fn snapshot_raises_the_format_of_a_new_member() -> Result<()> {
 fn backups_and_restored_directories_have_the_format_of_the_state() -> Result<()> {
     let server = Server::center()?;
     put(&server, "k", "v")?;
-    for format in [1, 2] {
+    for format in [1, 2, 3] {
         raise(&server, format)?;
         let (file, data) = (format!("{format}.snap"), format!("restored{format}"));
         run(ctl(&server)?.args(["snapshot", "save", &file]))?;

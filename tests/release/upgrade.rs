@@ -1,6 +1,7 @@
 //! A rolling upgrade under load, from a released server to this build. `make upgrade-test` runs it.
 
 mod first_release;
+mod placement;
 mod rollback;
 
 use std::collections::BTreeSet;
@@ -166,11 +167,14 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
 
 /// Waits until all members have hashed their state at one index, and compares the hashes.
 fn compare_state_hashes(cluster: &Cluster, leader: u64) -> Result<()> {
+    let applied = cluster.raft_status(leader)?.applied;
     let hashes = wait::until("state hashes at one index", DEADLINE, || {
         let all = cluster.get_json(leader, "/v1/status?all=true").ok()?;
         let hash = |at: usize| all["members"][at]["status"]["integrity"]["state_hash"].clone();
         let hashes = [0, 1, 2].map(hash);
-        let index = hashes[0]["index"].as_u64()?;
+        let index = hashes[0]["index"]
+            .as_u64()
+            .filter(|index| *index >= applied)?;
         (hashes.iter().all(|it| it["index"] == index)).then_some(hashes)
     })?;
     ensure!(hashes.iter().all(|it| *it == hashes[0]), "{hashes:?}");

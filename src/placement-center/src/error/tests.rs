@@ -198,7 +198,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 79;
+const KINDS: usize = 80;
 
 #[test]
 fn every_error_matches_the_table() {

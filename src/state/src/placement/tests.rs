@@ -2,6 +2,8 @@
 
 mod golden;
 mod pages;
+mod replay;
+mod tagged;
 
 use super::codec::{decode_command, decode_record, encode_key};
 use super::*;

@@ -1,6 +1,7 @@
 //! `placement.v1.PlacementService` as brokers and administrators use it, against a single-member center.
 
 mod audited;
+mod fields;
 mod flood;
 mod input;
 mod moving;

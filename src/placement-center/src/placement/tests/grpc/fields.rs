@@ -1,0 +1,127 @@
+//! The fields of API level 1. The other tests use the pinned messages, as released programs do.
+
+use super::rig::{Rig, cluster};
+use crate::testing::error_of;
+use scheduler::entity::GroupId;
+use wire::placement_service_client::PlacementServiceClient;
+use wire::*;
+
+fn forbidding(label: &str) -> Option<Rules> {
+    Some(Rules {
+        forbid: vec![label.to_owned()],
+        ..Rules::default()
+    })
+}
+
+fn new_group() -> CreateGroupRequest {
+    CreateGroupRequest {
+        cluster: cluster(),
+        name: "jobs".to_owned(),
+        shards: 2,
+        rules: forbidding("tier=a"),
+        ..CreateGroupRequest::default()
+    }
+}
+
+#[tokio::test]
+async fn a_group_is_created_and_updated_with_its_mode_and_rules() {
+    let rig = Rig::with_brokers(1).await;
+    let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
+    let mut request = new_group();
+    request.set_mode(GroupMode::Assignment);
+    let created = client
+        .create_group(request)
+        .await
+        .unwrap()
+        .into_inner()
+        .group;
+    let get = GetGroupRequest {
+        cluster: cluster(),
+        name: "jobs".to_owned(),
+    };
+    assert_eq!(
+        client.get_group(get).await.unwrap().into_inner().group,
+        created
+    );
+    for (rules, shards, format) in [
+        (forbidding("tier=b"), None, 1),
+        (forbidding("tier=c"), Some(3), 3),
+    ] {
+        let update = UpdateGroupRequest {
+            cluster: cluster(),
+            name: "jobs".to_owned(),
+            rules: rules.clone(),
+            shards,
+            ..UpdateGroupRequest::default()
+        };
+        let group = client
+            .update_group(update)
+            .await
+            .unwrap()
+            .into_inner()
+            .group
+            .unwrap();
+        assert_eq!(
+            (group.mode(), group.shards, group.rules),
+            (GroupMode::Assignment, shards.unwrap_or(2), rules)
+        );
+        assert_eq!(rig.fixture.raft.state.format().unwrap(), format);
+    }
+}
+
+#[tokio::test]
+async fn an_adoption_is_one_change_and_a_refused_one_raises_no_format() {
+    let rig = Rig::with_brokers(1).await;
+    let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
+    let from = |adopt_from| CreateGroupRequest {
+        adopt_from,
+        ..new_group()
+    };
+    let (_, text, _) = error_of(client.create_group(from(7)).await);
+    assert!(text.contains("broker 7: unknown"), "{text}");
+    assert_eq!(rig.fixture.raft.state.format().unwrap(), 1);
+    let revision = client
+        .create_group(from(1))
+        .await
+        .unwrap()
+        .into_inner()
+        .revision;
+    rig.fixture.raft.published.placement.read(|state| {
+        // The first leader epoch of a shard is the revision that created it.
+        assert_eq!(state.shards(GroupId(1))[0].leader_epoch, revision);
+        assert_eq!(state.group(GroupId(1)).unwrap().policy.replicas, 3);
+    });
+}
+
+#[tokio::test]
+async fn concurrent_edits_of_single_labels_all_take_effect() {
+    const EDITS: usize = 20;
+    let rig = Rig::with_brokers(1).await;
+    let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
+    let edits = (0..EDITS).map(|number| {
+        let mut client = client.clone();
+        let set_labels = [(format!("l{number}"), "on".to_owned())].into();
+        let request = UpdateNodeRequest {
+            cluster: cluster(),
+            node: 1,
+            set_labels,
+            ..UpdateNodeRequest::default()
+        };
+        async move { client.update_node(request).await }
+    });
+    futures::future::try_join_all(edits).await.unwrap();
+    let listed = client
+        .list_nodes(ListNodesRequest { cluster: cluster() })
+        .await
+        .unwrap();
+    assert_eq!(
+        listed.get_ref().nodes[0]
+            .labels
+            .as_ref()
+            .unwrap()
+            .others
+            .len(),
+        EDITS
+    );
+    assert_eq!(rig.fixture.raft.state.format().unwrap(), 1);
+}

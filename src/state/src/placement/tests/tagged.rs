@@ -1,0 +1,120 @@
+//! Data format 3: only a value that uses an addition needs it, and nothing unknown is skipped.
+
+use super::*;
+use crate::machine::{Machine, encode_placement};
+use consensus::StateMachine;
+use scheduler::load::Report;
+use scheduler::{Origin, Record};
+
+fn adoption() -> NewGroup {
+    NewGroup {
+        origin: Origin::Adopted(NodeId(2)),
+        ..group("kept", 2)
+    }
+}
+
+#[test]
+fn added_fields_are_tagged_and_left_out_while_they_are_zero() {
+    let disk = Resources {
+        disk: 9,
+        ..Resources::ZERO
+    };
+    for (amounts, golden) in [
+        (disk, &[1, 9, 0, 0, 0][..]),
+        (Resources { memory: 8, ..disk }, &[3, 9, 0, 0, 0, 2, 8, 0]),
+        (
+            Resources {
+                cpu: 7,
+                memory: 8,
+                ..disk
+            },
+            &[3, 9, 0, 0, 0, 1, 7, 2, 8, 0],
+        ),
+    ] {
+        assert_eq!(encode_peer_message(&amounts), golden);
+        assert_eq!(decode_peer_message(golden), Some(amounts));
+        let report = Report {
+            used: amounts,
+            ..Report::default()
+        };
+        let encoded = encode_peer_message(&report);
+        assert_eq!(encoded[0], golden[0]);
+        assert_eq!(decode_peer_message(&encoded), Some(report));
+    }
+}
+
+#[test]
+fn only_a_command_that_no_released_one_expresses_needs_format_3() {
+    let rules = GroupChange::of_rules(GroupId(1), Rules::default());
+    for (command, format) in [
+        (Command::UpdateGroup(rules.clone()), 1),
+        (
+            Command::UpdateGroup(GroupChange {
+                shards: Some(9),
+                ..rules
+            }),
+            3,
+        ),
+        (Command::CreateGroup(adoption()), 3),
+    ] {
+        assert_eq!(
+            Machine::data_format(&encode_placement(&command)),
+            format,
+            "{command:?}"
+        );
+        assert_eq!(decode_command(&encode_command(&command)), Ok(command));
+    }
+}
+
+#[test]
+fn an_unknown_field_and_a_truncated_command_are_errors() {
+    let mut bytes = encode_command(&Command::CreateGroup(adoption())).to_vec();
+    for length in 0..bytes.len() {
+        assert!(decode_command(&bytes[..length]).is_err(), "{length}");
+    }
+    bytes.pop();
+    bytes.extend([99, 1, 0]);
+    assert_eq!(
+        decode_command(&bytes).unwrap_err().to_string(),
+        "unknown field 99 of NewGroup"
+    );
+}
+
+/// The highest index of a variant that is written without a later data format.
+fn last_released_variant<T: Encodable>() -> Option<u8> {
+    /// More bytes than any variant has with all its fields zero.
+    const ZEROS_MAX: usize = 64;
+    (0..=i8::MAX as u8).rfind(|index| {
+        (0..ZEROS_MAX)
+            .filter_map(|zeros| {
+                decode_peer_message::<T>(&[vec![1, *index], vec![0; zeros]].concat())
+            })
+            .any(|value| added_format(&value).is_none())
+    })
+}
+
+#[test]
+fn format_2_gets_no_further_variants() {
+    assert_eq!(last_released_variant::<Command>(), Some(50));
+    assert_eq!(last_released_variant::<Record>(), Some(16));
+    assert_eq!(last_released_variant::<Kind>(), Some(6));
+    assert_eq!(last_released_variant::<Resource>(), Some(3));
+}
+
+#[test]
+fn one_command_adopts_with_the_whole_policy_and_only_the_source_in_sync() {
+    let mut rig = Rig::populated();
+    let Reply::Group(id) = rig.apply(&Command::CreateGroup(adoption())).reply else {
+        panic!("the adoption is refused");
+    };
+    let state = rig.stored();
+    assert_eq!(state.group(id).unwrap().policy, Policy::default());
+    let in_sync: Vec<_> = state.shards(id).iter().flat_map(Shard::isr).collect();
+    assert_eq!(in_sync, [NodeId(2); 2]);
+    assert_eq!(
+        state.unhealthy_shards().len(),
+        2,
+        "the other replicas are due"
+    );
+    assert_eq!(state, rig.state());
+}
