@@ -87,6 +87,19 @@ pub(super) fn blocked(hint: &'static str) -> (Code, StatusCode, &'static str, &'
     (code, StatusCode::CONFLICT, "refused", hint)
 }
 
+/// Keeps the cause of a failed step, but must not say that the request had no effect.
+pub(super) fn partial(cause: ErrorInfo) -> ErrorInfo {
+    ErrorInfo {
+        message: format!(
+            "{}; the earlier changes of the request were applied",
+            cause.message
+        )
+        .into(),
+        outcome: super::Outcome::Unknown,
+        ..cause
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,18 +130,5 @@ mod tests {
             assert_eq!(row.code, code, "{refusal:?}");
             assert_eq!(row.message, refusal.to_string());
         }
-    }
-}
-
-/// Keeps the cause of a failed step, but must not say that the request had no effect.
-pub(super) fn partial(cause: ErrorInfo) -> ErrorInfo {
-    ErrorInfo {
-        message: format!(
-            "{}; the earlier changes of the request were applied",
-            cause.message
-        )
-        .into(),
-        outcome: super::Outcome::Unknown,
-        ..cause
     }
 }

@@ -2,7 +2,7 @@
 
 mod room;
 
-use super::model::Scale;
+use super::scale::Scale;
 
 use super::snapshot::{BrokerLoad, Snapshot};
 use super::{FULL, PERCENT};

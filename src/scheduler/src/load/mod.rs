@@ -27,6 +27,7 @@ mod model;
 mod plan;
 mod repair;
 mod reports;
+mod scale;
 mod search;
 mod shed;
 mod sizes;

@@ -1,8 +1,8 @@
 //! The placement that the load planner changes, with the load of each broker and the constraints on each change.
 
-use super::FULL;
 use super::layout::Class;
 use super::reports::Freshness;
+use super::scale::Scale;
 use super::sizes::{Room, SIZES, clearly_below};
 use super::snapshot::Snapshot;
 use crate::constraints::{Candidate, DomainLimit, Duty, Spare};
@@ -10,30 +10,6 @@ use crate::entity::*;
 use crate::proposal::racks;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-
-/// Binary digits after the point in [`Scale`].
-const SCALE_BITS: u32 = 44;
-
-/// Converts amounts to utilization without dividing.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Scale(Resources);
-
-impl Scale {
-    /// A resource with capacity 0 has utilization 0.
-    pub(super) fn new(capacity: Resources) -> Scale {
-        let factor = |it| (FULL << SCALE_BITS).checked_div(capacity[it]);
-        Scale(Resources::from_fn(|it| factor(it).unwrap_or(0)))
-    }
-
-    /// The utilization that an amount causes. Capped, so that sums of a few cannot overflow.
-    #[inline]
-    pub(super) fn utilization(&self, amount: Resources) -> Resources {
-        Resources::from_fn(|it| {
-            let product = (u128::from(amount[it]) * u128::from(self.0[it])) >> SCALE_BITS;
-            product.min(1 << 48) as u64
-        })
-    }
-}
 
 #[derive(Clone)]
 pub(super) struct Model<'a> {
@@ -71,7 +47,6 @@ pub(super) struct Broker {
     pub(super) leaves: bool,
     /// Whether it measures every resource that any broker does.
     measures_all: bool,
-
     /// Whether it takes new shards, given room.
     pub(super) may_receive: bool,
     /// By resource; unused for a rate.
@@ -469,7 +444,6 @@ fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
             used: broker.other(),
             is_member: !leaves && broker.reports == Freshness::Fresh,
             leaves,
-
             may_receive: Candidate::without_rules(node).passes(Duty::Replica),
             headrooms,
             measures_all: !snapshot.is_blind(at, snapshot.capacity),

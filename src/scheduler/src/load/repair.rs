@@ -1,7 +1,8 @@
 //! Moves that are due whatever the load: restoring the spread, and in a simulation, replacing lost replicas.
 
 use super::FULL;
-use super::model::{Model, Scale, Shift};
+use super::model::{Model, Shift};
+use super::scale::Scale;
 use crate::constraints::{Candidate, Duty, Rank};
 use crate::entity::Resources;
 use std::cmp::Reverse;

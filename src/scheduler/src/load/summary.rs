@@ -1,9 +1,10 @@
 //! The load of a cluster as it is shown to people.
 
 use super::bound::Bound;
-use super::model::{Model, Scale};
+use super::model::Model;
 use super::permille;
 use super::reports::Freshness;
+use super::scale::Scale;
 use super::sizes::{Room, SIZES};
 use super::snapshot::Snapshot;
 use crate::entity::*;
