@@ -206,6 +206,8 @@ pub enum Command {
     SetLoadSettings(ClusterId, LoadSettingsChange),
     /// Switches a cluster from balancing counts to balancing load, unless its settings disable that.
     StartLoadBalancing(ClusterId),
+    /// Sets [`ClusterLoad::has_memory`].
+    NoteMemory(ClusterId),
     /// Records that a broker's disk has crossed a watermark.
     SetWatermark(NodeKey, Watermark),
     /// Stores a plan that balances load.

@@ -128,6 +128,7 @@ impl Edit<'_> {
             Command::ClaimReplicas { session, shards } => self.claim_replicas(session, &shards),
             Command::SetLoadSettings(cluster, change) => self.set_load_settings(cluster, &change),
             Command::StartLoadBalancing(cluster) => self.start_load_balancing(cluster),
+            Command::NoteMemory(cluster) => self.note_memory(cluster),
             Command::SetWatermark(node, watermark) => self.set_watermark(node, watermark),
             Command::StoreLoadPlan(plan) => self.store_load_plan(*plan),
             Command::PublishAddresses {

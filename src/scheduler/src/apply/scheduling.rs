@@ -20,7 +20,14 @@ impl Edit<'_> {
         let settings = change.applied_to(&self.state.load_settings(cluster));
         check_settings(&settings)?;
         let by_load = settings.enabled && self.state.is_balanced_by_load(cluster);
-        self.put_cluster_load(cluster, ClusterLoad { settings, by_load });
+        self.put_cluster_load(
+            cluster,
+            ClusterLoad {
+                settings,
+                by_load,
+                ..self.cluster_load(cluster)
+            },
+        );
         Ok(Reply::Done)
     }
 
@@ -28,8 +35,32 @@ impl Edit<'_> {
         self.cluster(cluster)?;
         let settings = self.state.load_settings(cluster);
         let by_load = settings.enabled;
-        self.put_cluster_load(cluster, ClusterLoad { settings, by_load });
+        self.put_cluster_load(
+            cluster,
+            ClusterLoad {
+                settings,
+                by_load,
+                ..self.cluster_load(cluster)
+            },
+        );
         Ok(Reply::Done)
+    }
+
+    pub(super) fn note_memory(&mut self, cluster: ClusterId) -> ApplyResult {
+        self.cluster(cluster)?;
+        let load = ClusterLoad {
+            has_memory: true,
+            ..self.cluster_load(cluster)
+        };
+        self.put_cluster_load(cluster, load);
+        Ok(Reply::Done)
+    }
+
+    fn cluster_load(&self, cluster: ClusterId) -> ClusterLoad {
+        self.state
+            .cluster_load(cluster)
+            .copied()
+            .unwrap_or_default()
     }
 
     fn put_cluster_load(&mut self, cluster: ClusterId, load: ClusterLoad) {

@@ -339,7 +339,7 @@ impl<'a> Targets<'a> {
                 });
                 let matters = target.is_some_and(|broker| match step {
                     Move::Replica { .. } => broker.may_receive(),
-                    Move::Leader { .. } => broker.may_lead() && self.ledger.has_memory(),
+                    Move::Leader { .. } => broker.may_lead() && self.ledger.guards_leaders(),
                 });
                 matters && !(may_wait && obstacle.passes())
             });

@@ -23,6 +23,8 @@ pub struct ClusterLoad {
     /// Whether the cluster is balanced by load. Replicated, so that a new Raft leader, which has no reports yet, does
     /// not undo the placement by balancing counts.
     pub by_load: bool,
+    /// Whether a broker has ever reported its memory. A new Raft leader then waits for reports before it moves leaders.
+    pub has_memory: bool,
 }
 
 /// How a cluster is balanced by load.

@@ -54,12 +54,15 @@ impl Balancer {
 
     /// The commands to propose after a sample. Planning takes up to a second for 100,000 shards.
     pub fn decide(&mut self, snapshot: &Snapshot) -> Vec<Command> {
-        let crossings = snapshot.watermark_changes();
+        let mut commands = snapshot.watermark_changes();
         // A crossing changes the layout, so a plan made now would be rejected.
-        if !crossings.is_empty() {
-            return crossings;
+        if commands.is_empty() {
+            commands.extend(self.rebalance(snapshot));
         }
-        self.rebalance(snapshot).into_iter().collect()
+        if snapshot.capacity.memory > 0 && !snapshot.layout.load.has_memory {
+            commands.push(Command::NoteMemory(snapshot.layout.cluster));
+        }
+        commands
     }
 
     fn rebalance(&mut self, snapshot: &Snapshot) -> Option<Command> {

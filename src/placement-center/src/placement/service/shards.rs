@@ -8,9 +8,9 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::audit_change;
 use scheduler::controller::readiness::Readiness;
-use scheduler::entity::{ClusterId, GroupId, NodeId, Shard, ShardId};
+use scheduler::entity::{ClusterId, GroupId, Move, NodeId, Shard, ShardId};
 use scheduler::load::LoadExplanation;
-use scheduler::{Command, Explanation, LogReport, Missing, Rejection, Session, State};
+use scheduler::{Command, Explanation, LogReport, Missing, NewPlan, Rejection, Session, State};
 use state::placement::Scan;
 use std::time::Duration;
 
@@ -180,6 +180,7 @@ impl Shards<'_> {
         let (store, local) = (self.store, self.store.local());
         let transferring = async {
             let shard = store.shard(name).await?;
+            self.check_memory(shard, to).await?;
             let revision = store
                 .change(Command::TransferLeader {
                     shard,
@@ -204,6 +205,25 @@ impl Shards<'_> {
             transferring,
         )
         .await
+    }
+
+    /// Refuses a leader transfer that would take its target above the low watermark of its memory.
+    async fn check_memory(self, shard: ShardId, to: Option<NodeId>) -> Result<()> {
+        let plan = self.store.local().read(|state| {
+            let cluster = state.group(shard.group)?.cluster;
+            let current = state.shard(shard)?;
+            let to = to.unwrap_or(current.preferred);
+            (state.cluster_load(cluster)?.has_memory && !current.is_led_by(to)).then(|| NewPlan {
+                cluster,
+                base: 0,
+                moves: vec![Move::Leader { shard, to }],
+                lower_bound: 0,
+            })
+        });
+        match plan {
+            Some(plan) => self.load.within_watermarks(plan).await.map(drop),
+            None => Ok(()),
+        }
     }
 }
 

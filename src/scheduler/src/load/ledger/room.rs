@@ -18,8 +18,13 @@ impl Ledger<'_> {
     }
 
     fn awaits_memory(&self) -> bool {
-        matches!(self.figures, Figures::Awaited)
-            || self.snapshot().is_some_and(Snapshot::awaits_memory)
+        let lacks_reports = matches!(self.figures, Figures::Awaited)
+            || self.snapshot().is_some_and(Snapshot::awaits_memory);
+        lacks_reports
+            && self
+                .state
+                .cluster_load(self.cluster)
+                .is_some_and(|load| load.has_memory)
     }
 
     /// Whether a leadership may need room, so that `apply` must not choose a successor by itself unless it has to.

@@ -273,3 +273,34 @@ fn a_fleet_in_which_only_some_report_memory_drains() {
         assert_eq!(leaders(&fleet), [0, 0, 5]);
     }
 }
+
+#[test]
+fn a_fleet_without_memory_drains_at_once_under_a_new_center_leader() {
+    let mut fleet = Fleet::new(7);
+    for _ in 0..2 {
+        fleet.add_broker(
+            Resources {
+                memory: 0,
+                ..WORKER
+            },
+            100,
+        );
+    }
+    let policy = Policy {
+        replicas: 1,
+        min_isr: 1,
+        ..Policy::default()
+    };
+    let options = GroupOptions {
+        mode: GroupMode::Assignment,
+        ..GroupOptions::default()
+    };
+    fleet
+        .create_group(policy, options, None, &[ShardLoad::default(); 2])
+        .expect("a group");
+    fleet.run(41);
+    fleet.elect_new_center_leader();
+    fleet.drain(FIRST, true);
+    fleet.run(1);
+    assert_eq!(leaders(&fleet), [0, 2]);
+}

@@ -44,7 +44,7 @@ structs! {
     StartedMove { plan_move, leader };
     Resources { disk, bytes_in, bytes_out, requests } since 3 { 1: cpu, 2: memory };
     ShardLoad { leader, follower };
-    ClusterLoad { settings, by_load };
+    ClusterLoad { settings, by_load } since 3 { 1: has_memory };
     LoadSettings {
         enabled, low_watermark_percent, high_watermark_percent, tolerance_percent, idle_percent, cooldown_ms,
         report_interval_ms, node_in_bytes, cluster_bytes
@@ -164,6 +164,7 @@ enums! {
         47 SetWatermark(broker, watermark),
         48 StoreLoadPlan(plan),
         50 PublishAddresses { session, sequence, addresses },
+        51 @ 3 NoteMemory(cluster),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },

@@ -293,7 +293,7 @@ fn scheduling_record_encoding_is_stable() {
     let pressure = DiskPressure { watermark: Watermark::Low, since: 7 };
     assert_eq!(hex(&encode_options(GroupId(2), options())), "010c02010103613d620103633d6401017a");
     for (record, golden) in [
-        (Record::ClusterLoad(ClusterId(1), ClusterLoad { settings, by_load: false }), "010d0101505a0a050607080900"),
+        (Record::ClusterLoad(ClusterId(1), ClusterLoad { settings, ..ClusterLoad::default() }), "010d0101505a0a050607080900"),
         (Record::DiskPressure(node_key(2), pressure), "010e01020107"),
         (Record::Address(ShardId { group: GroupId(4), number: 5 }, NodeId(1), ReplicaAddress { epoch: 2, sequence: 3, address: "a:1".to_owned() }), "0110040501020303613a31"),
         (Record::PlanLoad(PlanId(9), effect()), "010f09090807060101011011121320212223303132330102034041424350515253010203"),

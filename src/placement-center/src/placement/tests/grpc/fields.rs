@@ -1,9 +1,11 @@
 //! The fields of API level 1. The other tests use the pinned messages, as released programs do.
 
 use super::rig::{Rig, cluster};
-use crate::testing::error_of;
-use scheduler::entity::GroupId;
+use crate::testing::{bounded, error_of};
+use scheduler::entity::{ClusterId, GroupId};
+use std::time::Duration;
 use wire::placement_service_client::PlacementServiceClient;
+use wire::scheduling_service_client::SchedulingServiceClient;
 use wire::*;
 
 fn forbidding(label: &str) -> Option<Rules> {
@@ -124,4 +126,65 @@ async fn concurrent_edits_of_single_labels_all_take_effect() {
         EDITS
     );
     assert_eq!(rig.fixture.raft.state.format().unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_transfer_to_a_broker_without_memory_for_the_shard_is_refused() {
+    let rig = Rig::with_brokers(2).await;
+    let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
+    let mut scheduling = SchedulingServiceClient::new(rig.fixture.channel().await);
+    let mut group = CreateGroupRequest {
+        assignment: vec![Copies { nodes: vec![1] }; 2],
+        ..new_group()
+    };
+    group.set_mode(GroupMode::Assignment);
+    client.create_group(group).await.unwrap();
+    let settings = Some(LoadSettings {
+        report_interval_ms: Some(300),
+        ..LoadSettings::default()
+    });
+    scheduling
+        .set_load_settings(SetLoadSettingsRequest {
+            cluster: cluster(),
+            settings,
+        })
+        .await
+        .unwrap();
+    let shards = GroupLoad {
+        group: 1,
+        numbers: vec![0, 1],
+        memory_bytes: vec![30, 30],
+        ..GroupLoad::default()
+    };
+    let placement = &rig.fixture.raft.published.placement;
+    bounded(async {
+        while !placement.read(|state| state.is_balanced_by_load(ClusterId(1))) {
+            for (broker, groups) in [(1, vec![shards.clone()]), (2, Vec::new())] {
+                let report = ReportLoadRequest {
+                    session: Some(rig.sessions[&broker].clone()),
+                    capacity: Some(Resources {
+                        memory_bytes: 100,
+                        ..Resources::default()
+                    }),
+                    memory_used_bytes: 60,
+                    groups,
+                    ..ReportLoadRequest::default()
+                };
+                scheduling.report_load(report).await.unwrap();
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+    let transfer = TransferLeaderRequest {
+        cluster: cluster(),
+        group: "jobs".to_owned(),
+        to: 2,
+        ..TransferLeaderRequest::default()
+    };
+    let (_, text, _) = error_of(client.transfer_leader(transfer).await);
+    assert!(
+        text.contains("broker 2") && text.contains("memory"),
+        "{text}"
+    );
 }
