@@ -49,6 +49,7 @@ fn work(
     let mut assignments = broker.assignments()?;
     let reporting = async move {
         let mut reporter = broker.load_reporter();
+        let mut reports = tokio::time::interval(REPORT_INTERVAL);
         while with_cpu.has_changed().is_ok() {
             let mut report = LoadReport::default();
             report.set_capacity(Resource::Requests, 1_500);
@@ -58,7 +59,7 @@ fn work(
             }
             let error = reporter.send(&report).await.err();
             error_tx.send_replace(error.map(|error| error.to_string()).unwrap_or_default());
-            tokio::time::sleep(REPORT_INTERVAL).await;
+            reports.tick().await;
         }
     };
     Ok(tokio::spawn(async move {

@@ -157,6 +157,7 @@ async fn a_transfer_to_a_broker_without_memory_for_the_shard_is_refused() {
         ..GroupLoad::default()
     };
     let placement = &rig.fixture.raft.published.placement;
+    let mut reports = tokio::time::interval(Duration::from_millis(50));
     bounded(async {
         while !placement.read(|state| state.is_balanced_by_load(ClusterId(1))) {
             for (broker, groups) in [(1, vec![shards.clone()]), (2, Vec::new())] {
@@ -172,7 +173,7 @@ async fn a_transfer_to_a_broker_without_memory_for_the_shard_is_refused() {
                 };
                 scheduling.report_load(report).await.unwrap();
             }
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            reports.tick().await;
         }
     })
     .await;
