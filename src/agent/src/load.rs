@@ -1,12 +1,44 @@
 //! Passes the load from the status hook on to the center.
 
 use crate::session::Session;
+use crate::status::Status;
 use placement_client::broker::LoadReport;
 use placement_client::cluster::{Load, Resource};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use tokio::time::sleep;
+
+/// Load figures, or why they are invalid. That fails the load report and not the status, which would take the shards
+/// from a working program.
+#[derive(Debug, Deserialize)]
+#[serde(from = "Value", bound = "T: DeserializeOwned")]
+pub struct Figures<T>(pub Result<T, String>);
+
+impl<T: DeserializeOwned> From<Value> for Figures<T> {
+    fn from(mut figures: Value) -> Figures<T> {
+        for figure in figures
+            .as_object_mut()
+            .into_iter()
+            .flat_map(|fields| fields.values_mut())
+        {
+            if let Some(fraction) = figure
+                .as_f64()
+                .filter(|number| figure.is_f64() && *number >= 0.0)
+            {
+                *figure = Value::from(fraction.round() as u64);
+            }
+        }
+        Figures(T::deserialize(&figures).map_err(|error| format!("{error}, in {figures}")))
+    }
+}
+
+/// Figures that the status leaves out are zero.
+fn or_zero<T: Clone + Default>(figures: Option<&Figures<T>>) -> Result<T, String> {
+    figures.map_or_else(|| Ok(T::default()), |figures| figures.0.clone())
+}
 
 /// The load of the whole program.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -53,10 +85,20 @@ pub async fn report(session: &Session) -> Infallible {
     let mut last_error = None;
     loop {
         sleep(reporter.interval()).await;
-        let Some(report) = latest(session) else {
+        // The figures of a program that does not respond are unknown.
+        if session.status_error.borrow().is_some() {
             continue;
+        }
+        let sample = session.status.borrow().clone();
+        let error = match report_of(session, &sample.status) {
+            Ok(None) => continue,
+            Ok(Some(report)) => reporter
+                .send(&report)
+                .await
+                .err()
+                .map(|error| error.to_string()),
+            Err(problem) => Some(format!("the status has invalid figures: {problem}")),
         };
-        let error = reporter.send(&report).await.err();
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
             log::warn!("the load was not fully reported: {error}");
         }
@@ -64,18 +106,21 @@ pub async fn report(session: &Session) -> Infallible {
     }
 }
 
-fn latest(session: &Session) -> Option<LoadReport> {
-    // The figures of a program that does not respond are unknown.
-    let sample = Some(session.status.borrow().clone())
-        .filter(|_| session.status_error.borrow().is_none())?;
+fn report_of(session: &Session, status: &Status) -> Result<Option<LoadReport>, String> {
+    let whole = or_zero(status.load.as_ref())?;
+    let Some(capacity) = &status.capacity else {
+        return Ok(None);
+    };
     let mut report = LoadReport::default();
-    for (resource, amount) in sample.status.capacity?.each() {
+    for (resource, amount) in capacity.0.clone()?.each() {
         report.set_capacity(resource, amount);
     }
     let mut totals = Amounts::default().0;
     for slot in session.slots.borrow().values() {
-        let load = sample.status.shard(&slot.name).and_then(|shard| shard.load);
-        for (resource, amount) in load.into_iter().flat_map(Amounts::each) {
+        let load = status
+            .shard(&slot.name)
+            .and_then(|shard| shard.load.as_ref());
+        for (resource, amount) in or_zero(load)?.each() {
             totals[resource as usize] = totals[resource as usize].saturating_add(amount);
             if let Some(id) = slot.id.get() {
                 report.set_load(id, resource, amount);
@@ -90,10 +135,9 @@ fn latest(session: &Session) -> Option<LoadReport> {
             totals[size as usize]
         }
     };
-    let whole = sample.status.load.unwrap_or_default();
     report.disk_used_bytes = used(Resource::Disk, whole.disk_used_bytes);
     report.memory_used_bytes = used(Resource::Memory, whole.memory_used_bytes);
-    Some(report)
+    Ok(Some(report))
 }
 
 impl From<BrokerLoad> for Load {
@@ -104,6 +148,33 @@ impl From<BrokerLoad> for Load {
             disk_total_bytes: load.disk_total_bytes,
             bytes_in_per_second: load.bytes_in_per_second,
             bytes_out_per_second: load.bytes_out_per_second,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn capacity(fields: &str) -> Result<Amounts, String> {
+        let status: Status =
+            serde_json::from_str(&format!(r#"{{"capacity": {{{fields}}}}}"#)).unwrap();
+        or_zero(status.capacity.as_ref())
+    }
+
+    #[test]
+    fn fractions_are_rounded_and_invalid_figures_do_not_fail_the_status() {
+        assert_eq!(
+            capacity(r#""cpu_millicores": 200.5"#).unwrap().0[Resource::Cpu as usize],
+            201
+        );
+        for (fields, expected) in [
+            (r#""cpu": 1"#, "unknown field `cpu`"),
+            (r#""cpu_millicores": -0.7"#, "-0.7"),
+            (r#""memory_bytes": null"#, "memory_bytes"),
+        ] {
+            let problem = capacity(fields).unwrap_err();
+            assert!(problem.contains(expected), "{problem}");
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::error::Failure;
 use crate::hook::{Call, Cause, Excerpt, HookError, Kind};
 use crate::lease::TICK;
-use crate::load::{Amounts, BrokerLoad};
+use crate::load::{Amounts, BrokerLoad, Figures};
 use crate::session::Session;
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -24,8 +24,8 @@ const NAMES_BYTES_MAX: usize = 100_000;
 pub struct Status {
     /// Changes when the program restarts.
     pub instance: Option<String>,
-    pub load: Option<BrokerLoad>,
-    pub capacity: Option<Amounts>,
+    pub load: Option<Figures<BrokerLoad>>,
+    pub capacity: Option<Figures<Amounts>>,
     /// By `GROUP/NUMBER`.
     shards: HashMap<String, ShardStatus>,
 }
@@ -43,7 +43,7 @@ pub struct ShardStatus {
     pub epoch: u64,
     /// On a leader: the position that each connected follower has acknowledged, by address.
     pub followers: HashMap<String, u64>,
-    pub load: Option<Amounts>,
+    pub load: Option<Figures<Amounts>>,
 }
 
 /// The output of the hook for all shards.
@@ -138,7 +138,7 @@ pub async fn watch(session: &Session) -> Failure {
         if sample.status.instance != session.status.borrow().status.instance {
             return Failure("the status hook reports another instance of the program".into());
         }
-        if let Some(load) = sample.status.load {
+        if let Some(Figures(Ok(load))) = sample.status.load {
             session.broker.busy(load.into());
         }
         session.status_error.take();
