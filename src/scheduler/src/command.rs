@@ -311,6 +311,8 @@ pub struct GroupChange {
     pub rules: Option<Rules>,
     /// The new shard count: no fewer than before and at most [`SHARDS_MAX`] more.
     pub shards: Option<u32>,
+    /// The replicas of each added shard, leader first; `None` lets the planner choose.
+    pub assignment: Option<Vec<Vec<NodeId>>>,
     /// Required current policy; `None` matches any.
     pub expected: Option<Policy>,
     /// Required current shard count; `None` matches any.

@@ -53,10 +53,10 @@ struct Settings {
     /// With false, balance replica counts whatever the load; the watermarks still apply
     #[arg(long, value_name = "true|false", hide_possible_values = true)]
     enabled: Option<bool>,
-    /// Disk usage above which a broker gets no new replicas
+    /// Disk or memory usage above which a broker gets no new replicas
     #[arg(long, value_name = "N")]
     low_watermark_percent: Option<u32>,
-    /// Disk usage above which replicas move away from a broker
+    /// Disk or memory usage above which replicas move away from a broker
     #[arg(long, value_name = "N")]
     high_watermark_percent: Option<u32>,
     /// How far a broker may exceed its achievable utilization before a rebalance

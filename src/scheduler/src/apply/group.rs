@@ -60,7 +60,7 @@ impl Edit<'_> {
         }
         let assignment = match assignment {
             Some(assignment) => {
-                self.check_assignment(&group, options, shards, &assignment)?;
+                self.check_assignment(&group, shards, &assignment)?;
                 assignment
             }
             None => constraints::place(self.state, cluster, &group.policy, options, 0, shards)?,
@@ -112,9 +112,18 @@ impl Edit<'_> {
             }
         };
         // Without new shards, the update must not fail for lack of capacity.
-        let assignment = match more {
-            0 => Vec::new(),
-            more => constraints::place(self.state, old.cluster, &policy, &options, has, more)?,
+        let assignment = match change.assignment {
+            _ if more == 0 => Vec::new(),
+            Some(assignment) => {
+                let updated = Group {
+                    policy: policy.clone(),
+                    options: options.clone(),
+                    ..old.clone()
+                };
+                self.check_assignment(&updated, more, &assignment)?;
+                assignment
+            }
+            None => constraints::place(self.state, old.cluster, &policy, &options, has, more)?,
         };
         if options != old.options
             && let Some(entry) = self.state.groups.get_mut(&id)
@@ -225,11 +234,12 @@ impl Edit<'_> {
     fn check_assignment(
         &self,
         group: &Group,
-        options: &GroupOptions,
         shards: u32,
         assignment: &[Vec<NodeId>],
     ) -> Result<(), Rejection> {
-        let policy = &group.policy;
+        let Group {
+            policy, options, ..
+        } = group;
         if assignment.len() != usize::try_from(shards).unwrap_or(usize::MAX) {
             return Err(Rejection::Invalid(format!(
                 "{} shards are assigned, not {shards}",

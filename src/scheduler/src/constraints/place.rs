@@ -3,7 +3,7 @@
 use super::{Candidate, DomainLimit, Duty, FailureDomain};
 use crate::command::SHARDS_MAX;
 use crate::entity::*;
-use crate::load::{Freshness, Summary};
+use crate::load::{Freshness, NodeUsage, Summary};
 use crate::planner::{self, NewGroup};
 use crate::proposal::{planner_node, racks, racks_of};
 use crate::reply::Rejection;
@@ -31,7 +31,8 @@ pub fn place(
 /// brokers with the same address. `None` if neither makes a difference, or [`place`] fails anyway.
 ///
 /// The load of the new shards is unknown, so they are spread by weight as usual, but a weight is scaled by the square
-/// of the broker's headroom: one at 70 % gets a quarter as many as one at 40 %.
+/// of the broker's headroom: one at 70 % gets a quarter as many as one at 40 %. It is also scaled by the room in
+/// its memory, which a small machine exhausts before any plan can help.
 ///
 /// # Errors
 /// When there are too few brokers with different addresses.
@@ -41,9 +42,16 @@ pub fn place_by_load(
     count: u32,
     load: Option<&Summary>,
 ) -> Result<Option<Vec<Vec<NodeId>>>, Rejection> {
+    let rooms = load
+        .map(|load| memory_rooms(load, &state.load_settings(cluster)))
+        .unwrap_or_default();
     let load = load.filter(|it| it.waiting.is_none() && state.is_balanced_by_load(cluster));
-    // Owners store nothing.
-    let matters = |it: &Resource| *it != Resource::Disk || !options.is_assignment();
+    let matters = |resource: &Resource| match resource {
+        // Owners store nothing.
+        Resource::Disk => !options.is_assignment(),
+        Resource::Memory => false,
+        _ => true,
+    };
     let measured = load.map(Summary::measured).unwrap_or_default();
     // In tenths, so that counts decide between brokers of about the same load.
     let headrooms = load.iter().flat_map(|load| &load.nodes).map(|usage| {
@@ -66,7 +74,7 @@ pub fn place_by_load(
     let clashes = (policy.replicas > 1).then(|| state.address_clashes(cluster));
     let clashes = clashes.unwrap_or_default();
     let is_even = headrooms.values().min() == headrooms.values().max();
-    if is_even && clashes.is_empty() || !(1..=SHARDS_MAX).contains(&count) {
+    if is_even && rooms.is_empty() && clashes.is_empty() || !(1..=SHARDS_MAX).contains(&count) {
         return Ok(None);
     }
     // Of the brokers with one address, the first that can takes part.
@@ -84,12 +92,6 @@ pub fn place_by_load(
                 .map(|it| (*it, node.id)),
         );
     }
-    let low = u64::from(state.load_settings(cluster).low_watermark_percent) * 10;
-    let full = load
-        .iter()
-        .flat_map(|load| &load.nodes)
-        .filter(|usage| usage.permille().memory > low);
-    let full: Vec<NodeId> = full.map(|usage| usage.node).collect();
     let heaviest = state
         .nodes(cluster)
         .map(|it| u64::from(it.weight))
@@ -100,8 +102,8 @@ pub fn place_by_load(
             .get(&node.id)
             .copied()
             .unwrap_or(if load.is_some() { 0 } else { 10 });
-        let headroom = if full.contains(&node.id) { 0 } else { headroom };
-        let weight = u64::from(node.weight) * headroom.pow(2) * 1_000 / heaviest;
+        let room = rooms.get(&node.id).copied().unwrap_or(1_000);
+        let weight = u64::from(node.weight) * headroom.pow(2) * room / heaviest;
         let takes_part = clashes
             .get(&node.id)
             .is_none_or(|it| chosen.get(it) == Some(&node.id));
@@ -118,6 +120,25 @@ pub fn place_by_load(
         }
         (placed, _) => Ok(placed.ok()),
     }
+}
+
+/// The room of each broker below the low watermark of its memory, in thousandths of the largest. One that does not
+/// measure it gets the average. Empty if none does.
+fn memory_rooms(load: &Summary, settings: &LoadSettings) -> BTreeMap<NodeId, u64> {
+    let room = |usage: &NodeUsage| {
+        let low = usage.capacity.memory * u64::from(settings.low_watermark_percent) / 100;
+        (usage.capacity.memory > 0).then(|| u128::from(low.saturating_sub(usage.used.memory)))
+    };
+    let known: Vec<u128> = load.nodes.iter().filter_map(room).collect();
+    let Some(largest) = known.iter().copied().max() else {
+        return BTreeMap::new();
+    };
+    let average = known.iter().sum::<u128>() / known.len() as u128;
+    let share = |usage| (room(usage).unwrap_or(average) * 1_000 / largest.max(1)) as u64;
+    load.nodes
+        .iter()
+        .map(|usage| (usage.node, share(usage)))
+        .collect()
 }
 
 /// `weigh` gives the weight of a broker, or leaves it out.

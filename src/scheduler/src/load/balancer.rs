@@ -44,8 +44,9 @@ impl Balancer {
 
     /// Combines a layout with the load as of the last sample.
     pub fn snapshot(&self, layout: Layout, reports: &Reports, now: Millis) -> Snapshot {
-        let (mut loads, measured) = self.smoother.loads(&layout);
+        let (mut loads, mut measured) = self.smoother.loads(&layout);
         self.footprints.fill_in(&layout, &mut loads);
+        self.footprints.mark_new(&layout, &mut measured);
         let tenure = self.sampled.map_or(0, |(first, last)| last - first);
         let mut snapshot = Snapshot::new(layout, (loads, measured), reports, (now, tenure));
         snapshot.find_full_memories(&self.full_memories);

@@ -2,7 +2,7 @@
 //! may still be growing back after a move, or its new broker would seem to have room for more.
 
 use super::layout::{Layout, ShardLayout};
-use super::smoothing::ReportCursors;
+use super::smoothing::{Measured, ReportCursors};
 use crate::entity::*;
 use crate::mutation::mutant;
 use std::collections::BTreeMap;
@@ -12,9 +12,13 @@ const GROWTH_INTERVALS: u64 = 12;
 /// Report intervals after a change in which a report may still describe the roles before it.
 const SETTLING_INTERVALS: u64 = 2;
 
-/// The footprints of a cluster's shards, by group and number. Empty unless a broker has reported memory.
+/// The footprints of a cluster's shards, by group and number.
 #[derive(Debug, Default)]
-pub(super) struct Footprints(BTreeMap<GroupId, Vec<Footprint>>);
+pub(super) struct Footprints {
+    groups: BTreeMap<GroupId, Vec<Footprint>>,
+    /// Whether a broker has reported memory. Nothing is sampled before.
+    is_active: bool,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Footprint {
@@ -23,6 +27,8 @@ struct Footprint {
     shard_epoch: u64,
     /// When a sample last found the shard changed.
     changed: Option<Millis>,
+    /// When the shard appeared, while its first figure is awaited.
+    created: Option<Millis>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,33 +41,55 @@ struct Need {
 impl Footprints {
     /// Takes one sample of every shard, and forgets deleted groups.
     pub(super) fn sample(&mut self, layout: &Layout, mut cursors: ReportCursors<'_>, now: Millis) {
-        if self.0.is_empty() && !cursors.has_memory.contains(&true) {
+        if !self.is_active && !cursors.has_memory.contains(&true) {
             return;
         }
-        let mut old = std::mem::take(&mut self.0);
+        let was_active = std::mem::replace(&mut self.is_active, true);
+        let new = Footprint {
+            created: was_active.then_some(now),
+            ..Footprint::default()
+        };
+        let mut old = std::mem::take(&mut self.groups);
         for shards in layout
             .shards
             .chunk_by(|one, next| one.id.group == next.id.group)
         {
             let group = shards[0].id.group;
             let mut footprints = old.remove(&group).unwrap_or_default();
-            footprints.resize(shards.len(), Footprint::default());
+            footprints.resize(shards.len(), new);
             for (footprint, shard) in footprints.iter_mut().zip(shards) {
                 footprint.sample(shard, &mut cursors, &layout.load.settings, now);
             }
-            self.0.insert(group, footprints);
+            self.groups.insert(group, footprints);
+        }
+    }
+
+    /// Marks the new shards of a layout that have not started to use memory.
+    pub(super) fn mark_new(&self, layout: &Layout, measured: &mut [Measured]) {
+        if !self.is_active {
+            return;
+        }
+        for (shard, measured) in layout.shards.iter().zip(measured) {
+            let own = self
+                .groups
+                .get(&shard.id.group)
+                .and_then(|group| group.get(shard.id.number as usize));
+            measured.awaits_memory = own.is_none_or(|own| own.created.is_some());
         }
     }
 
     /// Sets the memory in the `loads` of a layout. A shard that was never measured gets the average of its group, or
     /// else of the cluster.
     pub(super) fn fill_in(&self, layout: &Layout, loads: &mut [ShardLoad]) {
-        let Some(overall) = average(self.0.values().flatten()) else {
+        let Some(overall) = average(self.groups.values().flatten()) else {
             return;
         };
         let mut averages = BTreeMap::new();
         for (shard, load) in layout.shards.iter().zip(loads) {
-            let group = self.0.get(&shard.id.group).map_or(&[][..], Vec::as_slice);
+            let group = self
+                .groups
+                .get(&shard.id.group)
+                .map_or(&[][..], Vec::as_slice);
             let own = group
                 .get(shard.id.number as usize)
                 .and_then(Footprint::bytes);
@@ -123,6 +151,12 @@ impl Footprint {
             } else if !is_settling {
                 follower = follower.max(bytes);
             }
+        }
+        let start_time = GROWTH_INTERVALS * settings.report_interval_ms;
+        self.created
+            .take_if(|created| leader > Some(0) || now.saturating_sub(*created) >= start_time);
+        if self.created.is_some() {
+            return;
         }
         for (need, bytes) in [(&mut self.leader, leader), (&mut self.follower, follower)] {
             need.is_growing = is_settling || need.is_growing && may_grow && bytes < need.bytes;

@@ -178,7 +178,8 @@ impl<'a> Model<'a> {
     #[inline]
     pub(super) fn is_movable(&self, shard: u32) -> bool {
         let row = &self.snapshot.layout.shards[shard as usize];
-        let is_known = self.snapshot.measured[shard as usize].has_rates;
+        let measured = &self.snapshot.measured[shard as usize];
+        let is_known = measured.has_rates && !measured.awaits_memory;
         row.is_steady && is_known && !(row.is_cooling && self.is_patient)
     }
 

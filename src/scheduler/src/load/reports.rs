@@ -13,7 +13,7 @@ pub const REPORT_SHARDS_MAX: usize = 65_536;
 const BROKER_SHARDS_MAX: usize = 1 << 20;
 /// Largest plausible amount of any resource: 1 PiB, or as much per second.
 const AMOUNT_MAX: u64 = 1 << 50;
-/// A broker whose rates exceed its capacity this many times is taken to report nonsense.
+/// A broker whose rates or memory exceed its capacity this many times is taken to report nonsense.
 const OVERLOAD_MAX: u64 = 10;
 /// Consecutive reports before a broker's load is trusted. A single odd report cannot outweigh the others.
 const WARM_UP_REPORTS: usize = 3;
@@ -212,7 +212,8 @@ fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(
         if total.max(capacity).max(report.used[resource]) > AMOUNT_MAX {
             return Err(format!("{name}: loads and capacities must be at most 2^50"));
         }
-        if !resource.is_size() && capacity > 0 && total > capacity * OVERLOAD_MAX {
+        let total = total.max(report.used[resource]);
+        if resource != Resource::Disk && capacity > 0 && total > capacity * OVERLOAD_MAX {
             return Err(format!(
                 "{name}: the load of {total} is more than {OVERLOAD_MAX} times the capacity of {capacity}"
             ));

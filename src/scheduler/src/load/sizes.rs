@@ -147,7 +147,7 @@ impl Space {
     }
 
     /// The watermark that it is above. It has to fall clearly below `current` to leave it.
-    fn watermark(&self, current: Watermark, settings: &LoadSettings) -> Watermark {
+    pub(super) fn watermark(&self, current: Watermark, settings: &LoadSettings) -> Watermark {
         let low = self.low(settings);
         let stays_high = current == Watermark::High && self.used > self.relieved(settings);
         let stays_low = current != Watermark::None && self.used > clearly_below(low);

@@ -53,6 +53,8 @@ pub(super) struct Measured {
     pub(super) size: Option<u64>,
     /// Whether the rates of its leader were ever reported.
     pub(super) has_rates: bool,
+    /// Whether it is new, and has yet to show how much memory it needs. No load plan moves it meanwhile.
+    pub(super) awaits_memory: bool,
 }
 
 /// Looks up what each broker has reported, for shards in ascending order.
@@ -127,7 +129,14 @@ impl Smoother {
             let follower = Resources::from_fn(|it| if is_noise(it) { leader[it] } else { own[it] });
             let load = ShardLoad { leader, follower };
             let (size, has_rates) = (is_sized.then_some(size), !smoothed.leader.is_empty());
-            Some((load, Measured { size, has_rates }))
+            Some((
+                load,
+                Measured {
+                    size,
+                    has_rates,
+                    awaits_memory: false,
+                },
+            ))
         };
         let loads = layout.shards.iter().map(load);
         loads.map(Option::unwrap_or_default).unzip()

@@ -41,7 +41,7 @@ pub struct NodeUsage {
     pub node: NodeId,
     /// The state of its reports.
     pub reports: Freshness,
-    /// The watermark that its disk is above.
+    /// The highest watermark that its disk or its memory is above.
     pub watermark: Watermark,
     /// What it can sustain; 0 if it did not say.
     pub capacity: Resources,
@@ -140,7 +140,7 @@ impl Snapshot {
         let nodes = serving.map(|(at, node)| NodeUsage {
             node: node.id,
             reports: self.brokers[at].reports,
-            watermark: self.layout.watermarks[at],
+            watermark: self.highest_watermark(at),
             capacity: self.brokers[at].capacity,
             used: Resources::from_fn(|resource| match resource.is_size() {
                 true => self.brokers[at].space(resource).used,
@@ -160,6 +160,12 @@ impl Snapshot {
             hottest: self.hottest(too_hot),
             too_hot: too_hot.len() as u64,
         }
+    }
+
+    fn highest_watermark(&self, broker: usize) -> Watermark {
+        let memory = self.brokers[broker].measured(Resource::Memory);
+        let memory = memory.map(|space| space.watermark(Watermark::None, self.settings()));
+        self.layout.watermarks[broker].max(memory.unwrap_or_default())
     }
 
     fn hottest(&self, too_hot: &[u32]) -> Vec<HotShard> {

@@ -136,7 +136,8 @@ impl Groups<'_> {
     /// See [`scheduler::place_by_load`].
     async fn place_by_load(self, group: &NewGroup) -> Result<Option<Vec<Vec<NodeId>>>> {
         let (cluster, local) = (group.cluster, self.store.local());
-        let summary = match local.read(|state| state.is_balanced_by_load(cluster)) {
+        let load = local.read(|state| state.cluster_load(cluster).copied());
+        let summary = match load.is_some_and(|load| load.by_load || load.has_memory) {
             true => self.load.summary(cluster, 0).await?,
             false => None,
         };
@@ -144,6 +145,39 @@ impl Groups<'_> {
         let place =
             |state: &State| scheduler::place_by_load(state, new, group.shards, summary.as_ref());
         Ok(local.read(place)?)
+    }
+
+    /// Places the shards that a change adds, if the cluster has reported memory. Only then is the data format known to
+    /// allow that.
+    async fn place_added(self, change: &mut GroupChange) -> Result<()> {
+        let added = self.store.local().read(|state| {
+            let group = state.group(change.group)?;
+            let has = u32::try_from(state.shards(group.id).len()).ok()?;
+            let rules = change
+                .rules
+                .as_ref()
+                .unwrap_or(&group.options.rules)
+                .clone();
+            let added = NewGroup {
+                cluster: group.cluster,
+                policy: change.policy.as_ref().unwrap_or(&group.policy).clone(),
+                options: GroupOptions {
+                    mode: group.options.mode,
+                    rules,
+                },
+                shards: change.shards?.checked_sub(has)?,
+                ..NewGroup::default()
+            };
+            state
+                .cluster_load(group.cluster)?
+                .has_memory
+                .then_some((has, added))
+        });
+        if let Some((has, added)) = added {
+            change.assignment = self.place_by_load(&added).await?;
+            change.expected_shards.get_or_insert(has);
+        }
+        Ok(())
     }
 
     async fn propose(self, group: NewGroup) -> Result<Versioned<GroupId>> {
@@ -225,6 +259,7 @@ impl Groups<'_> {
                 group: group.id,
                 expected: Some(group.policy.clone()),
                 rules: update.rules.clone(),
+                assignment: None,
                 policy,
                 shards: update.shards,
                 expected_shards: precondition.as_ref().map(|_| shards),
@@ -235,10 +270,13 @@ impl Groups<'_> {
                 self.store.require_scheduling().await?;
             }
             for _ in 0..ATTEMPTS_MAX {
-                let change = self.get(cluster, name, decide).await?.0?;
+                let mut change = self.get(cluster, name, decide).await?.0?;
+                self.place_added(&mut change).await?;
                 let id = change.group;
                 let revision = match self.store.change(Command::UpdateGroup(change)).await {
-                    Err(ServiceError::Placement(Rejection::StalePolicy)) => continue,
+                    Err(ServiceError::Placement(
+                        Rejection::StalePolicy | Rejection::Node { .. },
+                    )) => continue,
                     changed => changed?,
                 };
                 let read = |state: &State| Some(view(state, state.group(id)?));

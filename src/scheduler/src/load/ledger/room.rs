@@ -41,7 +41,7 @@ impl Ledger<'_> {
     ) -> Option<Obstacle> {
         let memory = self
             .has_memory()
-            .then(|| self.memory_obstacle(to, self.memory_of_replacement(shard, from)));
+            .then(|| self.memory_obstacle(shard, to, self.memory_of_replacement(shard, from)));
         let obstacles = [self.disk_obstacle(shard, to), memory.flatten()];
         obstacles
             .into_iter()
@@ -56,6 +56,7 @@ impl Ledger<'_> {
         }
         let needed = self.sizes(shard).leader.memory;
         self.memory_obstacle(
+            shard,
             to,
             needed.saturating_sub(self.held(shard, to, Resource::Memory)),
         )
@@ -69,9 +70,17 @@ impl Ledger<'_> {
         is_unknown.then_some(Obstacle::Unknown(Unknown::NoCapacity(Resource::Memory)))
     }
 
-    fn memory_obstacle(&self, to: NodeId, bytes: u64) -> Option<Obstacle> {
+    fn memory_obstacle(&self, shard: ShardId, to: NodeId, bytes: u64) -> Option<Obstacle> {
+        let is_new = self.snapshot().is_some_and(|snapshot| {
+            snapshot
+                .layout
+                .position(shard)
+                .is_none_or(|at| snapshot.measured[at].awaits_memory)
+        });
         match self.room(to, Resource::Memory) {
             _ if self.awaits_memory() => Some(Obstacle::Unknown(Unknown::Awaited)),
+            // There is not even an average to go by.
+            Room::Bytes(_) if bytes == 0 && is_new => Some(Obstacle::Unknown(Unknown::Awaited)),
             _ if bytes == 0 => None,
             Room::Unlimited => None,
             Room::Unknown(unknown) => Some(Obstacle::Unknown(unknown)),

@@ -304,3 +304,70 @@ fn a_fleet_without_memory_drains_at_once_under_a_new_center_leader() {
     fleet.run(1);
     assert_eq!(leaders(&fleet), [0, 2]);
 }
+
+#[test]
+fn new_shards_go_where_memory_has_room_and_stay_there_until_they_are_measured() {
+    const SHARDS: usize = 12;
+    let mut fleet = Fleet::new(7);
+    for memory in [64, 8, 4] {
+        fleet.add_broker(
+            Resources {
+                memory: memory * UNIT,
+                ..WORKER
+            },
+            100,
+        );
+    }
+    fleet.balances_counts = true;
+    fleet.run(41);
+    let policy = Policy {
+        replicas: 1,
+        min_isr: 1,
+        ..Policy::default()
+    };
+    let options = GroupOptions {
+        mode: GroupMode::Assignment,
+        ..GroupOptions::default()
+    };
+    // The cluster is balanced by counts when it gets the first group, and by load for the second.
+    for group in 1..=2 {
+        let summary = fleet.sample().summary();
+        let placed = place_by_load(
+            &fleet.state,
+            (CLUSTER, &policy, &options),
+            SHARDS as u32,
+            Some(&summary),
+        );
+        let starting = [ShardLoad::default(); SHARDS];
+        fleet
+            .create_group(
+                policy.clone(),
+                options.clone(),
+                placed.expect("brokers"),
+                &starting,
+            )
+            .expect("a group");
+        for second in 0..90 {
+            let owned = leaders(&fleet);
+            assert!(
+                owned[1] <= 6 && owned[2] <= 3,
+                "group {group} after {second} s: {owned:?}"
+            );
+            if second == 30 {
+                fleet
+                    .loads
+                    .values_mut()
+                    .for_each(|load| load.leader.memory = UNIT);
+            }
+            fleet.run(1);
+        }
+    }
+}
+
+#[test]
+fn a_memory_capacity_in_the_wrong_unit_is_rejected_and_moves_nothing() {
+    let mut fleet = workers(&[0, 0]);
+    fleet.machine(FIRST).capacity.memory /= 1_024;
+    fleet.run(60);
+    assert_eq!(leaders(&fleet), [6, 0]);
+}

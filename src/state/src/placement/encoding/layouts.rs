@@ -103,7 +103,7 @@ structs! {
     ConfigChange { scope, expected, values };
     Description { node, weight, labels, caps };
     NewGroup { cluster, name, policy, shards, assignment } since 3 { 1: options, 2: origin };
-    GroupChange { group, policy, shards } since 3 { 1: expected, 2: expected_shards, 3: rules };
+    GroupChange { group, policy, shards } since 3 { 1: expected, 2: expected_shards, 3: rules, 4: assignment };
     ReplicaReport { leader, shard, leader_epoch, replica, replica_epoch };
     MoveRequest { shard, expected, kind, from, to, plan };
     NewPlan { cluster, base, moves, lower_bound };

@@ -129,7 +129,7 @@ async fn concurrent_edits_of_single_labels_all_take_effect() {
 }
 
 #[tokio::test]
-async fn a_transfer_to_a_broker_without_memory_for_the_shard_is_refused() {
+async fn a_broker_without_free_memory_gets_no_transferred_or_added_shard() {
     let rig = Rig::with_brokers(2).await;
     let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
     let mut scheduling = SchedulingServiceClient::new(rig.fixture.channel().await);
@@ -167,7 +167,7 @@ async fn a_transfer_to_a_broker_without_memory_for_the_shard_is_refused() {
                         memory_bytes: 100,
                         ..Resources::default()
                     }),
-                    memory_used_bytes: 60,
+                    memory_used_bytes: if broker == 1 { 60 } else { 85 },
                     groups,
                     ..ReportLoadRequest::default()
                 };
@@ -188,4 +188,19 @@ async fn a_transfer_to_a_broker_without_memory_for_the_shard_is_refused() {
         text.contains("broker 2") && text.contains("memory"),
         "{text}"
     );
+    let growth = UpdateGroupRequest {
+        cluster: cluster(),
+        name: "jobs".to_owned(),
+        shards: Some(4),
+        ..UpdateGroupRequest::default()
+    };
+    client.update_group(growth).await.unwrap();
+    let owners: Vec<_> = placement.read(|state| {
+        state
+            .shards(GroupId(1))
+            .iter()
+            .map(|shard| shard.preferred.0)
+            .collect()
+    });
+    assert_eq!(owners, [1; 4]);
 }
