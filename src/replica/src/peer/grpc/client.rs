@@ -27,7 +27,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
-use tokio_util::sync::DropGuard;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Streaming};
@@ -50,6 +50,8 @@ pub(in crate::peer) enum ConnectError {
 pub(super) struct Http2 {
     requests: SendRequest<Body>,
     meter: Arc<Meter>,
+    /// Cancelled once the connection takes no more requests.
+    closed: CancellationToken,
     /// The connection closes when its last handle is dropped.
     _open: Arc<DropGuard>,
 }
@@ -69,10 +71,13 @@ impl Http2 {
             .max_send_buf_size(SEND_BUFFER_BYTES)
             .handshake(TokioIo::new(stream));
         let (requests, dispatcher) = handshake.await.map_err(io::Error::other)?;
-        executor.execute(dispatcher);
+        let closed = CancellationToken::new();
+        let closing = closed.clone().drop_guard();
+        executor.execute(dispatcher.map(move |_| drop(closing)));
         Ok(Http2 {
             requests,
             meter,
+            closed,
             _open: Arc::new(guard),
         })
     }
@@ -105,7 +110,13 @@ where
     let http2 = opened.map_err(ConnectError::NoResponse)?;
     let mut client = PeerClient::with_origin(http2.clone(), origin(address, call.local))
         .max_decoding_message_size(HANDSHAKE_BYTES_MAX);
-    let challenge = match client.challenge(ChallengeRequest {}).await {
+    // A member of protocol 1 ends the connection at once, and hyper may never fail a request that it queues just then.
+    let response = tokio::select! {
+        biased;
+        response = client.challenge(ChallengeRequest {}) => response,
+        () = http2.closed.cancelled() => Err(tonic::Status::unavailable("the connection was closed")),
+    };
+    let challenge = match response {
         Ok(response) => response.into_inner().nonce,
         Err(status) if status.code() == Code::Unimplemented => {
             return Err(ConnectError::Refused(io::Error::other(WRONG_PORT).into()));
