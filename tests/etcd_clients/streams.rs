@@ -8,6 +8,7 @@ use harness::usage::Usage;
 use protocol::WatchResponse;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
+use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
 
 use super::server;
 use super::watches::create;
@@ -43,6 +44,10 @@ fn requests_cancelled_during_pause_keep_connection() -> Result<()> {
 
 #[test]
 fn reset_flood_takes_little_memory_and_spares_other_connections() -> Result<()> {
+    // The server inherits this. With one worker thread, reading competes with the tasks of the requests.
+    let mut one_cpu = CpuSet::new();
+    one_cpu.set(sched_getcpu());
+    sched_setaffinity(None, &one_cpu)?;
     // The other connection answers no ping during the flood.
     let server = server("[limits]\nkeepalive_ms = 600000")?;
     let (mut flood, mut other) = (Wire::connect(&server)?, Wire::connect(&server)?);

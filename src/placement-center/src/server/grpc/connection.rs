@@ -3,6 +3,7 @@
 mod authority;
 mod inline;
 mod slots;
+mod spawner;
 mod streams;
 
 pub(super) use inline::own_task;
@@ -270,6 +271,7 @@ impl AsyncRead for CountingSocket {
         if self.streams.is_flooded() {
             return Poll::Ready(Err(io::Error::other("too many streams were reset")));
         }
+        ready!(self.streams.backlog.poll_room(task));
         let before = buffer.filled().len();
         let result = match self.filter.take() {
             None => self.stream().poll_read(task, buffer),

@@ -4,6 +4,7 @@
 //! connection. Inline, all requests from one socket read are proposed together, and the responses of one round leave in
 //! one write. Every request starts here; expensive ones call [`own_task`] first.
 
+use super::spawner::Spawner;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -17,7 +18,6 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tokio_util::task::TaskTracker;
 
 /// Maximum inline requests per connection. Further ones are spawned, so that one busy client can use all cores.
 const INLINE_MAX: usize = 64;
@@ -48,17 +48,17 @@ pub(crate) async fn own_task() {
 pub(crate) struct Inline {
     arrived_rx: mpsc::Receiver<Request>,
     running: FuturesUnordered<InlineRequest>,
-    tracker: TaskTracker,
+    spawner: Spawner,
 }
 
 impl Inline {
-    /// Returns an empty set and the sender for new requests. Requests that move out are spawned on `tracker`.
-    pub(super) fn new(tracker: TaskTracker) -> (Inline, mpsc::Sender<Request>) {
+    /// Returns an empty set and the sender for new requests.
+    pub(super) fn new(spawner: Spawner) -> (Inline, mpsc::Sender<Request>) {
         let (arrived_tx, arrived_rx) = mpsc::channel(INLINE_MAX);
         let inline = Inline {
             arrived_rx,
             running: FuturesUnordered::new(),
-            tracker,
+            spawner,
         };
         (inline, arrived_tx)
     }
@@ -101,7 +101,7 @@ impl Inline {
             if self.running.len() < INLINE_MAX {
                 self.running.push(InlineRequest(Some(request)));
             } else {
-                self.tracker.spawn(request);
+                self.spawner.spawn(request);
             }
         }
         self.running.len() > before
@@ -111,12 +111,12 @@ impl Inline {
         let started = Instant::now();
         while let Poll::Ready(Some(left)) = self.running.poll_next_unpin(task) {
             if let Some(request) = left {
-                self.tracker.spawn(request);
+                self.spawner.spawn(request);
             }
             if started.elapsed() > INLINE_TIME_MAX {
                 let others = std::mem::take(&mut self.running).into_iter();
                 for request in others.filter_map(|inline| inline.0) {
-                    self.tracker.spawn(request);
+                    self.spawner.spawn(request);
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Executes and tracks the requests of one connection.
 
 use super::inline::{Inline, Request};
+use super::spawner::{Backlog, Spawner};
 use super::{PENDING_RESETS_MAX, Slots};
 use crate::config::LimitsConfig;
 use crate::memory::{Budget, Connection};
@@ -26,6 +27,7 @@ pub(crate) struct Streams {
     /// Whether a request arrived, over either HTTP version, since the last idle check.
     was_used: AtomicBool,
     open_max: usize,
+    pub(super) backlog: Arc<Backlog>,
     pub(crate) slots: Slots,
     pub(crate) memory: Arc<Connection>,
 }
@@ -36,6 +38,7 @@ impl Streams {
             open: AtomicUsize::new(0),
             was_used: AtomicBool::new(false),
             open_max: stream_limit(limits) as usize + 2 * PENDING_RESETS_MAX,
+            backlog: Arc::default(),
             slots: Slots::new(limits.concurrent_streams_max),
             memory: Connection::new(memory),
         }
@@ -61,7 +64,7 @@ impl Streams {
 /// Runs the futures of requests. One for each connection.
 #[derive(Clone)]
 pub(crate) struct RequestExecutor {
-    tracker: TaskTracker,
+    spawner: Spawner,
     arrived_tx: mpsc::Sender<Request>,
     streams: Arc<Streams>,
 }
@@ -69,9 +72,11 @@ pub(crate) struct RequestExecutor {
 impl RequestExecutor {
     /// Creates an executor that spawns on `tracker`, and the set of requests that the connection's task must poll.
     pub(crate) fn new(tracker: TaskTracker, streams: Streams) -> (RequestExecutor, Inline) {
-        let (inline, arrived_tx) = Inline::new(tracker.clone());
+        let backlog = Arc::clone(&streams.backlog);
+        let spawner = Spawner { tracker, backlog };
+        let (inline, arrived_tx) = Inline::new(spawner.clone());
         let executor = RequestExecutor {
-            tracker,
+            spawner,
             arrived_tx,
             streams: Arc::new(streams),
         };
@@ -93,7 +98,7 @@ where
         let open = OpenStreamGuard(self.streams());
         let request = future.map(move |()| drop(open)).boxed();
         if let Err(refused) = self.arrived_tx.try_send(request) {
-            self.tracker.spawn(refused.into_inner());
+            self.spawner.spawn(refused.into_inner());
         }
     }
 }

@@ -6,6 +6,7 @@ use std::pin::pin;
 use tokio::sync::oneshot;
 use tokio::task::id;
 use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
 
 /// Runs a fake connection in a task. The timeout is outside that task, so that it cannot mask a lost wake-up.
 async fn serve<F>(connection: impl FnOnce(mpsc::Sender<Request>) -> F) -> F::Output
@@ -13,7 +14,10 @@ where
     F: Future<Output: Send> + Send + 'static,
 {
     let tracker = TaskTracker::new();
-    let (inline, arrived_tx) = Inline::new(tracker.clone());
+    let (inline, arrived_tx) = Inline::new(Spawner {
+        tracker: tracker.clone(),
+        backlog: Arc::default(),
+    });
     let connection = connection(arrived_tx);
     let serving = tracker.spawn(async move { inline.run_with(pin!(connection)).await });
     let ended = timeout(Duration::from_secs(20), serving).await;
