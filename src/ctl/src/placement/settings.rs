@@ -183,6 +183,7 @@ impl Labels {
                 ..BrokerPatch::default()
             };
             edit_broker(api, broker_path, &edit, &whole)?;
+            labels = by_name(api.client.get::<BrokerView>(broker_path)?.labels);
             let is_changed =
                 |name: &str| labels.contains_key(name) && labels.get(name) != stored.get(name);
             for domain in DOMAINS.into_iter().filter(|(name, _)| is_changed(name)) {
