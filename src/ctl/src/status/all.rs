@@ -64,6 +64,7 @@ impl Cluster {
 pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result<(), Error> {
     loop {
         let cluster: Response<Cluster> = client.get("/v1/status?all=true")?;
+        let cluster = cluster.with_defaults();
         if arguments.watch {
             output.begin_frame()?;
         }
