@@ -269,20 +269,28 @@ impl Groups<'_> {
             if update.rules.is_some() {
                 self.store.require_scheduling().await?;
             }
+            let mut last_rejection = Rejection::StalePolicy;
             for _ in 0..ATTEMPTS_MAX {
                 let mut change = self.get(cluster, name, decide).await?.0?;
                 self.place_added(&mut change).await?;
                 let id = change.group;
                 let revision = match self.store.change(Command::UpdateGroup(change)).await {
                     Err(ServiceError::Placement(
-                        Rejection::StalePolicy | Rejection::Node { .. },
-                    )) => continue,
+                        rejection @ (Rejection::StalePolicy | Rejection::Node { .. }),
+                    )) => {
+                        // A concurrent change does not cause the same refusal of a broker twice.
+                        if rejection == last_rejection && rejection != Rejection::StalePolicy {
+                            break;
+                        }
+                        last_rejection = rejection;
+                        continue;
+                    }
                     changed => changed?,
                 };
                 let read = |state: &State| Some(view(state, state.group(id)?));
                 return Ok((self.store.read_at(revision, read).await?, revision));
             }
-            Err(ServiceError::from(Rejection::StalePolicy).into())
+            Err(ServiceError::from(last_rejection).into())
         };
         let changes = serde_json::json!({ "shards": update.shards, "policy": update.policy, "rules": update.rules });
         let what = format!(
