@@ -115,6 +115,9 @@ impl<'a> Store<'a> {
         let encoded = machine::encode_placement(&command);
         let format = Machine::data_format(&encoded);
         if format >= TAGGED_FORMAT && format > self.format()? {
+            self.members
+                .require_format(format, None, self.deadline)
+                .await?;
             // Even a rejected command would raise the format and end rollbacks, so it is tried on a copy first.
             let mut copy = self.local().read(State::clone);
             if let Reply::Refused(rejection) =
@@ -122,9 +125,6 @@ impl<'a> Store<'a> {
             {
                 return Err(rejection.into());
             }
-            self.members
-                .require_format(format, None, self.deadline)
-                .await?;
         }
         accepted(self.raft.propose(encoded, self.deadline).await?)
     }
