@@ -44,6 +44,12 @@ fn added_fields_are_tagged_and_left_out_while_they_are_zero() {
 }
 
 #[test]
+fn added_commands_keep_their_bytes() {
+    let command = Command::NoteMemory(ClusterId(7));
+    assert_eq!(encode_command(&command)[..], [3, 51, 7]);
+}
+
+#[test]
 fn only_a_command_that_no_released_one_expresses_needs_format_3() {
     let rules = GroupChange::of_rules(GroupId(1), Rules::default());
     for (command, format) in [
