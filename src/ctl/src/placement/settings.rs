@@ -183,7 +183,10 @@ impl Labels {
                 ..BrokerPatch::default()
             };
             edit_broker(api, broker_path, &edit, &whole)?;
-            labels = by_name(api.client.get::<BrokerView>(broker_path)?.labels);
+            // The edit has succeeded, so a failed read must not fail the command.
+            if let Ok(broker) = api.client.get::<BrokerView>(broker_path) {
+                labels = by_name(broker.labels);
+            }
             let is_changed =
                 |name: &str| labels.contains_key(name) && labels.get(name) != stored.get(name);
             for domain in DOMAINS.into_iter().filter(|(name, _)| is_changed(name)) {
