@@ -54,12 +54,21 @@ pub async fn assert_keys(server: &Server, count: u64) -> Result<()> {
     Ok(())
 }
 
+/// The size of a file, or 0 if there is no such file: a running member deletes files at any time.
+pub fn size(path: &Path) -> Result<u64> {
+    match fs::metadata(path) {
+        Ok(metadata) if metadata.is_file() => Ok(metadata.len()),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(0),
+    }
+}
+
 /// The non-empty files of a directory, in order.
 pub fn files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if entry.metadata()?.is_file() && entry.metadata()?.len() > 0 {
+        if size(&entry.path())? > 0 {
             files.push(entry.path());
         }
     }

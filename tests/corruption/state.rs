@@ -33,7 +33,7 @@ fn checked_cluster() -> Result<Cluster> {
     })
 }
 
-/// Starts a member and flips a byte in an uncached block of the largest table file in `directory`.
+/// Starts a member and flips a byte in an uncached block of a large table file in `directory`.
 async fn with_corrupt_table(directory: &str) -> Result<Server> {
     let options = Options {
         config: FREQUENT_CHECKS.to_owned(),
@@ -50,11 +50,14 @@ async fn with_corrupt_table(directory: &str) -> Result<Server> {
     let mut tables = Vec::new();
     for file in files(&server.data().join(directory))? {
         if file.extension().is_some_and(|kind| kind == "sst") {
-            tables.push((file.metadata()?.len(), file));
+            tables.push((size(&file)?, file));
         }
     }
-    let (length, largest) = tables.into_iter().max().context("a table file")?;
-    flip(&largest, length / 2)?;
+    // A running check keeps the input of the compaction on disk. The output is about as large, and newer.
+    let (largest, _) = tables.iter().max().context("a table file")?;
+    let newest = tables.iter().rfind(|(length, _)| 2 * length > *largest);
+    let (length, table) = newest.context("a table file")?;
+    flip(table, length / 2)?;
     Ok(server)
 }
 
