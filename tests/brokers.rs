@@ -201,7 +201,7 @@ async fn drain_empties_broker_and_controlled_shutdown_loses_nothing() -> Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn unclean_election_recovers_shards_when_policy_allows() -> Result<()> {
     let center = Cluster::start(Founding {
-        config: "[placement]\nfence_percent = 100\nunclean_wait_ms = 1000".to_owned(),
+        config: "[placement]\nunclean_wait_ms = 1000".to_owned(),
         ..Founding::default()
     })?;
     let mut brokers = Brokers::under(&center)?;

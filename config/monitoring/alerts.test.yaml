@@ -125,6 +125,8 @@ tests:
         values: "3x60"
       - series: 'placement_shards{job="placement-center", instance="a", state="under_min_isr"}'
         values: "12x60"
+      - series: 'placement_brokers_suspect{job="placement-center", instance="a", cluster="main", symptom="lagging"}'
+        values: "1x60"
       - series: 'placement_brokers_frozen{job="placement-center", instance="a", cluster="main"}'
         values: "2x60"
       - series: 'placement_alarm{job="placement-center", instance="a", alarm="CORRUPT"}'
@@ -150,6 +152,8 @@ tests:
           - labels: '{alertname="PlacementBrokerOverloaded"}'
             value: 1
           - labels: '{alertname="PlacementBrokersFrozen"}'
+            value: 1
+          - labels: '{alertname="PlacementBrokersSuspect"}'
             value: 1
           - labels: '{alertname="PlacementCenterDown"}'
             value: 1

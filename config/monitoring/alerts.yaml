@@ -154,12 +154,21 @@ groups:
 
       - alert: PlacementBrokersFrozen
         expr: max by (job) (placement_brokers_frozen) > 0
-        for: 1m
+        for: 30s
         labels:
           severity: page
         annotations:
-          summary: "{{ $value }} brokers are unresponsive and not fenced"
+          summary: "{{ $value }} brokers are down, and their repair is delayed"
           description: "Too many were fenced recently, so the center's network is as likely to be at fault. Check it first."
+
+      - alert: PlacementBrokersSuspect
+        expr: max by (job, kind, cluster, symptom) (placement_brokers_suspect) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} brokers of cluster {{ $labels.cluster }} are suspect: {{ $labels.symptom }}"
+          description: "`placement-ctl cluster health` names them, with the remedy."
 
       - alert: PlacementBrokerOverloaded
         expr: max by (job, kind, cluster, node, resource) (placement_broker_utilization_ratio{resource!="disk"}) > 0.9

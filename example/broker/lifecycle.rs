@@ -40,6 +40,9 @@ pub struct Serve {
     /// Address to listen on for clients and other brokers.
     #[arg(long)]
     listen: SocketAddr,
+    /// Address to register, if others reach the broker through a proxy or NAT.
+    #[arg(long)]
+    advertise: Option<SocketAddr>,
     /// Data directory.
     #[arg(long)]
     data: PathBuf,
@@ -80,7 +83,7 @@ pub enum Exit {
 impl Serve {
     fn registration(&self, cluster: ClusterName) -> Result<Registration> {
         let mut registration = Registration::new(cluster, self.node)?
-            .address(self.listen.to_string())
+            .address(self.advertise.unwrap_or(self.listen).to_string())
             .labels(Labels {
                 rack: self.rack.clone(),
                 zone: self.zone.clone(),

@@ -69,12 +69,7 @@ pub struct Fleet<C = Server> {
 
 impl Fleet {
     pub fn new() -> Result<Fleet> {
-        // The tests fence most of their few brokers.
-        let options = Options {
-            config: "[placement]\nfence_percent = 100\n".to_owned(),
-            ..Options::default()
-        };
-        Fleet::under(Server::start(harness::Kind::Center, options)?)
+        Fleet::under(Server::start(harness::Kind::Center, Options::default())?)
     }
 
     /// Starts agents with a configuration that may name `./run.sh`, a Bash script with this text.

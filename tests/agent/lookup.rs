@@ -27,9 +27,7 @@ program.command = ["sh", "-c", "echo 127.0.0.1:$0 >at-$PLACEMENT_NUMBER-$PLACEME
 "#;
 
 fn dns_settings(port: u16) -> String {
-    format!(
-        "[placement]\nfence_percent = 100\n[dns]\nport = {port}\nclusters = [\"worker:main\"]\n"
-    )
+    format!("[dns]\nport = {port}\nclusters = [\"worker:main\"]\n")
 }
 
 /// The code and the ports of an SRV query.

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use harness::process::Signal;
 use harness::{binary, ports, wait};
 
-use super::fleet::{DEADLINE, Fleet, get_json};
+use super::fleet::{DEADLINE, Fleet, WORKER, get_json};
 
 pub const PER_SHARD: &str =
     "program = { command = [SCRIPT, \"worker\", \"{shard}\"], per_shard = true }\n";
@@ -129,4 +129,29 @@ fn removed_broker_stops_its_processes_and_exits() -> Result<()> {
     fleet.wait_for_text(&format!("node{owner}.out"), "the registration has ended")?;
     fleet.wait_for_work(1, &[owner])?;
     fleet.check_single_owner()
+}
+
+#[test]
+fn shards_go_straight_to_the_survivors_when_most_workers_die() -> Result<()> {
+    let mut fleet = Fleet::with_script(5, WORKER, "exec sleep 600")?;
+    fleet.create_jobs(5, 10)?;
+    let epoch_of = |shard: &serde_json::Value| shard["leader_epoch"].as_u64();
+    let first = fleet
+        .center_json("shards/jobs/0")
+        .as_ref()
+        .and_then(epoch_of);
+    (1..=3).try_for_each(|node| fleet.process(node).kill())?;
+    let shards = wait::until("owners that live", DEADLINE, || {
+        let shards = fleet.center_json("shards")?["shards"].as_array()?.clone();
+        shards
+            .iter()
+            .all(|shard| shard["leader"].as_u64() > Some(3))
+            .then_some(shards)
+    })?;
+    // Each owner has an epoch of its own.
+    assert_eq!(
+        shards.iter().filter_map(epoch_of).max(),
+        first.map(|epoch| epoch + 1)
+    );
+    Ok(())
 }

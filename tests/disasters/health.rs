@@ -53,11 +53,10 @@ impl Rig {
 }
 
 #[tokio::test]
-async fn health_matches_the_writes_while_fencing_is_frozen() -> Result<()> {
+async fn health_matches_the_writes_while_repairs_are_frozen() -> Result<()> {
     let mut rig = Rig::start(1, 6, 30, &["--lag-ms", "600000"])?;
     rig.expect("cluster health --check", 0, &[])?;
     ensure!(rig.compare(GROUP, 30).await? == 30);
-    // Three are fenced; the fourth stays leader or in sync.
     [1, 2, 4, 5]
         .into_iter()
         .try_for_each(|node| rig.brokers.kill(node))?;
@@ -67,7 +66,7 @@ async fn health_matches_the_writes_while_fencing_is_frozen() -> Result<()> {
         .try_for_each(|node| rig.brokers.kill(node))?;
     ensure!(rig.compare(GROUP, 30).await? == 0);
 
-    let frozen = "fencing is frozen by placement.fence_percent";
+    let frozen = "placement.fence_percent delays the repair";
     rig.expect(
         "cluster health --check",
         1,
@@ -80,12 +79,12 @@ async fn health_matches_the_writes_while_fencing_is_frozen() -> Result<()> {
     rig.expect("doctor", 1, &[frozen, "have no live leader"])?;
     let nodes = rig.ctl("node list")?;
     ensure!(
-        !nodes.contains("serving") && nodes.matches("unresponsive,fencing-frozen").count() == 3,
+        !nodes.contains("serving") && nodes.matches("fenced,fencing-frozen").count() == 3,
         "{nodes}"
     );
     rig.metrics(&[
         "placement_shards{state=\"unavailable\"} 30",
-        "placement_brokers_unresponsive{kind=\"example\",cluster=\"test\"} 3",
+        "placement_brokers_unresponsive{kind=\"example\",cluster=\"test\"} 0",
         "placement_brokers_frozen{kind=\"example\",cluster=\"test\"} 3",
     ])?;
     (1..=6).try_for_each(|node| rig.brokers.start(node))?;

@@ -6,3 +6,4 @@ mod intents;
 mod kept_roles;
 mod power;
 mod rig;
+mod suspects;

@@ -19,7 +19,7 @@ pub struct Rig {
 }
 
 impl Rig {
-    /// Brokers 1 to `brokers` in three racks. A freeze of fencing lasts for the whole test.
+    /// Brokers 1 to `brokers` in three racks. A freeze of repairs lasts for the whole test.
     pub fn start(members: u64, brokers: u32, shards: u32, flags: &[&str]) -> Result<Rig> {
         let center = Cluster::start(Plan {
             size: members,

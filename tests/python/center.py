@@ -112,7 +112,7 @@ class Center:
         self.endpoints = [f"127.0.0.1:{port}" for port in self.grpc]
         self.peer_links = [Link(test, port) for port in self.peer]
         nodes = ",".join(f"{member + 1}={link.address}" for member, link in enumerate(self.peer_links))
-        self.flags = [f"--nodes={nodes}", "--placement-fence-percent=100", *flags]
+        self.flags = [f"--nodes={nodes}", *flags]
         self.ctl_flags = ["--endpoint", ",".join(self.endpoints), f"--timeout={DEADLINE_S}"]
         self.ctl_flags += ["--http-endpoint", ",".join(f"127.0.0.1:{port}" for port in self.http)]
         if tls:

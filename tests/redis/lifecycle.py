@@ -168,6 +168,105 @@ def kept_roles_lose_nothing_when_the_primary_is_cut_off_from_the_center(rig: Age
     assert stale.written and not lost_writes(rig, stale)
 
 
+def wait_asynchronous(rig: AgentRig) -> None:
+    until("compared positions", lambda: all(rig.request(f"nodes/{node}")["asynchronous"] for node in followers(rig)))
+
+
+def kill_host(rig: AgentRig, node: int) -> None:
+    send_signal(rig.pids(node), signal.SIGKILL)
+
+
+def most_advanced_replica_succeeds_a_dead_primary(rig: AgentRig, writer: Writer) -> None:
+    rig.ctl("cluster", "balance", "manual")
+    for victim in ("", "redis-server"):
+        wait_asynchronous(rig)
+        old = rig.primary()
+        # Without positions, the first one would be elected.
+        behind, ahead = (node for node in rig.shard()["replicas"] if node != old)
+        connection = client.connect(address(old))
+        run("ip", "-n", f"host{old}", "route", "add", "blackhole", f"10.77.0.{behind}")
+        for number in range(20):
+            if set_and_wait(connection, f"{victim}:{number}"):
+                writer.written[f"{victim}:{number}"] = 0
+        send_signal(rig.pids(old, victim), signal.SIGKILL)
+        assert until("a successor", lambda: {rig.primary()} - {old}) == {ahead}  # noqa: B023
+        run("ip", "-n", f"host{old}", "route", "del", "blackhole", f"10.77.0.{behind}")
+        if not victim:
+            rig.start(old, f"rack{old}")
+        rig.wait_in_sync(NODES)
+
+
+def transfers_lose_no_plain_write(rig: AgentRig, writer: Writer) -> None:
+    for turn in range(6):
+        wait_asynchronous(rig)
+        connection = client.connect(address(rig.primary()))
+        plain = Writer(f"plain{turn}", lambda key: connection.set(key, "x"), pause_s=0)  # noqa: B023
+        until("writes", lambda: len(plain.written) > 200)  # noqa: B023
+        rig.ctl("shard", "transfer", "cache/0", "--to", str(followers(rig)[turn % 2]))
+        plain.stop()
+        rig.wait_in_sync(NODES)
+        writer.written.update(plain.written)
+
+
+def primary_resumes_if_its_successor_cannot_catch_up(rig: AgentRig, writer: Writer) -> None:
+    wait_asynchronous(rig)
+    old = rig.primary()
+    behind = followers(rig)[0]
+    run("ip", "-n", f"host{old}", "route", "add", "blackhole", f"10.77.0.{behind}")
+    rig.local(old).set("last", "x")
+    writer.written["last"] = 0
+    try:
+        rig.ctl("shard", "transfer", "cache/0", "--to", str(behind))
+    except ChildProcessError as error:
+        assert "did not catch up" in str(error), error
+    else:
+        raise AssertionError("the transfer has succeeded")
+    assert rig.primary() == old
+
+
+def power_loss_keeps_the_data_of_the_last_in_sync_replicas(rig: AgentRig, writer: Writer) -> None:
+    with (rig.example / "redis.conf").open("a") as conf:
+        conf.write("appendonly yes\nappendfsync always\n")
+    rolling_restart(rig, writer)
+    until("the files", lambda: not any(rig.local(node).info()["aof_rewrite_in_progress"] for node in NODES))
+    # A tie would go to the first replica. It must miss records of the last leader epoch.
+    stale, *others = rig.shard()["replicas"]
+    rig.ctl("shard", "transfer", "cache/0", "--to", str(others[0]))
+    rig.wait_in_sync(NODES)
+    kill_host(rig, stale)
+    rig.wait_in_sync(others)
+    count = len(writer.written)
+    until("further writes", lambda: len(writer.written) > count + 100)
+    send_signal([pid for node in others for pid in rig.pids(node)], signal.SIGKILL)
+    for node in NODES:
+        until("the end of its processes", lambda: not rig.pids(node))  # noqa: B023
+        rig.start(node, f"rack{node}")
+    previews = until("all logs", lambda: [row for row in rig.request("recovery")["shards"] if len(row["logs"]) == 3])
+    assert not previews[0]["replicas_agree"] and previews[0]["chosen"] != stale, previews
+    rig.ctl("shard", "recover", "--all", "--accept-loss")
+
+
+def firewalled_primary_is_replaced(rig: AgentRig, _: Writer) -> None:
+    old = rig.primary()
+    started = time.monotonic()
+    rig.set_blocked(old, "sport", True)
+    until("a successor", lambda: rig.primary() != old)
+    print(f"a firewalled primary was replaced after {time.monotonic() - started:.1f} s")
+    assert f"broker {old} is suspect" in rig.ctl("cluster", "health")
+    rig.set_blocked(old, "sport", False)
+    until("the end of the suspicion", lambda: rig.request("health")["healthy"])
+
+
+def lagging_replica_is_named_and_replaced(rig: AgentRig, _: Writer) -> None:
+    rig.request("limits", put=rig.request("")["limits"] | {"replace_after_ms": 5000})
+    wait_asynchronous(rig)
+    behind = followers(rig)[0]
+    rig.set_blocked(behind, "dport", True)
+    until("its name", lambda: f"broker {behind} is suspect: it has fallen behind" in rig.ctl("cluster", "health"))
+    rig.add(4, f"rack{behind}")
+    until("its replacement", lambda: behind not in rig.shard()["replicas"])
+
+
 TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
     test.__name__: test
     for test in (
@@ -182,6 +281,12 @@ TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
         busy_replica_is_not_restarted,
         kept_roles_outlast_the_center,
         kept_roles_lose_nothing_when_the_primary_is_cut_off_from_the_center,
+        most_advanced_replica_succeeds_a_dead_primary,
+        transfers_lose_no_plain_write,
+        primary_resumes_if_its_successor_cannot_catch_up,
+        power_loss_keeps_the_data_of_the_last_in_sync_replicas,
+        firewalled_primary_is_replaced,
+        lagging_replica_is_named_and_replaced,
     )
 }
 

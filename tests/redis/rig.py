@@ -123,6 +123,10 @@ class Hosts:
         """A host that is cut off loses its packets silently."""
         run("ip", "link", "set", f"link{node}", *(["master", "switch"] if is_connected else ["nomaster"]))
 
+    def set_blocked(self, node: int, port_kind: str, is_blocked: bool) -> None:
+        """Drops a host's packets from its own Redis (`sport`), or those to any other (`dport`)."""
+        run("ip", "-n", f"host{node}", "rule", "add" if is_blocked else "del", port_kind, str(PORT), "blackhole")
+
 
 class Agents(Hosts):
     """The files of an example, and a center of one member with its default timeouts."""
@@ -139,8 +143,8 @@ class Agents(Hosts):
     def start_center(self) -> None:
         center = [str(BINARIES / "placement-center"), "--addr", BRIDGE, "--data-path", "center", "--log-path", "logs"]
         center += ["--dns-port=53", f"--dns-clusters={self.EXAMPLE}:demo"]
-        # Only this rig's hosts reach the bridge, and they fail faster than the fence rate limit expects.
-        self.center = self.spawn("center", [*center, "--insecure-listen", "--placement-fence-percent=100"])
+        # Only this rig's hosts reach the bridge.
+        self.center = self.spawn("center", [*center, "--insecure-listen"])
 
     def add(self, node: int, rack: str) -> None:
         self.add_host(node)
@@ -270,18 +274,19 @@ class SentinelRig(Rig):
 
 
 class Writer(threading.Thread):
-    """Calls `write` with a new key every 20 ms, and records when it succeeded."""
+    """Calls `write` with a new key every `pause_s`, and records when it succeeded."""
 
-    def __init__(self, name: str, write: Callable[[str], object]) -> None:
+    def __init__(self, name: str, write: Callable[[str], object], pause_s: float = 0.02) -> None:
         super().__init__(name=name, daemon=True)
         self.write = write
+        self.pause_s = pause_s
         self.written: dict[str, float] = {}
         self.stopping = threading.Event()
         self.start()
 
     def run(self) -> None:
         number = 0
-        while not self.stopping.wait(0.02):
+        while not self.stopping.wait(self.pause_s):
             number += 1
             with contextlib.suppress(*FAILURES):
                 self.write(f"{self.name}:{number}")

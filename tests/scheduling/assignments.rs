@@ -18,7 +18,7 @@ const SHARDS: u32 = 12;
 const WORKERS: u32 = 4;
 /// The workers reach member `n` of the center through the proxy with this id plus `n`.
 const CENTER: u64 = 100;
-const CONFIG: &str = "[placement]\nlease_ms = 1500\nheartbeat_ms = 250\nfence_percent = 100";
+const CONFIG: &str = "[placement]\nlease_ms = 1500\nheartbeat_ms = 250";
 
 /// A line that a worker printed while it held a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

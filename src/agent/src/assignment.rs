@@ -91,6 +91,23 @@ impl Assignment {
         (self.record.is_replicated && is_current).then_some(leader)
     }
 
+    /// Whether a successor has been elected, and has not started yet.
+    pub fn is_in_handover(&self) -> bool {
+        self.shard.leader == 0 && !self.shard.isr.is_empty()
+    }
+
+    /// Whether this is the handover from the leader of `earlier`, and that broker has not restarted since.
+    pub fn is_handover_from(&self, earlier: &Assignment) -> bool {
+        let old = &earlier.shard;
+        self.is_in_handover()
+            && self.shard.id == old.id
+            && self.shard.leader_epoch == old.leader_epoch + 1
+            && self
+                .peers
+                .get(&old.leader)
+                .is_some_and(|peer| peer.epoch == old.leader_node_epoch)
+    }
+
     /// Whether the leader may acknowledge records. Below `min_isr` the center may elect a replica outside the ISR.
     pub fn may_commit(&self) -> bool {
         self.shard.isr.len() >= self.min_isr && !self.shard.recovering

@@ -57,6 +57,8 @@ pub struct Config {
     #[serde(default, deserialize_with = "lenient::switch")]
     pub durable: bool,
     #[serde(default, deserialize_with = "lenient::switch")]
+    pub synchronous: bool,
+    #[serde(default, deserialize_with = "lenient::switch")]
     keep_roles: bool,
     #[serde(default, deserialize_with = "lenient::text")]
     pub user: Option<String>,

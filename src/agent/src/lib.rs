@@ -20,6 +20,7 @@ mod session;
 
 mod assignment;
 mod isr;
+mod log_ends;
 mod readiness;
 mod reports;
 mod shard;

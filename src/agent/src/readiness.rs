@@ -109,6 +109,9 @@ pub async fn report(session: &Session) -> Infallible {
             .values()
             .filter_map(|slot| status(session, slot))
             .collect();
+        if session.is_asynchronous.get() {
+            reporter.declare_asynchronous();
+        }
         let error = reporter.send(session.revision.get(), shards).await.err();
         let code = error.as_ref().and_then(|it| it.code());
         if error.is_none() || code.is_some() {

@@ -1,45 +1,35 @@
-//! Reports to the center about one replicated shard: ISR proposals, complete learners, and the end of a leaderless log.
+//! Reports to the center about one replicated shard: ISR proposals, complete learners, and the end of a recovery.
 
 use crate::assignment::Assignment;
 use crate::config::CALL_TIMEOUT;
 use crate::isr::{Isr, Proposal};
 use crate::session::Session;
 use crate::slot::{Role, Slot};
-use placement_client::cluster::{ShardId, ShardLogEnd};
+use placement_client::cluster::ShardId;
 use placement_client::{Code, Error};
 use std::cell::RefCell;
 use std::convert::Infallible;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// Repeats the reports that are due, until the shard's state shows their effect.
 pub async fn run(session: &Session, slot: &Slot, isr: &RefCell<Isr>) -> Infallible {
-    let mut stopped_since = None;
     loop {
         sleep(session.config.timing.status).await;
         let is_due = |it: &Assignment| {
             let isr = isr.borrow();
-            it.shard.leader == 0
-                || it.shard.recovering
-                || isr.proposal().is_some()
-                || !isr.complete_learners().is_empty()
+            it.shard.recovering || isr.proposal().is_some() || !isr.complete_learners().is_empty()
         };
         if !slot.assignment.borrow().as_deref().is_some_and(is_due) {
-            stopped_since = None;
             continue;
         }
         let permit = session.calls.acquire().await;
         let assignment = slot.assignment.borrow().clone();
-        // Data that is not this shard's must not win an election.
         let Some(assignment) =
             assignment.filter(|it| it.record.is_replicated && slot.id.get() == it.shard.id)
         else {
             continue;
         };
-        let is_leaderless = assignment.shard.leader == 0 && slot.role.get() == Role::Stopped;
-        stopped_since = is_leaderless.then(|| stopped_since.unwrap_or_else(Instant::now));
-        let result = if let Some(since) = stopped_since {
-            report_log_end(session, &assignment, since).await
-        } else if slot.role.get() == Role::Leader && !slot.blocks_successor() {
+        let result = if slot.role.get() == Role::Leader && !slot.blocks_successor() {
             report_as_leader(session, &assignment, isr).await
         } else {
             Ok(())
@@ -54,26 +44,6 @@ pub async fn run(session: &Session, slot: &Slot, isr: &RefCell<Isr>) -> Infallib
             log::warn!("{}: a report to the center failed: {error}", slot.name);
         }
     }
-}
-
-/// Reports a position that was read after the program had stopped.
-async fn report_log_end(
-    session: &Session,
-    assignment: &Assignment,
-    stopped_since: Instant,
-) -> Result<(), Error> {
-    let sample = session.status.borrow().clone();
-    let status = sample.status.shard(&assignment.record.name);
-    let log = status.and_then(|status| {
-        Some(ShardLogEnd {
-            shard: Some(assignment.record.id()),
-            leader_epoch: assignment.shard.leader_epoch,
-            last_epoch: status.epoch,
-            end: status.position?,
-        })
-    });
-    let log = log.filter(|_| sample.started > stopped_since);
-    session.broker.report_log_ends(log.as_slice()).await
 }
 
 async fn report_as_leader(

@@ -7,6 +7,7 @@ use crate::error::Failure;
 use crate::hook::Kind;
 use crate::lease::{Lease, TICK};
 use crate::load;
+use crate::log_ends;
 use crate::pacing::Pacer;
 use crate::program::Program;
 use crate::readiness::{self, Condition};
@@ -50,6 +51,8 @@ pub struct Session {
     pub slots: RefCell<BTreeMap<ShardName, Rc<Slot>>>,
     /// The revision of the slots' assignments.
     pub revision: Cell<u64>,
+    /// Whether the center should compare positions: the program has reported one as a follower.
+    pub is_asynchronous: Cell<bool>,
     pub calls: Semaphore,
     pacers: [Pacer; Kind::COUNT],
 }
@@ -76,6 +79,7 @@ impl Session {
             wants_status: Notify::new(),
             slots: RefCell::default(),
             revision: Cell::default(),
+            is_asynchronous: Cell::default(),
             calls: Semaphore::new(CALLS_MAX),
             pacers: Default::default(),
         }))
@@ -88,6 +92,7 @@ impl Session {
             failure = self.program.while_online(|| self.program.ended()) => failure,
             failure = Box::pin(status::watch(self)) => failure,
             never = Box::pin(readiness::report(self)) => match never {},
+            never = Box::pin(log_ends::report(self)) => match never {},
             never = Box::pin(load::report(self)) => match never {},
             failure = self.follow_center(tasks, held) => failure,
         }
@@ -256,6 +261,7 @@ impl Session {
         while let Ok(layout) = view.changed().await {
             self.broker
                 .acted_on(layout.revision, layout.config_version());
+            log_ends::report_none(self, &layout).await;
         }
     }
 }

@@ -64,6 +64,8 @@ struct Driver<'a> {
     lacks_group: bool,
     /// The program's state; `None` after a failed hook.
     reached: Option<Goal>,
+    /// The latest assignment that had a leader.
+    last_led: Option<Rc<Assignment>>,
     /// Status samples from before this time are outdated, or were already used.
     observed_until: Instant,
     failing: Option<Failing>,
@@ -98,6 +100,7 @@ pub async fn run(
             .then_some(Goal::Stop),
         record: held.map(|it| it.record),
         lacks_group,
+        last_led: None,
         observed_until: Instant::now(),
         failing: None,
         turn: None,
@@ -166,6 +169,9 @@ impl Driver<'_> {
                 return Ok(next);
             }
             self.isr.borrow_mut().update(assignment);
+            if assignment.shard.leader != 0 {
+                self.last_led = Some(assignment.clone());
+            }
         }
         self.observe(assignment.as_deref()).await?;
         let (assignment, goal) = (self.assignment(), self.goal());
@@ -224,9 +230,15 @@ impl Driver<'_> {
                 may_commit: assignment.may_commit() && is_complete,
             };
         }
-        match assignment.leader_to_follow() {
+        // The old leader may have acknowledged records that are still on their way.
+        let catching_up = self
+            .last_led
+            .as_ref()
+            .filter(|led| !config.synchronous && assignment.is_handover_from(led));
+        let source = catching_up.unwrap_or(&assignment);
+        match source.leader_to_follow() {
             Some(leader) if config.hook(Kind::Follow).is_some() => Goal::Follow {
-                epoch,
+                epoch: source.shard.leader_epoch,
                 leader: leader.address.clone(),
             },
             _ => Goal::Stop,
@@ -287,6 +299,9 @@ impl Driver<'_> {
                         .borrow_mut()
                         .observe(it, status, awaited, sample.started);
                 }
+            }
+            (Goal::Follow { .. }, _) if status.position.is_some() => {
+                session.is_asynchronous.set(!session.config.synchronous);
             }
             _ => {}
         }

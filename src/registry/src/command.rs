@@ -114,6 +114,17 @@ pub enum Command {
     },
     /// Only expires what is due, as every command does first.
     Expire,
+    /// Like `StartRestart`, but the first broker's turn begins with a `Proceed` that names it. Data format 3.
+    QueueRestart {
+        /// The cluster.
+        cluster: ClusterId,
+        /// As in `StartRestart`.
+        nodes: Vec<NodeId>,
+        /// Time allowed per broker.
+        timeout: Millis,
+        /// See [`crate::entity::Restart::is_forced`].
+        is_forced: bool,
+    },
 }
 
 /// A request to acquire a claim.
@@ -194,6 +205,7 @@ impl Command {
             | Command::Publish { cluster, .. }
             | Command::Acknowledge { cluster, .. }
             | Command::StartRestart { cluster, .. }
+            | Command::QueueRestart { cluster, .. }
             | Command::Proceed { cluster, .. }
             | Command::StopRestart { cluster, .. } => *cluster,
             Command::Expire => ClusterId(0),

@@ -134,7 +134,7 @@ impl State {
     fn running_in(&self, cluster: ClusterId) -> impl Iterator<Item = (u64, &Restart)> {
         let restarts = self.entries_from(cluster, Bound::Included(Key::Restart(0)));
         restarts.filter_map(|(entry_key, entry)| match (&entry_key.key, &**entry) {
-            (Key::Restart(id), Entry::Restart(restart)) if restart.turn().is_some() => {
+            (Key::Restart(id), Entry::Restart(restart)) if restart.is_active() => {
                 Some((*id, restart))
             }
             _ => None,

@@ -4,7 +4,7 @@ use crate::Open;
 use crate::fields::{known_fields, object, present};
 use crate::health::IntentView;
 use scheduler::controller::liveness::Load;
-use scheduler::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState};
+use scheduler::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState, Symptom};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -23,10 +23,16 @@ pub struct BrokerView {
     pub state: Open<NodeState>,
     #[schema(value_type = BrokerStatus, required)]
     pub status: Option<Open<BrokerStatus>>,
-    /// It is unresponsive, and `fence_percent` keeps it from being fenced.
+    /// It is down, and `fence_percent` delays the replacement of its replicas.
     #[serde(default)]
     #[schema(required)]
     pub fencing_frozen: bool,
+    /// Set while it gets only what no other broker can take.
+    pub suspect: Option<SuspectView>,
+    /// It replicates asynchronously, so a change of leader compares log positions.
+    #[serde(default)]
+    #[schema(required)]
+    pub asynchronous: bool,
     /// The id of its data directory, if it presented one.
     pub directory: Option<String>,
     /// It syncs before it acknowledges, so its replicas stay eligible to lead after a crash.
@@ -133,4 +139,17 @@ pub struct BrokerPatch {
 pub struct Maintenance {
     #[schema(minimum = 1, maximum = 44_640)]
     pub minutes: u64,
+}
+
+/// Why a broker is suspect.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Suspect)]
+pub struct SuspectView {
+    #[schema(value_type = Symptom)]
+    pub symptom: Open<Symptom>,
+    pub reason: String,
+    /// In Unix milliseconds.
+    pub since_ms: Millis,
+    /// How long it must serve without the symptom to be trusted again.
+    pub probation_ms: Millis,
 }

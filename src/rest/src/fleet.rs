@@ -67,6 +67,9 @@ pub struct Start {
     pub nodes: Vec<u32>,
     /// Timeout per broker; 0 uses the default.
     pub node_timeout_ms: u64,
+    /// Stop each broker even if shards then refuse writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]

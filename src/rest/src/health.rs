@@ -45,7 +45,7 @@ pub struct Report {
     /// Among them, those that shut down on purpose.
     #[schema(value_type = Vec<NodeId>, required)]
     pub nodes_stopped: Option<Vec<NodeId>>,
-    /// Among them, those that `fence_percent` keeps from being fenced.
+    /// Among them, those whose repair `fence_percent` delays.
     #[schema(value_type = Vec<NodeId>, required)]
     pub nodes_frozen: Option<Vec<NodeId>>,
     /// Work that is progressing or blocked.
@@ -88,7 +88,7 @@ impl WorstLoss {
 pub struct Problem {
     #[schema(value_type = Severity)]
     pub severity: Open<Severity>,
-    /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`,
+    /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`, `suspect`,
     /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
     /// `starting` or `spread_broken`.
     pub code: String,

@@ -1,11 +1,12 @@
 //! Whether a shard accepts writes. The replicated state alone does not say: a broker whose lease has expired stays
-//! `Serving` until it is fenced, which `fence_percent` can delay.
+//! `Serving` until it is fenced.
 
 use crate::controller::readiness::Readiness;
 use crate::entity::*;
+use crate::freeze::Freeze;
 use crate::state::State;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
 
 /// The result of a write to a shard.
@@ -13,7 +14,7 @@ use utoipa::ToSchema;
 pub enum Availability {
     /// The write is acknowledged.
     Writable,
-    /// There is no leader with a valid lease, or it is recovering, starting or failing.
+    /// There is no leader with a valid lease, or it is unreachable, recovering, starting or failing.
     Unavailable,
     /// Fewer than `min_isr` live replicas are in sync.
     UnderMinIsr,
@@ -26,6 +27,9 @@ pub enum Availability {
 pub struct DownNodes {
     nodes: BTreeSet<NodeId>,
     unready: BTreeSet<ShardId>,
+    unreachable: BTreeSet<NodeId>,
+    /// How much longer than `replace_after` each keeps its replicas.
+    pub(crate) delays: BTreeMap<NodeKey, Millis>,
 }
 
 /// Shards counted by condition. `writable`, `unavailable`, `under_min_isr` and `stalled` add up to all of them.
@@ -48,9 +52,13 @@ impl DownNodes {
     pub fn of(state: &State, cluster: ClusterId, expired: impl Fn(&Node) -> bool) -> DownNodes {
         let nodes = state.nodes(cluster);
         let down = nodes.filter(|node| node.liveness != Liveness::Serving || expired(node));
+        let unreachable = state
+            .suspects(cluster)
+            .filter(|(_, suspicion)| suspicion.symptom == Symptom::Unreachable);
         DownNodes {
+            unreachable: unreachable.map(|(node, _)| node).collect(),
             nodes: down.map(|node| node.id).collect(),
-            unready: BTreeSet::new(),
+            ..DownNodes::default()
         }
     }
 
@@ -62,17 +70,33 @@ impl DownNodes {
         self
     }
 
+    /// Adds the delays of a freeze.
+    #[must_use]
+    pub fn frozen_by(self, freeze: Freeze, state: &State, cluster: ClusterId) -> DownNodes {
+        DownNodes {
+            delays: freeze.delays(state, cluster),
+            ..self
+        }
+    }
+
     /// Whether the broker is down.
     pub fn contains(&self, node: NodeId) -> bool {
         self.nodes.contains(&node)
+    }
+
+    /// The shard's leader, if nobody can reach it. A follower in sync shows that it is reachable again.
+    pub(crate) fn unreachable_leader(&self, shard: &Shard) -> Option<NodeId> {
+        Some(shard.leader?.node)
+            .filter(|leader| self.unreachable.contains(leader) && shard.isr().count() == 1)
     }
 
     /// The result of a write to the shard.
     pub fn availability(&self, id: ShardId, shard: &Shard, policy: &Policy) -> Availability {
         // A handover from a live broker takes milliseconds; one from a dead broker waits for its fence.
         let previous = shard.handover.as_ref().map(|handover| handover.from.node);
-        let is_led =
-            shard.leader.is_some_and(|it| !self.contains(it.node)) && !self.unready.contains(&id);
+        let is_led = shard.leader.is_some_and(|it| !self.contains(it.node))
+            && !self.unready.contains(&id)
+            && self.unreachable_leader(shard).is_none();
         let live = self.live_isr(shard);
         if !is_led || shard.recovering || previous.is_some_and(|node| self.contains(node)) {
             Availability::Unavailable
@@ -92,6 +116,16 @@ impl DownNodes {
 
     fn live_isr(&self, shard: &Shard) -> usize {
         shard.isr().filter(|node| !self.contains(*node)).count()
+    }
+}
+
+impl State {
+    /// The suspect brokers of a cluster, without those that are down.
+    pub fn suspects(&self, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Suspicion)> {
+        let serving = self
+            .nodes(cluster)
+            .filter(|broker| broker.liveness == Liveness::Serving);
+        serving.filter_map(|broker| Some((broker.id, broker.suspicion?)))
     }
 }
 

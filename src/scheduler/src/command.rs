@@ -40,7 +40,7 @@ pub enum Command {
     },
     /// Purges a removed broker after its last replica has been replaced.
     Forget(Session),
-    /// Cordons or uncordons a broker.
+    /// Cordons or uncordons a broker. Uncordoning also lifts a suspicion.
     Cordon {
         /// The broker.
         node: NodeKey,
@@ -221,6 +221,25 @@ pub enum Command {
         /// At most [`BATCH_MAX`].
         addresses: Vec<NewAddress>,
     },
+    /// Makes a broker suspect, with the length of its probation, or trusts it again.
+    SetSuspicion(NodeKey, Option<(Symptom, Millis)>),
+    /// Sets [`Node::is_asynchronous`].
+    MarkAsynchronous(Session),
+    /// Elects at most [`BATCH_MAX`] leaders that the Raft leader has chosen. Outdated choices are skipped.
+    ChooseLeaders(Vec<LeaderChoice>),
+}
+
+/// A live replica with every committed record that is to lead, whatever its caps and the group's rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderChoice {
+    /// The shard.
+    pub shard: ShardId,
+    /// Required shard epoch.
+    pub expected: u64,
+    /// The new leader.
+    pub to: NodeId,
+    /// The deposed leader has stepped down, and the logs have been compared.
+    pub ends_handover: bool,
 }
 
 /// The address of one replica.

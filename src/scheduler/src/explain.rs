@@ -114,7 +114,7 @@ impl Explainer<'_> {
             Some(_) => None,
             None => self.targets.constraint(node.id),
         };
-        let text = match (replica, cannot_hold) {
+        let mut text = match (replica, cannot_hold) {
             _ if self.state.options(self.group.id).is_assignment() => self.explain_owner(node.id),
             (Some(slot), _) if slot.role == Role::Learner => self.explain_replica(slot, node),
             (Some(slot), _) => {
@@ -137,6 +137,12 @@ impl Explainer<'_> {
                 None => self.explain_target(node),
             },
         };
+        if let Some(suspicion) = node.suspicion {
+            text += &format!(
+                "; suspect, and so a last resort: {}",
+                suspicion.symptom.reason()
+            );
+        }
         Reason {
             node: node.id,
             replica,
@@ -170,6 +176,9 @@ impl Explainer<'_> {
     /// Explains the choice of leader.
     fn explain_leader(&self, leader: NodeId) -> String {
         let preferred = self.shard.preferred;
+        if self.shard.compares_logs() {
+            return "leads as soon as it is known to have the newest records".to_owned();
+        }
         if let Some(handover) = &self.shard.handover {
             let old = handover.from.node;
             return format!("leads as soon as broker {old} has stepped down");

@@ -209,9 +209,20 @@ impl IntentContext<'_> {
         node.maintenance?;
         let (id, left) = (node.id, node_load.leaders as usize + self.handovers(node));
         let title = format!("prepare broker {id} for maintenance");
+        // Done means that the broker may be stopped.
+        let key = NodeKey {
+            cluster: self.cluster.id,
+            node: id,
+        };
+        let needed = (left == 0)
+            .then(|| self.state.stop_blocker(key, self.down))
+            .flatten();
         let mut intent = Intent::new(IntentKind::Maintenance, id.0.into(), title, left);
         intent.node = Some(id);
-        Some(intent.blocked_by(self.transfer_blocker(node)))
+        if needed.is_some() {
+            intent.state = IntentState::Progressing;
+        }
+        Some(intent.blocked_by(needed.or_else(|| self.transfer_blocker(node))))
     }
 
     /// The number of shards whose new leader waits for this broker to step down.
@@ -330,7 +341,12 @@ impl IntentContext<'_> {
             Liveness::Registered => true,
             Liveness::Serving | Liveness::Removed => false,
         };
-        let end = node.since.saturating_add(self.cluster.limits.replace_after);
+        let delay = self.down.delays.get(&NodeKey {
+            cluster: self.cluster.id,
+            node: id,
+        });
+        let end =
+            (node.since + delay.unwrap_or(&0)).saturating_add(self.cluster.limits.replace_after);
         let seconds = end.saturating_sub(self.now).div_ceil(1_000);
         let remedy = match node.liveness {
             Liveness::Fenced => {

@@ -18,8 +18,10 @@ mod availability;
 mod checkers;
 mod command;
 mod constraints;
+mod disruption;
 mod edit;
 mod explain;
+mod freeze;
 mod intents;
 mod mutation;
 mod owners;
@@ -39,6 +41,7 @@ pub use command::*;
 pub use constraints::{Spread, place, place_by_load};
 pub use edit::{BrokerEdit, LimitsChange, PartialUpdate};
 pub use explain::{Explanation, Reason};
+pub use freeze::Freeze;
 pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};

@@ -64,6 +64,20 @@ mod plant {
         LeadsWithoutMemory,
         /// A shard that has just moved needs only the memory that it reports.
         MovedShardStaysSmall,
+        /// A failover ignores how far asynchronous replicas are.
+        PositionsIgnored,
+        /// A successor does not wait for the last records of a live asynchronous leader.
+        HandoverSkipsCatchUp,
+        /// An unclean election gives a tie to the first replica, even if that was out of sync.
+        TiesGoByOrder,
+        /// A broker that sends heartbeats is trusted.
+        NeverSuspects,
+        /// `fence_percent` holds back fences, and with them failovers.
+        FreezeDelaysFences,
+        /// A broker gets leaderships until it is fenced.
+        ElectsSilent,
+        /// A rolling restart stops a broker that shards need.
+        RestartUnchecked,
     }
 
     impl Mutation {

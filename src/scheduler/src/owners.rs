@@ -9,7 +9,11 @@ impl State {
     /// The brokers that may own keys, which are those that may lead, by id. Empty if the cluster does not exist.
     pub fn owners(&self, cluster: ClusterId) -> Vec<Owner> {
         let able = self.nodes(cluster).filter(|node| node.may_lead());
-        let nodes: Vec<&Node> = able.collect();
+        let mut nodes: Vec<&Node> = able.collect();
+        let is_reachable = |broker: &&Node| broker.symptom() != Some(Symptom::Unreachable);
+        if nodes.iter().any(is_reachable) {
+            nodes.retain(is_reachable);
+        }
         let placed = nodes.iter().zip(racks(&nodes, Domain::Rack));
         let owners = placed.map(|(node, rack)| Owner {
             id: node.id.0,

@@ -108,6 +108,10 @@ impl PlannerInput {
             );
             row.replicas_max = planner_cap(spare.replicas);
             row.leaders_max = planner_cap(spare.leaders);
+            if broker.suspicion.is_some() {
+                // It gains none. The checkers take those that it has to give up.
+                row.leaders_max = row.leaders_max.min(included.leaders);
+            }
             mask(
                 row,
                 &state.candidate(cluster, options, broker),
@@ -307,7 +311,7 @@ pub(crate) fn mask(
     row.accepts &= candidate.passes(Duty::Replica);
     row.leaves |= !options.rules.allows(&candidate.broker.labels)
         || is_outside_zones && options.is_assignment();
-    if is_outside_zones || !candidate.passes(Duty::Leader) {
+    if is_outside_zones || !candidate.if_need_be().passes(Duty::Leader) {
         row.leaders_max = 0;
     }
 }

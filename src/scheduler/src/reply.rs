@@ -327,4 +327,7 @@ pub enum Constraint {
     /// Its disk is above the low watermark, or would be.
     #[error("has no room below the low disk watermark")]
     DiskFull,
+    /// It is suspect, so it gets only what no other broker can take.
+    #[error("is suspect")]
+    Suspect,
 }

@@ -62,6 +62,8 @@ pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
         unclean: false,
         maintenance: None,
         run: Run::default(),
+        suspicion: None,
+        is_asynchronous: false,
     }
 }
 

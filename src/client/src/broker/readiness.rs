@@ -4,10 +4,10 @@ use super::Broker;
 use crate::Error;
 use crate::client::{CallOptions, Client};
 use crate::cluster::ShardStatus;
-use protocol::placement::v1::shard_service_client::ShardServiceClient;
-use protocol::placement::v1::{ReportShardsRequest, Session};
 use std::time::Duration;
 use tokio::time::Instant;
+use wire::shard_service_client::ShardServiceClient;
+use wire::{ReportShardsRequest, Session};
 
 /// An unchanged report is repeated after this time, for a new leader of the center.
 const REPEAT_AFTER: Duration = Duration::from_millis(800);
@@ -21,6 +21,7 @@ pub struct ShardReporter {
     client: Client,
     session: Session,
     sequence: u64,
+    is_asynchronous: bool,
     shards: Vec<ShardStatus>,
     /// When the center last confirmed that it has `shards`.
     confirmed: Option<Instant>,
@@ -33,6 +34,7 @@ impl Broker {
             client: self.client.clone(),
             session: self.session.clone(),
             sequence: 0,
+            is_asynchronous: false,
             shards: Vec::new(),
             confirmed: None,
         }
@@ -40,6 +42,15 @@ impl Broker {
 }
 
 impl ShardReporter {
+    /// Declares that leaders acknowledge records before all in-sync replicas have them, so that the center compares
+    /// [log ends](Broker::report_log_ends) before a new leader starts. See `docs/failover.md` for the broker's part.
+    /// A center below data format 3 elects without the comparison.
+    pub fn declare_asynchronous(&mut self) {
+        if !std::mem::replace(&mut self.is_asynchronous, true) {
+            self.confirmed = None;
+        }
+    }
+
     /// Reports all shards, as of the layout's `revision`. Call it about ten times a second: it sends only what is due.
     /// Long details are cut. Cancel-safe.
     ///
@@ -79,6 +90,7 @@ impl ShardReporter {
                 self.shards.clone()
             },
             unchanged,
+            asynchronous: self.is_asynchronous,
         };
         let pending = self.client.call(
             CallOptions::IDEMPOTENT,

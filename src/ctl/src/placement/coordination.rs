@@ -203,9 +203,10 @@ async fn restarts(
         RestartCommand::Show { restart } => {
             cluster_api.show::<RestartView>(&format!("/restarts/{restart}"))
         }
-        RestartCommand::Start { nodes, wait } => {
+        RestartCommand::Start { nodes, force, wait } => {
             let body = Start {
                 nodes: nodes.clone(),
+                force: *force,
                 ..Start::default()
             };
             let restart: Response<Started> = cluster_api.post("/restarts", &body)?;

@@ -174,6 +174,7 @@ fn state_cell(broker: &BrokerView) -> String {
     };
     let flags = [
         ("fencing-frozen", broker.fencing_frozen),
+        ("suspect", broker.suspect.is_some()),
         ("draining", broker.draining && state != "draining"),
         ("blocked", broker.intents.iter().any(is_blocked)),
         ("cordoned", broker.cordoned),

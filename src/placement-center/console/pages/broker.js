@@ -28,7 +28,8 @@ export function called(node) {
 export function marks(node) {
     return [
         mark(node.status, KINDS[node.status]),
-        node.fencing_frozen && mark('fencing frozen', 'bad', 'placement.fence_percent keeps it from being fenced'),
+        node.fencing_frozen && mark('repair frozen', 'bad', 'placement.fence_percent delays its repair'),
+        node.suspect && mark(`suspect: ${node.suspect.symptom}`, 'warn', node.suspect.reason),
         node.cordoned && mark('cordoned', 'warn', 'Gets no new replicas'),
         node.draining && node.status !== 'draining' && mark('draining', 'busy'),
         node.intents.some(({ kind, state }) => kind !== 'repair' && state === 'blocked') && mark('blocked', 'warn'),

@@ -1,6 +1,7 @@
 //! Broker liveness settings and their validation.
 
 use super::Invalid;
+use scheduler::controller::Settings;
 use std::time::Duration;
 
 /// A broker must miss several heartbeats before it is fenced.
@@ -18,25 +19,32 @@ pub struct PlacementConfig {
     /// One-time lease extension for a broker that missed heartbeats but still accepts connections. Zero disables
     /// probing.
     pub probe: Duration,
-    /// Share of a cluster, in percent and rounded up, that may be fenced within `fence_window`.
+    /// Share of a cluster, in percent and rounded up, whose wait for a repair may begin within `fence_window`.
     pub fence_percent: u32,
     /// See `fence_percent`.
     pub fence_window: Duration,
     /// How long a leaderless shard waits for an eligible leader replica before an unclean election. Applies only if its
     /// group's policy allows unclean elections.
     pub unclean_wait: Duration,
+    /// How long a change of leader waits for asynchronous replicas to report or catch up.
+    pub position_wait: Duration,
+    /// Whether the first suspect or asynchronous broker raises the data format.
+    pub failover_raises_format: bool,
 }
 
 impl Default for PlacementConfig {
     fn default() -> Self {
+        let defaults = Settings::default();
         PlacementConfig {
-            lease: Duration::from_secs(4),
+            lease: Duration::from_millis(defaults.liveness.lease_ms),
             heartbeat: Duration::from_millis(500),
-            drift: Duration::from_millis(200),
-            probe: Duration::from_millis(500),
-            fence_percent: 40,
-            fence_window: Duration::from_secs(60),
-            unclean_wait: Duration::from_secs(30),
+            drift: Duration::from_millis(defaults.liveness.drift_ms),
+            probe: Duration::from_millis(defaults.liveness.probe_ms),
+            fence_percent: defaults.freeze.percent as u32,
+            fence_window: Duration::from_millis(defaults.freeze.window_ms),
+            unclean_wait: Duration::from_millis(defaults.unclean_wait_ms),
+            position_wait: Duration::from_millis(defaults.position_wait_ms),
+            failover_raises_format: true,
         }
     }
 }

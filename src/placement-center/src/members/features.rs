@@ -130,7 +130,10 @@ impl MembersService {
             while written_rx.changed().await.is_ok() {
                 let written = *written_rx.borrow_and_update();
                 let deadline = Deadline::after(RAISE_INTERVAL);
-                if let Err(error) = self.raise_format_for_value(written, deadline).await {
+                if let Err(error) = self
+                    .raise_format_since(LARGE_VALUE_FORMAT, written, deadline)
+                    .await
+                {
                     log::debug!("large values stay in data format 1: {error}");
                     tokio::time::sleep_until(deadline.at()).await;
                 }
@@ -141,17 +144,18 @@ impl MembersService {
         Ok(())
     }
 
-    async fn raise_format_for_value(
+    /// Raises the data format for something that happened at `cause`, if every member has been running since.
+    pub(crate) async fn raise_format_since(
         &self,
-        written: Instant,
+        format: u8,
+        cause: Instant,
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
-        if self.raft.state.format().map_err(ServiceError::internal)? >= LARGE_VALUE_FORMAT {
+        if self.raft.state.format().map_err(ServiceError::internal)? >= format {
             return Ok(());
         }
         // These refusals stay out of the audit log, which a rolling upgrade would fill.
-        self.require_format(LARGE_VALUE_FORMAT, Some(written), deadline)
-            .await?;
-        self.raise_format(LARGE_VALUE_FORMAT, deadline).await
+        self.require_format(format, Some(cause), deadline).await?;
+        self.raise_format(format, deadline).await
     }
 }

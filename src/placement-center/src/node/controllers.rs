@@ -28,12 +28,12 @@ pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &C
         "proof of leadership",
         run_proof_renewal(Arc::clone(&brokers), stop.clone()),
     );
-    tasks.spawn("brokers", run_controller(brokers, stop.clone()));
+    tasks.spawn(
+        "brokers",
+        run_controller(Arc::clone(&services.placement), stop.clone()),
+    );
     tasks.spawn(
         "registry",
-        run_registry_controller(
-            RegistryController::new(&services.placement.raft),
-            stop.clone(),
-        ),
+        run_registry_controller(RegistryController::new(&services.placement), stop.clone()),
     );
 }

@@ -6,7 +6,8 @@ use super::controller::Controller;
 use super::service::leader::ExpiredLeases;
 use crate::metrics::count;
 use crate::metrics::text::{Kind, Page};
-use scheduler::entity::{Cluster, NodeState};
+use scheduler::controller::Host;
+use scheduler::entity::{Cluster, NodeState, Symptom};
 use state::placement::{PlacementReader, Scan, count_shards};
 
 const STATES: [(NodeState, &str); 5] = [
@@ -15,6 +16,15 @@ const STATES: [(NodeState, &str); 5] = [
     (NodeState::Draining, "draining"),
     (NodeState::Fenced, "fenced"),
     (NodeState::Removed, "removed"),
+];
+
+const SYMPTOMS: [(Symptom, &str); 6] = [
+    (Symptom::Slow, "slow"),
+    (Symptom::Failing, "failing"),
+    (Symptom::Flapping, "flapping"),
+    (Symptom::Isolated, "isolated"),
+    (Symptom::Lagging, "lagging"),
+    (Symptom::Unreachable, "unreachable"),
 ];
 
 /// Writes the broker counts of each cluster, shard availability and the controller's counters.
@@ -28,7 +38,6 @@ pub fn brokers(page: &mut Page, placement: &PlacementReader, controller: &Contro
         });
         clusters.collect::<Vec<_>>()
     });
-    let frozen = controller.frozen.lock().clone();
     let name = "placement_brokers";
     let help = "Brokers, by cluster and state.";
     page.family(Kind::Gauge, name, help);
@@ -38,17 +47,56 @@ pub fn brokers(page: &mut Page, placement: &PlacementReader, controller: &Contro
             page.sample(name, &labels, count);
         }
     }
-    let name = "placement_brokers_frozen";
-    let help = "Unresponsive brokers that are not fenced because too many were fenced recently; reported by the leader.";
-    page.family(Kind::Gauge, name, help);
-    for (cluster, _) in &clusters {
-        let count = frozen.get(&cluster.id).copied().unwrap_or_default();
-        page.sample(name, &labels(cluster), count);
-    }
     let clusters: Vec<_> = clusters.into_iter().map(|(cluster, _)| cluster).collect();
+    troubled(page, placement, controller, &clusters);
     availability(page, placement, controller, &clusters);
     load::write(page, placement, controller, &clusters);
     counters(page, placement, controller);
+}
+
+fn troubled(
+    page: &mut Page,
+    placement: &PlacementReader,
+    controller: &Controller,
+    clusters: &[Cluster],
+) {
+    let core = &controller.core;
+    let name = "placement_brokers_frozen";
+    let help = "Fenced brokers whose repair is delayed because many were fenced at once; reported by the leader.";
+    page.family(Kind::Gauge, name, help);
+    for cluster in clusters {
+        let frozen = placement.read(|state| {
+            core.settings
+                .freeze
+                .frozen(state, cluster.id, core.host.log_time_ms())
+        });
+        page.sample(
+            name,
+            &labels(cluster),
+            core.term().map_or(0, |_| frozen.len()),
+        );
+    }
+    let name = "placement_brokers_suspect";
+    page.family(
+        Kind::Gauge,
+        name,
+        "Serving brokers that are suspect, by symptom.",
+    );
+    for cluster in clusters {
+        for (symptom, label) in SYMPTOMS {
+            let count = placement.read(|state| {
+                state
+                    .suspects(cluster.id)
+                    .filter(|(_, suspicion)| suspicion.symptom == symptom)
+                    .count()
+            });
+            page.sample(
+                name,
+                &[&labels(cluster)[..], &[("symptom", label)]].concat(),
+                count,
+            );
+        }
+    }
 }
 
 /// Only the leader counts leases that have expired and are not fenced.
@@ -69,7 +117,8 @@ fn availability(
             .expired_leases(cluster.id)
             .unwrap_or_default();
         page.sample(name, &labels(cluster), expired.len());
-        let down = placement.read(|state| ExpiredLeases::new(cluster.id, expired).down(state));
+        let expired = ExpiredLeases::new(controller, cluster.id, expired);
+        let down = placement.read(|state| expired.down(state));
         let down = down.with(&controller.core.readiness(cluster.id).unwrap_or_default());
         let counts = count_shards(placement, Scan::new(cluster.id, None, None), &down);
         unavailable += counts.unavailable;

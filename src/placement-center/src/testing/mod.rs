@@ -214,12 +214,14 @@ impl Fixture {
             stop.clone().cancelled_owned(),
         );
         server.spawn(async move { serving.await.unwrap() });
-        let registry_controller =
-            run_registry_controller(RegistryController::new(&raft), stop.child_token());
+        let registry_controller = run_registry_controller(
+            RegistryController::new(&services.placement),
+            stop.child_token(),
+        );
         server.spawn(async move { registry_controller.await.unwrap() });
         let balancer = run_load_balancer(brokers.clone(), stop.child_token());
         server.spawn(async move { balancer.await.unwrap() });
-        let controller = run_controller(brokers, stop.child_token());
+        let controller = run_controller(Arc::clone(&services.placement), stop.child_token());
         server.spawn(async move { controller.await.unwrap() });
         let (ending, writing) = (stop.child_token(), stop.child_token());
         let ending = run_lease_expiry(Arc::clone(&leases), ending);

@@ -175,6 +175,12 @@ impl Edit<'_> {
                 nodes,
                 timeout,
             } => self.start_restart(cluster, nodes, timeout),
+            Command::QueueRestart {
+                cluster,
+                nodes,
+                timeout,
+                is_forced,
+            } => self.queue_restart(cluster, nodes, timeout, is_forced),
             Command::Proceed {
                 cluster,
                 restart,

@@ -19,6 +19,35 @@ impl Edit<'_> {
         nodes: Vec<NodeId>,
         timeout: Millis,
     ) -> ApplyResult {
+        let (entry_key, restart) = self.new_restart(cluster, nodes, timeout)?;
+        self.advance_restart(&entry_key, restart);
+        Ok(self.restart_created(cluster))
+    }
+
+    pub(super) fn queue_restart(
+        &mut self,
+        cluster: ClusterId,
+        nodes: Vec<NodeId>,
+        timeout: Millis,
+        is_forced: bool,
+    ) -> ApplyResult {
+        let (entry_key, restart) = self.new_restart(cluster, nodes, timeout)?;
+        self.put(
+            &entry_key,
+            Entry::Restart(Restart {
+                is_forced,
+                ..restart
+            }),
+        );
+        Ok(self.restart_created(cluster))
+    }
+
+    fn new_restart(
+        &self,
+        cluster: ClusterId,
+        nodes: Vec<NodeId>,
+        timeout: Millis,
+    ) -> Result<(EntryKey, Restart), Rejection> {
         check_timeout(timeout)?;
         if let Some((running, _)) = self.state.running(cluster) {
             return Err(Rejection::Busy(running));
@@ -42,15 +71,19 @@ impl Edit<'_> {
             return Err(Rejection::Unknown("serving broker".to_owned()));
         }
         let restart = Restart {
-            state: RestartState::Done,
+            state: RestartState::Queued,
             done: Vec::new(),
             waiting,
             timeout,
+            is_forced: false,
         };
         let key = Key::Restart(self.revision);
-        self.advance_restart(&EntryKey { cluster, key }, restart);
+        Ok((EntryKey { cluster, key }, restart))
+    }
+
+    fn restart_created(&mut self, cluster: ClusterId) -> Reply {
         self.evict_oldest(cluster, RETAINED, |key| matches!(key, Key::Restart(_)));
-        Ok(Reply::Created(self.revision))
+        Reply::Created(self.revision)
     }
 
     pub(super) fn proceed(
@@ -60,6 +93,10 @@ impl Edit<'_> {
         node: NodeId,
     ) -> ApplyResult {
         let (entry_key, mut restart) = self.restart(cluster, restart)?;
+        if restart.state == RestartState::Queued && restart.waiting.first() == Some(&node) {
+            self.advance_restart(&entry_key, restart);
+            return Ok(Reply::Done);
+        }
         let Some((current, epoch)) = restart.turn().filter(|(current, _)| *current == node) else {
             return Err(Rejection::Ended);
         };
@@ -81,7 +118,7 @@ impl Edit<'_> {
     ) -> ApplyResult {
         check_length("a reason", &reason, REASON_MAX)?;
         let (entry_key, restart) = self.restart(cluster, id)?;
-        if restart.turn().is_none() {
+        if !restart.is_active() {
             return Err(Rejection::Ended);
         }
         self.stop(&entry_key, restart, reason);

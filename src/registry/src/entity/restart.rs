@@ -1,6 +1,7 @@
 //! Rolling restarts of the brokers of a cluster.
 
 use super::{Millis, NodeEpoch, NodeId};
+use crate::trailing::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 
 /// A rolling restart: each broker stops and comes back before the next one starts.
@@ -14,6 +15,13 @@ pub struct Restart {
     pub waiting: Vec<NodeId>,
     /// Time allowed per broker.
     pub timeout: Millis,
+    /// Whether it stops brokers even if shards then refuse writes. Data format 3.
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
+    pub is_forced: bool,
 }
 
 /// The progress of a rolling restart.
@@ -32,6 +40,8 @@ pub enum RestartState {
     Done,
     /// Stopped early, for this reason.
     Stopped(String),
+    /// It waits until its first broker can be stopped. Data format 3.
+    Queued,
 }
 
 impl Restart {
@@ -41,6 +51,14 @@ impl Restart {
             RestartState::Running { since, .. } => Some(since.saturating_add(self.timeout)),
             _ => None,
         }
+    }
+
+    /// Whether it has not ended.
+    pub fn is_active(&self) -> bool {
+        matches!(
+            self.state,
+            RestartState::Running { .. } | RestartState::Queued
+        )
     }
 
     /// The broker that is restarting, with its epoch before the restart.

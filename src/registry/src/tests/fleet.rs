@@ -165,3 +165,34 @@ fn restart_stops_on_failure_or_timeout() {
     };
     assert_eq!(fixture.refused(dead), Rejection::NotServing(NodeId(3)));
 }
+
+#[test]
+fn queued_restart_waits_without_a_timeout_and_can_be_stopped() {
+    let mut fixture = Fixture::new();
+    let queue = || Command::QueueRestart {
+        cluster: CLUSTER,
+        nodes: vec![NodeId(2), NodeId(1)],
+        timeout: 1_000,
+        is_forced: false,
+    };
+    let first = fixture.made(queue());
+    fixture.now += 60_000;
+    fixture.done(Command::Expire);
+    assert_eq!(fixture.restart_state(first), RestartState::Queued);
+    assert_eq!(fixture.refused(queue()), Rejection::Busy(first));
+    fixture.done(Command::StopRestart {
+        cluster: CLUSTER,
+        restart: first,
+        reason: String::new(),
+    });
+    assert_eq!(fixture.proceed(first, 2), Reply::Refused(Rejection::Ended));
+
+    let second = fixture.made(queue());
+    assert_eq!(fixture.proceed(second, 1), Reply::Refused(Rejection::Ended));
+    assert_eq!(fixture.proceed(second, 2), Reply::Done);
+    assert_eq!(
+        fixture.proceed(second, 2),
+        Reply::Refused(Rejection::Waiting(NodeId(2))),
+        "a repeat skips no broker"
+    );
+}

@@ -138,6 +138,14 @@ impl Edit<'_> {
     /// Starts a move. A rejection means that the move is obsolete.
     fn start_plan_move(&mut self, plan_move: Move, plan: PlanId) -> Result<(), Rejection> {
         let expected = self.shard(plan_move.shard())?.shard_epoch;
+        let cluster = self.plan(plan)?.cluster;
+        let (Move::Replica { to: node, .. } | Move::Leader { to: node, .. }) = plan_move;
+        if self.node(NodeKey { cluster, node })?.suspicion.is_some() {
+            return Err(Rejection::Node {
+                node,
+                constraint: Constraint::Suspect,
+            });
+        }
         match plan_move {
             Move::Replica { shard, from, to } => {
                 let request = MoveRequest {
@@ -149,6 +157,15 @@ impl Edit<'_> {
                     plan: Some(plan),
                 };
                 self.start(&request).map(drop)
+            }
+            Move::Leader { shard, .. }
+                if self
+                    .state
+                    .needs_lagging_leader(self.group(shard.group)?, self.shard(shard)?) =>
+            {
+                Err(Rejection::Waiting(
+                    "the shard would refuse writes".to_owned(),
+                ))
             }
             Move::Leader { shard, to } => self.transfer(shard, Some(to), Some(expected)).map(drop),
         }

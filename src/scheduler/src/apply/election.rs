@@ -2,7 +2,7 @@
 //! batches, so that other commands are not delayed.
 
 use super::{ApplyResult, Edit};
-use crate::command::{BATCH_MAX, Cursor, Session};
+use crate::command::{BATCH_MAX, Cursor, LeaderChoice, Session};
 use crate::entity::*;
 use crate::reply::{Rejection, Reply};
 use crate::state::{Evacuation, EvacuationKind};
@@ -57,7 +57,10 @@ impl Edit<'_> {
         revision: u64,
         is_stopped: impl Fn(&ShardId) -> bool,
     ) -> Reply {
-        let waiting = self.state.handovers_from(from, revision).filter(is_stopped);
+        let waiting = self
+            .state
+            .plain_handovers_from(from, revision)
+            .filter(is_stopped);
         let waiting: Vec<ShardId> = waiting.take(BATCH_MAX).collect();
         let changed = u32::try_from(waiting.len()).unwrap_or(u32::MAX);
         for id in waiting {
@@ -68,6 +71,36 @@ impl Edit<'_> {
             unavailable: 0,
             next: None,
         }
+    }
+
+    pub(super) fn choose_leaders(&mut self, choices: &[LeaderChoice]) -> ApplyResult {
+        if choices.len() > BATCH_MAX {
+            return Err(Rejection::Invalid(format!("at most {BATCH_MAX} shards")));
+        }
+        let mut changed = 0;
+        for choice in choices {
+            let Some(after) = self.state.after_choice(choice) else {
+                continue;
+            };
+            changed += 1;
+            self.put_shard(choice.shard, after);
+            // A move whose source leads again has to repeat its transfer.
+            if let Some(operator) = self.state.operator_of(choice.shard)
+                && operator.from == Some(choice.to)
+                && operator.steps == [Step::RemoveReplica]
+            {
+                let steps = vec![Step::TransferLeader, Step::RemoveReplica];
+                self.store_operator(Operator {
+                    steps,
+                    ..operator.clone()
+                });
+            }
+        }
+        Ok(Reply::Batch {
+            changed,
+            unavailable: 0,
+            next: None,
+        })
     }
 
     pub(super) fn elect(&mut self, shards: &[ShardId]) -> ApplyResult {

@@ -275,6 +275,7 @@ impl Edit<'_> {
                 let mut candidate = self.state.candidate(group.cluster, options, target);
                 candidate.relation.has_replica = nodes[..at].contains(node);
                 // What rules out the broker by itself is reported before what the assignment adds up to.
+                candidate = candidate.if_need_be();
                 let alone = candidate.constraint(Duty::Replica);
                 let replicas = loads
                     .entry(*node)

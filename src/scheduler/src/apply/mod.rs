@@ -77,7 +77,7 @@ impl Edit<'_> {
             Command::RequestShutdown(session) => self.request_shutdown(session),
             Command::Unregister { node, force } => self.unregister(node, force),
             Command::Forget(session) => self.forget(session),
-            Command::Cordon { node, on } => self.mark(node, |node| node.cordoned = on),
+            Command::Cordon { node, on } => self.cordon(node, on),
             Command::Drain { node, on } => self.mark(node, |node| node.draining = on),
             Command::Maintenance { node, until } => self.maintain(node, until),
             Command::ExpireMaintenance { node } => self.expire_maintenance(node),
@@ -136,6 +136,9 @@ impl Edit<'_> {
                 sequence,
                 addresses,
             } => self.publish_addresses(session, sequence, addresses),
+            Command::SetSuspicion(node, verdict) => self.set_suspicion(node, verdict),
+            Command::MarkAsynchronous(session) => self.mark_asynchronous(session),
+            Command::ChooseLeaders(choices) => self.choose_leaders(&choices),
         }
     }
 
@@ -189,8 +192,9 @@ impl Edit<'_> {
             .extend(gone.map(|slot| (id, slot.node)));
         let gone = self.removed_replicas.len() > removed_replicas;
         let come = shard.slots().iter().any(|slot| lacks(old, &slot));
-        if shard.leader != old.leader {
-            shard.handover = self.handover(group.cluster, old, shard.leader);
+        let ends_handover = old.handover.is_some() && shard.handover.is_none();
+        if shard.leader != old.leader && !ends_handover {
+            shard.handover = self.handover(group, old, shard.leader);
         }
         if gone || shard.acting_leader() != old.acting_leader() && !mutant!(LeaderEpochKept) {
             shard.leader_epoch += 1;
@@ -203,25 +207,34 @@ impl Edit<'_> {
         self.state.replace_shard(id, shard);
     }
 
-    /// The handover that a shard's next leader must wait for. A fenced leader needs none: its lease has expired.
-    fn handover(
-        &self,
-        cluster: ClusterId,
-        old: &Shard,
-        next: Option<Leader>,
-    ) -> Option<Box<Handover>> {
-        let may_act = |leader: &Leader| {
-            let node = leader.node;
-            let known = self.state.node(NodeKey { cluster, node });
-            known.is_some_and(|node| node.liveness != Liveness::Fenced)
+    /// The handover that a shard's next leader must wait for. A fenced leader's lease has expired, so it needs one only
+    /// to compare logs.
+    fn handover(&self, group: &Group, old: &Shard, next: Option<Leader>) -> Option<Box<Handover>> {
+        let cluster = group.cluster;
+        let broker = |Leader { node, .. }| self.state.node(NodeKey { cluster, node });
+        let deposed = old.leader.and_then(broker);
+        let is_asynchronous =
+            |broker: Option<&Node>| broker.is_some_and(|broker| broker.is_asynchronous);
+        let compares_logs = next.is_some()
+            && !group.options.is_assignment()
+            && (old.compares_logs()
+                || is_asynchronous(deposed)
+                || is_asynchronous(next.and_then(broker)));
+        let may_act = deposed.is_some_and(|broker| broker.liveness != Liveness::Fenced);
+        let (from, revision) = match &old.handover {
+            Some(pending) => (pending.from, pending.revision),
+            None if (may_act || compares_logs) && !mutant!(LeadsUnheard) => {
+                (old.leader?, self.revision)
+            }
+            None => return None,
         };
-        let deposed = || {
-            let from = old.leader.filter(may_act)?;
-            let revision = self.revision;
-            (!mutant!(LeadsUnheard)).then(|| Box::new(Handover { from, revision }))
-        };
-        let awaited = old.handover.clone().or_else(deposed);
-        awaited.filter(|handover| next != Some(handover.from))
+        (next != Some(from)).then(|| {
+            Box::new(Handover {
+                from,
+                revision,
+                compares_logs,
+            })
+        })
     }
 
     fn epochs(&self, id: ShardId) -> Reply {

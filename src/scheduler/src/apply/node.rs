@@ -63,6 +63,7 @@ impl Edit<'_> {
                     cordoned: node.cordoned,
                     draining: node.draining,
                     maintenance: node.maintenance,
+                    suspicion: node.suspicion,
                     // An earlier incarnation's data loss stays flagged until every shard reflects it.
                     unclean: (node.unclean || !intact) && !mutant!(UncleanKeepsLogs),
                     ..new_node
@@ -101,6 +102,8 @@ impl Edit<'_> {
             unclean: false,
             maintenance: None,
             run: registration.run,
+            suspicion: None,
+            is_asynchronous: false,
         }
     }
 
@@ -206,6 +209,40 @@ impl Edit<'_> {
     pub(super) fn mark(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) -> ApplyResult {
         self.node(key)?;
         self.edit_node(key, change);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn cordon(&mut self, key: NodeKey, on: bool) -> ApplyResult {
+        self.mark(key, |node| {
+            node.cordoned = on;
+            node.suspicion.take_if(|_| !on);
+        })
+    }
+
+    pub(super) fn set_suspicion(
+        &mut self,
+        key: NodeKey,
+        verdict: Option<(Symptom, Millis)>,
+    ) -> ApplyResult {
+        let old = self.node(key)?.suspicion;
+        let suspicion = verdict.map(|(symptom, probation)| {
+            let since = old
+                .filter(|old| old.symptom == symptom)
+                .map_or(self.now, |old| old.since);
+            Suspicion {
+                symptom,
+                since,
+                probation,
+            }
+        });
+        self.mark(key, |node| node.suspicion = suspicion)
+    }
+
+    pub(super) fn mark_asynchronous(&mut self, session: Session) -> ApplyResult {
+        self.session(session)?;
+        self.edit_node(session.node, |node| node.is_asynchronous = true);
+        // No plan depends on it.
+        self.nodes_changed.clear();
         Ok(Reply::Done)
     }
 

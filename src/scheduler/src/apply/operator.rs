@@ -160,6 +160,7 @@ impl Edit<'_> {
                 return;
             };
             let needed = shard.is_led_by(to)
+                || shard.compares_logs() && shard.is_complete_on(to)
                 || shard.last_known_isr().any(|node| node == to)
                 || check_removal(shard, to, &policy).is_err();
             if needed {
@@ -231,7 +232,10 @@ impl State {
                 waiting("the new replica is not in sync")
             }
             (Step::TransferLeader, Some(from), _) if shard.is_led_by(from) => {
-                let candidate = || self.best_candidate(group, shard, InSync::Yes, Some(from));
+                let candidate = || {
+                    let best = self.best_candidate(group, shard, InSync::Yes, Some(from));
+                    best.filter(|best| best.rank.symptom.is_none())
+                };
                 let candidate = self
                     .planned_leader(operator, shard, group.cluster)
                     .or_else(|| candidate().map(|candidate| candidate.leader));
@@ -242,7 +246,7 @@ impl State {
                 Ok(())
             }
             (Step::RemoveReplica, Some(from), to) => {
-                if shard.leader.is_none() || shard.is_led_by(from) {
+                if shard.leader.is_none() || shard.is_led_by(from) || shard.compares_logs() {
                     return waiting("another replica must lead before this one is removed");
                 }
                 check_removal(shard, from, &group.policy)?;

@@ -34,7 +34,7 @@ impl State {
         let recovery = Recovery {
             shard: id,
             expected: shard.shard_epoch,
-            reports: self.valid_reports(id, reports),
+            reports: shard.contenders(&self.valid_reports(id, reports)),
             waited,
             approved: false,
         };
@@ -54,7 +54,7 @@ impl State {
         let recovery = Recovery {
             shard: id,
             expected: shard.shard_epoch,
-            reports: reports.to_vec(),
+            reports: shard.contenders(reports),
             waited: true,
             approved: true,
         };
@@ -170,6 +170,24 @@ impl State {
             return Ok(());
         };
         Err(Rejection::Node { node, constraint })
+    }
+}
+
+impl Shard {
+    /// The reports that an unclean election should compare. A replica that was out of sync takes part only if it is
+    /// ahead of all that were in sync last: programs that forget their position in a restart all report 0.
+    pub fn contenders(&self, reports: &[LogReport]) -> Vec<LogReport> {
+        let was_in_sync =
+            |report: &LogReport| self.last_known_isr().any(|node| node == report.node);
+        let best = reports
+            .iter()
+            .filter(|report| was_in_sync(report))
+            .map(rank)
+            .max();
+        let contends = |report: &LogReport| {
+            was_in_sync(report) || Some(rank(report)) > best || mutant!(TiesGoByOrder)
+        };
+        reports.iter().copied().filter(contends).collect()
     }
 }
 

@@ -185,7 +185,13 @@ impl Edit<'_> {
             cluster: group.cluster,
             node: to,
         };
-        if let Some(constraint) = self.state.leader_constraint(id.group, shard, key) {
+        // Whoever names a suspect has a reason, but no follower could replicate from an unreachable one.
+        let is_reachable =
+            self.state.node(key).and_then(Node::symptom) != Some(Symptom::Unreachable);
+        let constraint = self.state.leader_constraint(id.group, shard, key);
+        if let Some(constraint) =
+            constraint.filter(|constraint| *constraint != Constraint::Suspect || !is_reachable)
+        {
             return Err(Rejection::Node {
                 node: to,
                 constraint,

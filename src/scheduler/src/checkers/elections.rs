@@ -18,6 +18,8 @@ const CHOSEN_MAX: usize = 512;
 /// A choice by load costs a log entry, so it is made for the leaderships that take at least this many parts per million
 /// of an average broker. A broker has at most about 10,000 of them.
 const HEAVY_MIN: u64 = 100;
+/// How long the batches of a fenced broker wait for silent ones to be fenced or heard again.
+const SILENCE_WAIT_MS: Millis = 3_000;
 
 pub(super) fn propose_failovers(
     state: &State,
@@ -34,12 +36,14 @@ pub(super) fn propose_failovers(
         return;
     }
     let leaving = state.nodes.iter();
-    let leaving = leaving.filter(|(_, it)| it.node_load.leaders > 0 && !it.node.may_lead());
+    let leaving = leaving.filter(|(_, it)| it.node_load.leaders > 0 && !it.node.keeps_leaders());
     let mut leaving: Vec<NodeKey> = leaving.map(|(key, _)| *key).collect();
     // The batches would take the heavy shards too, so they wait until none is left.
     leaving.retain(|key| {
         let targets = targets.get_mut(&key.cluster);
-        targets.is_none_or(|targets| elect_by_load(state, *key, targets, commands))
+        let may_batch =
+            targets.is_none_or(|targets| choose_successors(state, *key, targets, commands));
+        may_batch && !awaits_silent(observed, *key)
     });
     let first = commands.len();
     let left = |commands: &Vec<Command>| BATCHES_MAX.saturating_sub(commands.len() - first);
@@ -49,7 +53,13 @@ pub(super) fn propose_failovers(
     }
     let leaderless = state.leaderless().filter(|id| {
         let shard = state.shard(*id);
-        shard.is_some_and(|shard| state.after_elr_election(*id, shard).is_some())
+        let elected = shard.and_then(|shard| state.after_elr_election(*id, shard)?.leader);
+        elected
+            .zip(state.group(id.group))
+            .is_some_and(|(leader, group)| {
+                !observed.compared.contains(id)
+                    && !targets[&group.cluster].down.contains(&leader.node)
+            })
     });
     let leaderless: Vec<ShardId> = leaderless.take(BATCH_MAX * left(commands)).collect();
     commands.extend(leaderless.chunks(BATCH_MAX).map(|shards| Command::Elect {
@@ -58,7 +68,8 @@ pub(super) fn propose_failovers(
     for (key, entry) in state.nodes.iter() {
         // `in_sync` includes the shards that it leads, which the elections above handle; scan only if there are others.
         let follows = entry.node_load.in_sync > entry.node_load.leaders && !entry.node.may_follow();
-        if follows || entry.node_load.eligible > 0 && entry.node.unclean {
+        let is_due = follows || entry.node_load.eligible > 0 && entry.node.unclean;
+        if is_due && !awaits_silent(observed, *key) {
             let starts =
                 batch_starts(state, *key, EvacuationKind::IsrMemberships).take(left(commands));
             commands.extend(starts.map(|after| Command::ShrinkBatch { node: *key, after }));
@@ -66,9 +77,24 @@ pub(super) fn propose_failovers(
     }
 }
 
-/// Chooses the successors of a broker for its heavy shards, by priority and then the heaviest first. Returns whether
-/// batches may take the rest. They ignore memory, so they take nothing from a broker that can wait.
-fn elect_by_load(
+/// Whether the batches of a broker wait for silent ones. They could elect one, or shrink the ISR of a dead leader and
+/// so forget a complete replica.
+fn awaits_silent(observed: &Observations, key: NodeKey) -> bool {
+    let has_waited = observed
+        .away
+        .get(&key)
+        .is_some_and(|away| *away >= SILENCE_WAIT_MS);
+    !has_waited
+        && observed
+            .silent
+            .iter()
+            .any(|other| *other != key && other.cluster == key.cluster)
+}
+
+/// Chooses the successors of a broker for its heavy shards, by priority and then the heaviest first, and for all of
+/// them while other brokers are silent. Returns whether batches may take the rest. They ignore memory, so they take
+/// nothing from a broker that can wait.
+fn choose_successors(
     state: &State,
     key: NodeKey,
     targets: &mut Targets<'_>,
@@ -80,13 +106,15 @@ fn elect_by_load(
     } else {
         Urgency::Failover
     };
-    if !targets.ledger.is_by_load() && !targets.ledger.has_memory() {
+    let has_silent = !targets.down.is_empty();
+    if !targets.ledger.is_by_load() && !targets.ledger.has_memory() && !has_silent {
         return !can_wait;
     }
+    let evacuation = Evacuation::new(state, key, EvacuationKind::Leaderships);
     let weigh = targets.ledger.weigher();
-    let led = state
-        .walk(key.cluster, None)
-        .filter(|(_, it)| it.is_led_by(key.node));
+    let led = state.walk(key.cluster, None).filter(|(cursor, shard)| {
+        shard.is_led_by(key.node) && evacuation.is_pending(state, cursor.shard, shard)
+    });
     let heavy = led.filter_map(
         |(
             Cursor {
@@ -96,7 +124,7 @@ fn elect_by_load(
             shard,
         )| {
             let weight = weigh(targets.ledger.leadership(id));
-            (can_wait || weight >= HEAVY_MIN).then_some((
+            (can_wait || has_silent || weight >= HEAVY_MIN).then_some((
                 Reverse((priority, weight)),
                 id,
                 shard.shard_epoch,
@@ -125,7 +153,7 @@ pub(super) fn propose_handovers(
 ) {
     for (from, revision) in &observed.stepped_down {
         let waiting = state
-            .handovers_from(*from, *revision)
+            .plain_handovers_from(*from, *revision)
             .take(BATCHES_MAX * BATCH_MAX)
             .count();
         let batch = Command::FinishHandovers {

@@ -23,6 +23,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Observations {
     /// Brokers whose lease has expired.
     pub expired: Vec<Session>,
+    /// Serving brokers that have sent no heartbeat for half a lease. They are given nothing.
+    pub silent: BTreeSet<NodeKey>,
+    /// Leaderless shards whose election waits for the log ends of their replicas.
+    pub compared: BTreeSet<ShardId>,
+    /// How much longer than `replace_after` each broker keeps its replicas; see [`crate::Freeze`].
+    pub delays: BTreeMap<NodeKey, Millis>,
     /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, their failover.
     pub caught_up: Vec<Session>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
@@ -43,7 +49,12 @@ impl Observations {
         let figures = self.figures.get(&cluster).unwrap_or(&Figures::Unmeasured);
         let mut targets = Targets::new(state, cluster, figures);
         targets.refusals.clone_from(&self.refusals);
-        let expired = self.expired.iter().map(|session| session.node);
+        let expired = self
+            .expired
+            .iter()
+            .filter(|session| is_alive(state, **session))
+            .map(|session| session.node)
+            .chain(self.silent.iter().copied());
         (targets.down).extend(expired.filter(|it| it.cluster == cluster).map(|it| it.node));
         targets
     }

@@ -61,9 +61,10 @@ impl Moves<'_, '_> {
     /// Repairs shards with missing, lost or surplus replicas, smallest ISR first.
     fn repair(&mut self) {
         let state = self.state;
-        let lost = state
-            .node_entries(self.cluster.id)
-            .any(|entry| entry.node_load.replicas > 0 && self.is_lost(entry.node.id));
+        let lost = state.node_entries(self.cluster.id).any(|entry| {
+            entry.node_load.replicas > 0
+                && (self.is_lost(entry.node.id) || self.is_given_up(entry.node.id))
+        });
         // While no broker counts as lost, only a wrong replica count needs repair.
         let all = lost.then(|| state.unhealthy_shards());
         let urgent = (!lost).then(|| state.urgent());
@@ -146,6 +147,10 @@ impl Moves<'_, '_> {
             .iter()
             .map(|slot| slot.node)
             .find(|node| self.is_lost(*node));
+        let mut behind = shard
+            .replicas()
+            .filter(|node| shard.isr().all(|member| member != *node));
+        let lost = lost.or_else(|| behind.find(|node| self.is_given_up(*node)));
         match shard.slots().len() {
             replicas if replicas > wanted => {
                 Some((lost.or_else(|| self.surplus(group, shard)), false))
@@ -153,6 +158,21 @@ impl Moves<'_, '_> {
             replicas if replicas < wanted => Some((None, true)),
             _ => lost.map(|node| (Some(node), true)),
         }
+    }
+
+    /// Whether a broker has had a fault in replication for so long that its replicas outside the ISR are replaced.
+    fn is_given_up(&self, node: NodeId) -> bool {
+        let broker = self.state.node(NodeKey {
+            cluster: self.cluster.id,
+            node,
+        });
+        let suspicion = broker
+            .filter(|broker| broker.may_lead())
+            .and_then(|broker| broker.suspicion);
+        suspicion.is_some_and(|Suspicion { symptom, since, .. }| {
+            symptom >= Symptom::Isolated
+                && self.now.saturating_sub(since) >= self.cluster.limits.replace_after
+        })
     }
 
     fn is_lost(&self, node: NodeId) -> bool {
@@ -165,7 +185,8 @@ impl Moves<'_, '_> {
         };
         let away = self.observed.away.get(&key).copied().unwrap_or_default();
         let away = away.max(self.now.saturating_sub(node.since));
-        let waited = away >= self.cluster.limits.replace_after;
+        let delay = self.observed.delays.get(&key).copied().unwrap_or_default();
+        let waited = away >= self.cluster.limits.replace_after.saturating_add(delay);
         match node.liveness {
             Liveness::Removed => true,
             // A drain does not wait for a broker that is down.
@@ -331,9 +352,10 @@ impl Moves<'_, '_> {
             if let Violation::Replica(node) = violation {
                 self.start(id, Kind::Rule, Some(node), true);
             } else if transfers > 0
+                && !state.needs_lagging_leader(group, shard)
                 && let Some(to) = state.leader_by_rules(group, shard)
             {
-                let to = if self.targets.ledger.guards_leaders() {
+                let to = if self.targets.ledger.guards_leaders() || !self.targets.down.is_empty() {
                     let repairs = |to| state.repairs_leader(group, shard, to).then_some(());
                     let Some(to) = self.targets.leader_by(id, Urgency::Planned, repairs) else {
                         continue;

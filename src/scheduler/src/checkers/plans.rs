@@ -20,6 +20,12 @@ pub(super) fn propose_step(
     else {
         return;
     };
+    // A silent broker is soon heard again or fenced.
+    let goes_to_silent =
+        |(Move::Replica { to, .. } | Move::Leader { to, .. })| targets.down.contains(&to);
+    if !targets.down.is_empty() && next_moves(state, plan).any(goes_to_silent) {
+        return;
+    }
     match first_obstacle(state, plan, targets.clone()) {
         Some((_, obstacle)) if obstacle.passes() => {}
         // No command cancels an automatic plan, but a change of a broker does. The next plan then avoids this one.

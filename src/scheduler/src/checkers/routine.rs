@@ -60,10 +60,25 @@ fn operator_command(
                     .replica(operator.shard, operator.kind, Some(node))
                     .is_ok_and(|it| !refuses(it))
         };
+        let is_suspect = |node| {
+            state
+                .node(NodeKey { cluster, node })
+                .is_some_and(|broker| !broker.is_reliable())
+        };
+        let has_trusted_alternative = || {
+            let other = targets.replica(operator.shard, operator.kind, operator.from);
+            other.is_ok_and(|other| !is_suspect(other))
+        };
         let problem = if target.is_none_or(|target| target.liveness != Liveness::Serving) {
             Some("is not serving".to_owned())
         } else if refuses(node) && (target.is_some_and(|it| it.draining) || has_alternative()) {
             Some("refuses the replica".to_owned())
+        } else if is_copying
+            && operator.kind != Kind::Manual
+            && is_suspect(node)
+            && (operator.plan.is_some() || has_trusted_alternative())
+        {
+            Some("is suspect".to_owned())
         } else {
             let overflow = targets.ledger.overflow(operator).filter(|_| is_copying);
             overflow.map(|size| format!("would exceed the high {} watermark", size.name()))
@@ -75,6 +90,19 @@ fn operator_command(
                 reason,
             });
         }
+    }
+    // The step would count on a broker that is dead or about to stop.
+    let stays = |node| {
+        !targets.down.contains(&node)
+            && state
+                .node(NodeKey { cluster, node })
+                .is_some_and(Node::may_follow)
+    };
+    if !shard
+        .isr()
+        .all(|node| stays(node) || operator.from == Some(node))
+    {
+        return None;
     }
     let (_, after) = state.advanced(operator).ok()?;
     let expected = shard.shard_epoch;

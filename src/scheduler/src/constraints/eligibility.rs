@@ -125,6 +125,7 @@ impl<'a> TargetCheck<'a> {
         candidate.relation.breaks_spread = self.group.policy.strictness == Strictness::Strict
             && self.near(broker) >= self.allowed();
         candidate
+            .if_need_be()
             .holding(entry.node_load.replicas, 0)
             .constraint(Duty::Replica)
     }

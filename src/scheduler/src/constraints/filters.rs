@@ -52,6 +52,7 @@ const FILTERS: &[Filter] = {
         Filter(Domain,       [Hard, Off,  Off ], |to| to.relation.breaks_spread),
         Filter(LeaderCap,    [Off,  Soft, Soft], |to| !to.spare.has_leader()),
         Filter(LeaderZone,   [Off,  Soft, Soft], |to| to.relation.is_led_in_zone && !to.is_preferred()),
+        Filter(Suspect,      [Soft, Soft, Soft], |to| to.is_suspect),
     ]
 };
 
@@ -69,6 +70,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) spare: Spare,
     /// Whether the shard needs a disk, and that of the broker is above a watermark.
     pub(crate) is_disk_full: bool,
+    pub(crate) is_suspect: bool,
     pub(crate) relation: Relation,
 }
 
@@ -133,6 +135,7 @@ impl<'a> Candidate<'a> {
             rules,
             spare: Spare::of(Caps::default(), 0, 0),
             is_disk_full: false,
+            is_suspect: broker.suspicion.is_some(),
             relation: Relation::default(),
         }
     }
@@ -140,6 +143,14 @@ impl<'a> Candidate<'a> {
     /// The same for a group without rules.
     pub(crate) fn without_rules(broker: &'a Node) -> Candidate<'a> {
         Candidate::new(broker, &NO_RULES)
+    }
+
+    /// The same for work that a suspect takes if no other broker can.
+    pub(crate) fn if_need_be(self) -> Candidate<'a> {
+        Candidate {
+            is_suspect: false,
+            ..self
+        }
     }
 
     /// Applies its caps to these counts.
@@ -155,7 +166,7 @@ impl<'a> Candidate<'a> {
 
     /// Whether a leadership on this broker may go only to a preferred zone.
     pub(crate) fn keeps_lead_in_zone(&self) -> bool {
-        self.broker.may_lead() && self.is_preferred() && self.rules.allows(&self.broker.labels)
+        self.broker.keeps_leaders() && self.is_preferred() && self.rules.allows(&self.broker.labels)
     }
 
     /// The first filter that rejects it.

@@ -141,22 +141,52 @@ fn memory_rooms(load: &Summary, settings: &LoadSettings) -> BTreeMap<NodeId, u64
         .collect()
 }
 
-/// `weigh` gives the weight of a broker, or leaves it out.
+/// `weigh` gives the weight of a broker, or leaves it out. Suspects take part only if the others do not suffice, and
+/// then do not lead.
 fn place_weighted(
+    state: &State,
+    cluster: ClusterId,
+    group: (&Policy, &GroupOptions),
+    shards: (u32, u32),
+    weigh: impl Fn(&Node) -> Option<u32>,
+) -> Result<Vec<Vec<NodeId>>, Rejection> {
+    let weigh_trusted = |broker: &Node| weigh(broker).filter(|_| broker.suspicion.is_none());
+    place_among(state, cluster, group, shards, &weigh_trusted).or_else(|_| {
+        let mut placed = place_among(state, cluster, group, shards, &weigh)?;
+        for replicas in &mut placed {
+            replicas.sort_by_key(|node| {
+                state
+                    .node(NodeKey {
+                        cluster,
+                        node: *node,
+                    })
+                    .and_then(Node::symptom)
+            });
+        }
+        Ok(placed)
+    })
+}
+
+fn place_among(
     state: &State,
     cluster: ClusterId,
     (policy, options): (&Policy, &GroupOptions),
     (first, count): (u32, u32),
-    weigh: impl Fn(&Node) -> Option<u32>,
+    weigh: &dyn Fn(&Node) -> Option<u32>,
 ) -> Result<Vec<Vec<NodeId>>, Rejection> {
     let node_entries = state.node_entries(cluster);
     let open: Vec<&NodeEntry> = node_entries
-        .filter(|entry| Candidate::without_rules(&entry.node).passes(Duty::Replica))
+        .filter(|entry| {
+            Candidate::without_rules(&entry.node)
+                .if_need_be()
+                .passes(Duty::Replica)
+        })
         .filter(|entry| weigh(&entry.node).is_some())
         .collect();
     let constraint = |entry: &NodeEntry| {
         state
             .candidate(cluster, options, &entry.node)
+            .if_need_be()
             .constraint(Duty::Replica)
     };
     let mut targets = open.clone();

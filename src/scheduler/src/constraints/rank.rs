@@ -1,13 +1,15 @@
 //! The one ranking of the brokers that the filters leave. `apply` knows no load, so it ranks all of them as idle.
 
 use super::filters::{Candidate, Duty, Force};
-use crate::entity::Node;
+use crate::entity::{Node, Symptom};
 use crate::mutation::mutant;
 use std::cmp::Ordering;
 
 /// Lower is better, and the first field that differs decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
+    /// Why it is suspect.
+    pub(crate) symptom: Option<Symptom>,
     /// Only a failover may choose it.
     pub(crate) is_last_resort: bool,
     /// The shard would take it above a low watermark, which also only a failover may do.
@@ -31,6 +33,7 @@ impl Rank {
     pub(crate) fn new(broker: &Node, utilization: u64, count: u32) -> Rank {
         let weight = broker.weight;
         Rank {
+            symptom: broker.symptom(),
             is_last_resort: false,
             lacks_room: false,
             is_outside_zones: false,

@@ -42,6 +42,8 @@ pub(crate) enum Urgency {
     Planned,
     /// It prefers a broker with room.
     Failover,
+    /// The same, but the shard fails where it is, so it also tries a suspect.
+    Rescue,
 }
 
 impl Obstacle {
@@ -73,7 +75,7 @@ pub(crate) struct Targets<'a> {
     cluster: ClusterId,
     pub(crate) ledger: Ledger<'a>,
     pub(crate) usage: Usage,
-    /// Brokers that are known to be down, although they are not fenced yet.
+    /// Brokers that send no heartbeats, although they are not fenced yet.
     pub(crate) down: BTreeSet<NodeId>,
     /// Brokers that are the last choice for a replica of a shard, because they have refused one.
     pub(crate) refusals: BTreeSet<(ShardId, NodeId)>,
@@ -139,7 +141,17 @@ impl<'a> Targets<'a> {
             }
         };
         let of_relief = || (kind == Kind::Memory).then(|| self.ledger.relief_obstacle(to))?;
+        // A suspect is better than no replica, but not better than one that runs, unless that has to go.
+        let source = from.and_then(|node| {
+            self.state.node(NodeKey {
+                cluster: self.cluster,
+                node,
+            })
+        });
+        let is_needed = source.is_none_or(|source| source.liveness != Liveness::Serving)
+            || kind != Kind::Repair && entry.node.symptom() < Some(Symptom::Isolated);
         constraint
+            .or((entry.node.suspicion.is_some() && !is_needed).then_some(Constraint::Suspect))
             .map(Obstacle::Constraint)
             .or_else(of_move)
             .or_else(of_relief)
@@ -193,10 +205,9 @@ impl<'a> Targets<'a> {
                 matches!(it, Some(Obstacle::Unknown(_))) && !self.ledger.had_no_room(node.id, id)
             }));
         }
-        let accepts = |node: &Node| !self.refusals.contains(&(id, node.id));
-        if open.iter().any(|(node, _)| accepts(node)) {
-            open.retain(|(node, _)| accepts(node));
-        }
+        let doubt = |node: &Node| (self.refusals.contains(&(id, node.id)), node.symptom());
+        let least = open.iter().map(|(node, _)| doubt(node)).min();
+        open.retain(|(node, _)| Some(doubt(node)) == least);
         let nearest = open.iter().map(|(node, _)| check.near(node)).min();
         open.retain(|(node, it)| Some(check.near(node)) == nearest && (it.is_none() || is_blind));
         if open.is_empty() {
@@ -251,11 +262,12 @@ impl<'a> Targets<'a> {
         self.ledger.book_move(id, from, to);
     }
 
-    /// Picks the next leader or owner of a shard by load, and accounts for it. `None` if the load is not known or no
-    /// broker is fully suitable; `apply` then elects by counts.
+    /// Picks the next leader or owner of a shard by load, and accounts for it. `None` if `apply` knows enough to
+    /// elect one, or no broker is fully suitable.
     pub(crate) fn leader(&mut self, id: ShardId, urgency: Urgency) -> Option<NodeId> {
         let is_known = self.ledger.is_by_load() || self.ledger.has_memory();
-        is_known.then(|| self.leader_by(id, urgency, |_| Some(())))?
+        let is_needed = is_known || !self.down.is_empty();
+        is_needed.then(|| self.leader_by(id, urgency, |_| Some(())))?
     }
 
     /// Like [`Targets::leader`], but also by counts. Brokers with a lower `penalty` come first, and `None` rules one
@@ -282,16 +294,18 @@ impl<'a> Targets<'a> {
                 .node(NodeKey { cluster, node })
                 .filter(|_| !self.down.contains(&node))?;
             let tally = self.ledger.tally(node);
-            let candidate = state
+            let mut candidate = state
                 .leader_candidate(cluster, &options.rules, shard, broker)
                 .holding(tally.replicas, tally.leaders);
+            candidate.is_suspect &=
+                urgency != Urgency::Rescue || broker.symptom() == Some(Symptom::Unreachable);
             let mut rank = candidate
                 .rank(Duty::leading(options), tally.leaders)
                 .filter(|rank| !rank.is_last_resort)?;
             rank.utilization = self.ledger.utilization_with(node, id, added);
             rank.lacks_room = self.ledger.lead_obstacle(id, node).is_some()
                 || urgency == Urgency::Relief && self.ledger.relief_obstacle(node).is_some();
-            if rank.lacks_room && urgency != Urgency::Failover {
+            if rank.lacks_room && matches!(urgency, Urgency::Relief | Urgency::Planned) {
                 return None;
             }
             Some((penalty(node)?, rank, node))

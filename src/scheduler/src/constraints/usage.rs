@@ -145,7 +145,8 @@ impl Usage {
             let to = Some(entry.node.id);
             let candidate =
                 Candidate::without_rules(&entry.node).holding(entry.node_load.replicas, 0);
-            candidate.passes(Duty::Replica) && self.exceeded(state, cluster, None, to).is_none()
+            candidate.if_need_be().passes(Duty::Replica)
+                && self.exceeded(state, cluster, None, to).is_none()
         })
     }
 }

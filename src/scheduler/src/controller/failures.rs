@@ -17,8 +17,8 @@ const MEMORY_MS: Millis = 3_600_000;
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     shards: BTreeMap<ShardId, History>,
-    /// Brokers on which a shard has failed that works elsewhere.
-    suspects: BTreeSet<NodeKey>,
+    /// For each broker, the number of shards that have failed on it and work elsewhere.
+    pub(super) failed_shards: BTreeMap<NodeKey, usize>,
 }
 
 #[derive(Debug, Default)]
@@ -55,14 +55,14 @@ impl Failures {
                 let is_prompt = failed_at.is_none() && history.brokers.len() <= PROMPT_MOVES;
                 let works = reports.state(state, id, node) != Some(ShardState::Failing);
                 (works && (is_prompt || has_waited))
-                    .then(|| (failed_at, self.suspects.contains(&key)))
+                    .then(|| (failed_at, self.failed_shards.contains_key(&key)))
             };
             let targets = targets
                 .entry(cluster)
                 .or_insert_with(|| observed.targets(state, cluster));
             Some(Command::TransferLeader {
                 shard: id,
-                to: Some(targets.leader_by(id, Urgency::Failover, penalty)?),
+                to: Some(targets.leader_by(id, Urgency::Rescue, penalty)?),
                 expected: Some(shard.shard_epoch),
             })
         });
@@ -71,7 +71,7 @@ impl Failures {
 
     /// Notes recoveries, and forgets old failures and those of brokers that have restarted.
     fn update(&mut self, state: &State, reports: &Reports, now: Millis) {
-        self.suspects.clear();
+        self.failed_shards.clear();
         self.shards.retain(|id, history| {
             history.brokers.retain(|key, (time, epoch)| {
                 now < *time + MEMORY_MS && state.node(*key).is_some_and(|it| it.epoch == *epoch)
@@ -82,7 +82,9 @@ impl Failures {
             }
             // If it works where it has failed before, the cause was not the broker.
             if history.has_recovered && history.brokers.keys().all(|key| Some(key.node) != leader) {
-                self.suspects.extend(history.brokers.keys());
+                for key in history.brokers.keys() {
+                    *self.failed_shards.entry(*key).or_default() += 1;
+                }
             }
             state.shard(*id).is_some() && !history.brokers.is_empty()
         });
@@ -117,7 +119,8 @@ impl Failures {
         }
     }
 
-    /// Drops a plan's transfers to suspect brokers, and those of failing shards. Returns whether there were any.
+    /// Drops a plan's transfers of failing shards, and to brokers on which shards have failed. Returns whether there
+    /// were any.
     pub(super) fn restrict(&self, plan: &mut NewPlan) -> bool {
         let (cluster, before) = (plan.cluster, plan.moves.len());
         // The broker that a failing shard is visiting is not really busier, and the one that it has left not idler.
@@ -136,7 +139,7 @@ impl Failures {
                 shard, to: node, ..
             } => {
                 self.shards.get(&shard).is_none_or(|it| it.has_recovered)
-                    && !self.suspects.contains(&NodeKey { cluster, node })
+                    && !self.failed_shards.contains_key(&NodeKey { cluster, node })
             }
         });
         plan.moves.len() < before

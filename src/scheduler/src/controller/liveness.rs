@@ -17,13 +17,14 @@ mod handovers;
 mod snapshot;
 
 use crate::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
+use crate::mutation::mutant;
 use crate::{Session, State};
 pub use expiry::ExpiredLease;
 use handovers::Handovers;
 use serde::{Deserialize, Serialize};
 use snapshot::BrokerInfo;
 pub use snapshot::BrokerSnapshot;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A gap between calls of [`Sessions::tick`] longer than this, in milliseconds, means that this member stalled.
 pub const STALL_MS: u64 = 300;
@@ -37,10 +38,6 @@ pub struct LivenessConfig {
     pub drift_ms: u64,
     /// One-time grace period after the lease for a broker that still accepts connections. 0 disables probing.
     pub probe_ms: u64,
-    /// Percentage of a cluster's brokers, rounded up, that may be fenced within `window_ms`.
-    pub fence_percent: u64,
-    /// See `fence_percent`.
-    pub window_ms: u64,
 }
 
 /// A broker's heartbeat.
@@ -102,9 +99,9 @@ pub struct LivenessReport {
     /// that took a leadership or ISR membership from them.
     pub caught_up: Vec<Session>,
     /// Brokers to probe for connectivity, because they have sent no heartbeat for half a lease.
-    pub suspects: Vec<Session>,
-    /// Per cluster, the number of brokers that are due for fencing but held back by `fence_percent`.
-    pub frozen: BTreeMap<ClusterId, usize>,
+    pub probes: Vec<Session>,
+    /// Serving brokers that have sent no heartbeat for half a lease, including the expired ones.
+    pub silent: BTreeSet<NodeKey>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub stepped_down: Vec<(Session, u64)>,
     /// How long each registered or fenced broker has been out of service, in milliseconds.
@@ -148,8 +145,6 @@ struct BrokerSession {
     pending_fence: bool,
     /// A new process has tried to register since the last heartbeat.
     restarted: bool,
-    /// Due for fencing, but held back by `fence_percent`.
-    frozen: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -269,7 +264,7 @@ impl Sessions {
         if renews {
             broker.renewed_at = now;
             broker.probe = Probe::NotStarted;
-            (broker.restarted, broker.frozen) = (false, false);
+            broker.restarted = false;
         }
         let BrokerInfo {
             liveness,
@@ -312,7 +307,6 @@ impl Sessions {
             stepped_down: self.stepped_down_leaders(now),
             ..LivenessReport::default()
         };
-        let mut fence_budget = self.fence_budget(now);
         // After a stall, heartbeats may still be queued, so nothing times out yet.
         let is_stalled = self
             .last_tick
@@ -334,6 +328,10 @@ impl Sessions {
                 }
                 continue;
             }
+            let is_silent = broker.pending_fence || elapsed > self.config.lease_ms / 2;
+            if is_silent && liveness == Liveness::Serving && !mutant!(ElectsSilent) {
+                report.silent.insert(*key);
+            }
             if broker.pending_fence {
                 report.expired.push(session);
                 continue;
@@ -347,21 +345,10 @@ impl Sessions {
             let needs_probe = self.config.probe_ms > 0 && broker.probe == Probe::NotStarted;
             if needs_probe && elapsed >= self.config.lease_ms / 2 {
                 broker.probe = Probe::Pending;
-                report.suspects.push(session);
+                report.probes.push(session);
             }
             if elapsed < broker.timeout(&self.config) {
                 continue;
-            }
-            // The fence limit guards against a fault in the center's own network. It does not apply to a broker that is
-            // not serving yet or is shutting down, nor when a new process of the broker has reached the center.
-            if broker.info.counts_toward_limit() && !broker.restarted {
-                let left = fence_budget.entry(key.cluster).or_default();
-                broker.frozen = *left == 0;
-                if broker.frozen {
-                    *report.frozen.entry(key.cluster).or_default() += 1;
-                    continue;
-                }
-                *left -= 1;
             }
             broker.pending_fence = true;
             report.expired.push(session);
@@ -382,26 +369,6 @@ impl Sessions {
             })
         });
         contacts.collect()
-    }
-
-    /// How many more brokers of each cluster `fence_percent` allows to be fenced now.
-    fn fence_budget(&self, now: u64) -> BTreeMap<ClusterId, usize> {
-        let mut counts: BTreeMap<ClusterId, (u64, u64)> = BTreeMap::new();
-        for (key, broker) in &self.brokers {
-            let fenced = broker.info.liveness == Liveness::Fenced
-                && !broker.info.stopping
-                && broker.time_in_state(now) < self.config.window_ms;
-            let counts_toward_limit = broker.info.counts_toward_limit();
-            let (all, spent) = counts.entry(key.cluster).or_default();
-            *all += u64::from(fenced || counts_toward_limit);
-            *spent += u64::from(fenced || broker.pending_fence && counts_toward_limit);
-        }
-        let left = counts.into_iter().map(|(cluster, (all, spent))| {
-            let most = (all * self.config.fence_percent).div_ceil(100).max(1);
-            let left = most.saturating_sub(spent);
-            (cluster, usize::try_from(left).unwrap_or(usize::MAX))
-        });
-        left.collect()
     }
 }
 
@@ -458,7 +425,6 @@ impl BrokerSession {
             probe: Probe::NotStarted,
             pending_fence: false,
             restarted: false,
-            frozen: false,
         }
     }
 

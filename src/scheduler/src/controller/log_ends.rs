@@ -1,9 +1,9 @@
-//! Log ends that brokers report for leaderless shards, held in memory on the Raft leader as input for unclean
-//! elections. Brokers repeat their reports while a shard is leaderless, so a new Raft leader receives them again.
+//! Log ends that brokers report for shards without an acting leader, held in memory on the Raft leader as input for
+//! unclean elections and for `succession`. Brokers repeat their reports, so a new Raft leader receives them again.
 //!
-//! A log does not grow without a leader, so a report stays valid until the leader epoch changes.
+//! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
-use crate::entity::ShardId;
+use crate::entity::{Node, NodeId, ShardId};
 use crate::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
 
@@ -27,6 +27,14 @@ pub struct LogEnd {
     pub end: u64,
 }
 
+/// The end of a log. A later epoch beats any number of older records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    last_epoch: u64,
+    /// 0 if the log is empty or its end is unknown.
+    pub(super) end: u64,
+}
+
 /// The reports received, by shard.
 #[derive(Debug, Default)]
 pub struct LogEnds {
@@ -40,6 +48,8 @@ struct ShardReports {
     since: u64,
     leader_epoch: u64,
     reports: Vec<LogReport>,
+    /// When each broker's report arrived.
+    received: BTreeMap<NodeId, u64>,
 }
 
 impl LogEnds {
@@ -61,9 +71,10 @@ impl LogEnds {
                 *reported = ShardReports {
                     since: now,
                     leader_epoch: log.leader_epoch,
-                    reports: Vec::new(),
+                    ..ShardReports::default()
                 };
             }
+            reported.received.insert(node.node, now);
             reported.reports.retain(|report| report.node != node.node);
             reported.reports.push(LogReport {
                 node: node.node,
@@ -72,6 +83,25 @@ impl LogEnds {
                 end: log.end,
             });
         }
+    }
+
+    /// The log end that a broker has reported for a shard and leader epoch, at `since` or later.
+    pub(super) fn position(
+        &self,
+        (shard, leader_epoch): (ShardId, u64),
+        broker: &Node,
+        since: u64,
+    ) -> Option<Position> {
+        let reported = self
+            .shards
+            .get(&shard)
+            .filter(|reported| reported.leader_epoch == leader_epoch)?;
+        let is_own =
+            |report: &&LogReport| report.node == broker.id && report.node_epoch == broker.epoch;
+        let LogReport {
+            last_epoch, end, ..
+        } = *reported.reports.iter().find(is_own)?;
+        (*reported.received.get(&broker.id)? >= since).then_some(Position { last_epoch, end })
     }
 
     /// The reports of a leaderless shard's replicas that could lead now.
@@ -115,7 +145,9 @@ impl LogEnds {
 
 fn is_leaderless_in_epoch(state: &State, shard: ShardId, leader_epoch: u64) -> bool {
     let known = state.shard(shard);
-    known.is_some_and(|known| known.leader.is_none() && known.leader_epoch == leader_epoch)
+    known.is_some_and(|known| {
+        (known.leader.is_none() || known.compares_logs()) && known.leader_epoch == leader_epoch
+    })
 }
 
 fn has_replica(state: &State, session: Session, shard: ShardId) -> bool {

@@ -8,22 +8,22 @@ mod failures;
 pub mod liveness;
 mod load;
 mod log_ends;
+mod pass;
 pub mod readiness;
+mod succession;
+mod suspects;
 
 pub use load::Sample;
 pub use log_ends::LogEnd;
+pub use pass::Pass;
 
 use crate::constraints::{Obstacle, Targets};
-use crate::entity::{ClusterId, Liveness, Millis, Node, NodeKey, Resource, ShardId};
-use crate::load::Figures;
+use crate::entity::{ClusterId, Millis, Node, NodeKey, Resource, ShardId};
 use crate::{
-    Command, DownNodes, Intent, LoadFingerprint, LogReport, Missing, Observations, Rejection,
-    Session, State,
+    Command, DownNodes, Freeze, Intent, LoadFingerprint, LogReport, Missing, Rejection, Session,
+    State,
 };
-use liveness::{
-    BrokerSnapshot, ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig,
-    LivenessReport, Sessions,
-};
+use liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, Sessions};
 use log_ends::LogEnds;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,15 +59,35 @@ pub struct Renewal {
     pub completes_handover: bool,
 }
 
-/// The result of [`Core::pass`].
-#[derive(Debug)]
-pub struct Pass {
-    /// Commands to propose, in order.
-    pub commands: Vec<Command>,
-    /// Brokers to probe, each with its addresses. [`Core::probed`] takes the results.
-    pub suspects: Vec<(Session, Vec<String>)>,
-    /// See [`LivenessReport::frozen`].
-    pub frozen: BTreeMap<ClusterId, usize>,
+/// The controller's timeouts and limits. The default is what the server ships with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// Of failure detection.
+    pub liveness: LivenessConfig,
+    /// Of repairs after many brokers have failed.
+    pub freeze: Freeze,
+    /// How long an unclean election waits for missing log ends.
+    pub unclean_wait_ms: Millis,
+    /// How long a change of leader waits for asynchronous replicas to report or catch up.
+    pub position_wait_ms: Millis,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            liveness: LivenessConfig {
+                lease_ms: 4_000,
+                drift_ms: 200,
+                probe_ms: 500,
+            },
+            freeze: Freeze {
+                percent: 40,
+                window_ms: 60_000,
+            },
+            unclean_wait_ms: 30_000,
+            position_wait_ms: 3_000,
+        }
+    }
 }
 
 /// What the Raft leader knows about the brokers of all clusters. None of it outlives its term.
@@ -76,28 +96,32 @@ pub struct Core<H> {
     pub host: H,
     sessions: Mutex<Sessions>,
     log_ends: Mutex<LogEnds>,
-    /// Locked after the state, and before `failures`.
+    /// Locked after the state, and before `failures` and `log_ends`.
     shard_reports: Mutex<readiness::Reports>,
     failures: Mutex<failures::Failures>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
     fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
-    /// How long an unclean election waits for missing log ends.
-    unclean_wait_ms: u64,
+    successions: Mutex<succession::Successions>,
+    suspects: Mutex<suspects::Suspects>,
+    /// Its timeouts and limits.
+    pub settings: Settings,
 }
 
 impl<H: Host> Core<H> {
     /// Creates a controller that is inactive until it is promoted.
-    pub fn new(host: H, liveness: LivenessConfig, unclean_wait_ms: u64) -> Core<H> {
+    pub fn new(host: H, settings: Settings) -> Core<H> {
         Core {
             host,
-            sessions: Mutex::new(Sessions::new(liveness)),
+            sessions: Mutex::new(Sessions::new(settings.liveness.clone())),
             log_ends: Mutex::default(),
             shard_reports: Mutex::default(),
             failures: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
-            unclean_wait_ms,
+            successions: Mutex::default(),
+            suspects: Mutex::default(),
+            settings,
         }
     }
 
@@ -129,6 +153,8 @@ impl<H: Host> Core<H> {
         *self.log_ends.lock() = LogEnds::default();
         *self.shard_reports.lock() = readiness::Reports::new(self.host.now_ms());
         *self.failures.lock() = failures::Failures::default();
+        *self.successions.lock() = succession::Successions::default();
+        *self.suspects.lock() = suspects::Suspects::default();
         self.loads.lock().clear();
         self.fingerprints.lock().clear();
     }
@@ -184,6 +210,9 @@ impl<H: Host> Core<H> {
     /// See [`Sessions::probed`].
     pub fn probed(&self, session: Session, accepts: bool) {
         self.sessions.lock().probed(session, accepts);
+        self.suspects
+            .lock()
+            .probed(session, accepts, self.host.now_ms());
     }
 
     /// See [`Sessions::contacts`].
@@ -210,69 +239,6 @@ impl<H: Host> Core<H> {
         Ok((self.host).read(|state| self.log_ends.lock().of(state, shard)))
     }
 
-    /// Checks liveness and derives the pending commands. `None` if this member no longer leads in `term`.
-    pub fn pass(&self, term: u64) -> Option<Pass> {
-        let mut figures = self.sampled_figures();
-        self.host.read(|state| {
-            let report = self.check_liveness(term, state)?;
-            for cluster in state
-                .clusters()
-                .filter(|it| state.cluster_load(it.id).is_some())
-            {
-                figures.entry(cluster.id).or_insert(Figures::Awaited);
-            }
-            let (now, wait) = (self.host.now_ms(), self.unclean_wait_ms);
-            let mut shard_reports = self.shard_reports.lock();
-            let observed = Observations {
-                copying: shard_reports.update(state, now),
-                refusals: shard_reports.refusals.keys().copied().collect(),
-                expired: report.expired,
-                caught_up: report.caught_up,
-                stepped_down: report.stepped_down,
-                away: report.away,
-                figures,
-            };
-            let mut commands = crate::checkers(state, &observed, self.host.log_time_ms());
-            commands.extend(
-                self.failures
-                    .lock()
-                    .decide(state, &shard_reports, &observed, now),
-            );
-            let unclean = self.log_ends.lock().decide(state, now, wait);
-            commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
-            let suspects = report.suspects.into_iter().map(|suspect| {
-                let broker = state.node(suspect.node);
-                let serving = broker.filter(|broker| broker.liveness == Liveness::Serving);
-                let addresses = serving.map(|broker| broker.addresses.clone());
-                (suspect, addresses.unwrap_or_default())
-            });
-            Some(Pass {
-                commands,
-                suspects: suspects.collect(),
-                frozen: report.frozen,
-            })
-        })
-    }
-
-    /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would
-    /// not be tracked as one that may still act as a shard leader.
-    fn check_liveness(&self, term: u64, state: &State) -> Option<LivenessReport> {
-        let is_current = self.sessions.lock().is_current(state);
-        let snapshot = (!is_current).then(|| BrokerSnapshot::take(state));
-        let mut sessions = self.sessions.lock();
-        if sessions.term() != Some(term) {
-            return None;
-        }
-        let now = self.host.now_ms();
-        if let Some(snapshot) = snapshot {
-            sessions.update(snapshot, now);
-        }
-        for key in self.host.take_restarted() {
-            sessions.restarted(key);
-        }
-        Some(sessions.check(now))
-    }
-
     /// The status of the work in a cluster, with what this member knows about the load.
     pub fn intents(&self, cluster: ClusterId) -> Result<Vec<Intent>, NotLeader> {
         let expired = self.expired_leases(cluster)?;
@@ -282,7 +248,11 @@ impl<H: Host> Core<H> {
         };
         let (now, figures) = (self.host.log_time_ms(), self.figures(cluster));
         Ok(self.host.read(|state| {
-            let down = DownNodes::of(state, cluster, is_expired);
+            let down = DownNodes::of(state, cluster, is_expired).frozen_by(
+                self.settings.freeze,
+                state,
+                cluster,
+            );
             state.intents(cluster, &down, &figures, now)
         }))
     }

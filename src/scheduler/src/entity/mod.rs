@@ -12,6 +12,7 @@ mod plan;
 mod resource;
 mod rules;
 mod shard;
+mod suspicion;
 
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
@@ -26,6 +27,7 @@ pub use plan::{Move, Plan, PlanState, StartedMove};
 pub use resource::{Resource, Resources, Unit};
 pub use rules::{GroupMode, GroupOptions, Rules};
 pub use shard::{Handover, InSync, Leader, ReplicaAddress, Role, Shard, Slot};
+pub use suspicion::{Suspicion, Symptom, UNREACHABLE_REMEDY};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! Brokers: identity, labels, caps and liveness.
 
-use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId};
+use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId, Suspicion, Symptom};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -40,6 +40,10 @@ pub struct Node {
     pub maintenance: Option<Millis>,
     /// Further details of the process.
     pub run: Run,
+    /// Set while it is suspect. A restart does not end that.
+    pub suspicion: Option<Suspicion>,
+    /// This run acknowledges records before all in-sync replicas have them, and reports its log ends in handovers.
+    pub is_asynchronous: bool,
 }
 
 /// What a broker process reports about itself in addition to its incarnation.
@@ -139,6 +143,21 @@ impl Node {
             && !self.draining
             && !self.stopping
             && self.maintenance.is_none()
+    }
+
+    /// Why it is suspect.
+    pub fn symptom(&self) -> Option<Symptom> {
+        self.suspicion.map(|suspicion| suspicion.symptom)
+    }
+
+    /// Whether it keeps the leaderships that it has.
+    pub(crate) fn keeps_leaders(&self) -> bool {
+        self.may_lead() && self.is_reliable()
+    }
+
+    /// Whether a shard can count on it to stay in sync, and to lead if need be.
+    pub(crate) fn is_reliable(&self) -> bool {
+        self.may_follow() && !self.symptom().is_some_and(Symptom::evicts_leaders)
     }
 
     /// Whether it may be in an ISR.

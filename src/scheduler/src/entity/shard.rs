@@ -42,6 +42,9 @@ pub struct Handover {
     pub from: Leader,
     /// The revision that deposed it.
     pub revision: u64,
+    /// Replication is asynchronous, so the successor also waits until the replicas' log ends have been compared. Such
+    /// a handover follows a fenced leader too.
+    pub compares_logs: bool,
 }
 
 /// The address that a broker has published for one of its replicas.
@@ -155,6 +158,19 @@ impl Shard {
     /// The leader that may act now; `None` during a handover.
     pub fn acting_leader(&self) -> Option<Leader> {
         self.leader.filter(|_| self.handover.is_none())
+    }
+
+    /// Whether it is in a handover that [compares logs](Handover::compares_logs).
+    pub fn compares_logs(&self) -> bool {
+        self.handover
+            .as_ref()
+            .is_some_and(|handover| handover.compares_logs)
+    }
+
+    /// Whether the replica on this broker has every committed record.
+    pub fn is_complete_on(&self, node: NodeId) -> bool {
+        self.slot(node)
+            .is_some_and(|slot| matches!(slot.sync, InSync::Yes | InSync::Eligible))
     }
 
     /// Whether this broker is the leader, possibly pending a handover.

@@ -44,6 +44,13 @@ impl IntentContext<'_> {
 
     pub(super) fn leader_blocker(&self, id: ShardId) -> Option<Blocker> {
         let (_, shard) = self.shard(id)?;
+        if let Some(leader) = self.down.unreachable_leader(shard) {
+            let reason = format!(
+                "broker {leader} is unreachable, and the only in-sync replica of shard {}",
+                self.name(id)
+            );
+            return Some((reason, UNREACHABLE_REMEDY.to_owned()));
+        }
         let is_led = shard.leader.is_some_and(|it| !self.down.contains(it.node));
         (!is_led).then(|| {
             let reason = format!("shard {} has no live leader to copy from", self.name(id));
@@ -61,6 +68,9 @@ impl IntentContext<'_> {
         let (_, shard) = self.shard(operator.shard)?;
         let is_copying = operator.to.is_some_and(|to| shard.isr().all(|it| it != to));
         self.leader_blocker(operator.shard).or_else(|| {
+            if shard.compares_logs() {
+                return None;
+            }
             if self
                 .state
                 .advanced(operator)
@@ -78,8 +88,27 @@ impl IntentContext<'_> {
                 rejection => rejection.to_string(),
             };
             let remedy = "start the brokers that are down, or lower the group's --min-isr";
-            Some((format!("shard {name}: {reason}"), remedy.to_owned()))
+            Some((
+                format!("shard {name}: {reason}"),
+                self.remedy_for(shard, remedy),
+            ))
         })
+    }
+
+    /// The remedy for a suspect follower of the shard, or else the `usual` one.
+    fn remedy_for(&self, shard: &Shard, usual: &str) -> String {
+        let cluster = self.cluster.id;
+        let mut followers = shard
+            .replicas()
+            .filter(|node| !shard.is_led_by(*node) && !self.down.contains(*node));
+        let remedy = followers.find_map(|node| {
+            let suspicion = self.state.node(NodeKey { cluster, node })?.suspicion?;
+            Some(format!(
+                "broker {node} is suspect: {}",
+                suspicion.remedy(node)
+            ))
+        });
+        remedy.unwrap_or_else(|| usual.to_owned())
     }
 
     /// Why no broker can take a replica of the shard in place of the one on `from`.
@@ -188,7 +217,7 @@ impl IntentContext<'_> {
             self.state.after_leader_leaves(shard_id, shard, id).is_none().then(|| {
                 let reason = format!("no other in-sync replica can lead shard {}", self.name(shard_id));
                 let remedy = "start the brokers that are down, raise their leader caps, or raise the group's --replicas";
-                (reason, remedy.to_owned())
+                (reason, self.remedy_for(shard, remedy))
             })
             .or_else(|| self.memory_blocker(shard_id, |_| node.may_follow()))
         }))
@@ -264,6 +293,7 @@ fn remedy(node: NodeId, obstacle: Obstacle) -> Option<String> {
     Some(match constraint {
         Constraint::NotServing | Constraint::Stopping => format!("start broker {node}"),
         Constraint::Draining => format!("undrain broker {node}"),
+        Constraint::Suspect => format!("fix broker {node} and uncordon it"),
         Constraint::Cordoned => format!("uncordon broker {node}"),
         Constraint::Maintenance => format!("end the maintenance of broker {node}"),
         Constraint::ReplicaCap => format!("raise the replica cap of broker {node}"),

@@ -4,6 +4,7 @@ use super::{Rule, Violation};
 use crate::entity::*;
 use crate::state::State;
 use std::collections::BTreeMap;
+use std::fmt::Arguments;
 
 /// A shard's identity as brokers see it: a group recreated under the same name looks the same to them.
 type Name = (ClusterId, String, u32);
@@ -49,9 +50,12 @@ impl Previous {
     }
 
     pub(super) fn check(&self, state: &State, violations: &mut Vec<Violation>) {
-        let mut require = |rule, holds: bool, found: String| {
+        let mut require = |rule, holds: bool, found: Arguments<'_>| {
             if !holds {
-                violations.push(Violation { rule, found });
+                violations.push(Violation {
+                    rule,
+                    found: found.to_string(),
+                });
             }
         };
         self.nodes(state, &mut require);
@@ -64,7 +68,7 @@ impl Previous {
                 require(
                     Rule::EpochsGrow,
                     grown && fresh,
-                    format!("shard {name:?}: {last:?}, then {epochs:?}"),
+                    format_args!("shard {name:?}: {last:?}, then {epochs:?}"),
                 );
             }
             let known = self.leaders.get(&(name, shard.leader_epoch));
@@ -73,7 +77,7 @@ impl Previous {
             require(
                 Rule::OneLeader,
                 one,
-                format!("shard {id}: {known:?} led in this epoch of {shard:?}"),
+                format_args!("shard {id}: {known:?} led in this epoch of {shard:?}"),
             );
             arrivals(state, id, self.state.shard(id), shard, &mut require);
             if let Some(old) = self.state.shard(id) {
@@ -91,7 +95,7 @@ impl Previous {
             require(
                 Rule::EndsOnce,
                 same,
-                format!("operator {} changed after its end", old.id.0),
+                format_args!("operator {} changed after its end", old.id.0),
             );
         }
         for operator in state
@@ -102,13 +106,13 @@ impl Previous {
         }
     }
 
-    fn nodes(&self, state: &State, require: &mut impl FnMut(Rule, bool, String)) {
+    fn nodes(&self, state: &State, require: &mut impl FnMut(Rule, bool, Arguments<'_>)) {
         for (key, epoch) in &self.nodes {
             let now = state.node(*key).map_or(*epoch, |node| node.epoch);
             require(
                 Rule::EpochsGrow,
                 now >= *epoch,
-                format!("node {} went back from {epoch} to {now}", key.node),
+                format_args!("node {} went back from {epoch} to {now}", key.node),
             );
         }
         for cluster in state.clusters() {
@@ -122,7 +126,7 @@ impl Previous {
                 require(
                     Rule::OneProcess,
                     same,
-                    format!("node {} was replaced alive", node.id),
+                    format_args!("node {} was replaced alive", node.id),
                 );
             }
         }
@@ -147,7 +151,7 @@ fn arrivals(
     id: ShardId,
     old: Option<&Shard>,
     new: &Shard,
-    require: &mut impl FnMut(Rule, bool, String),
+    require: &mut impl FnMut(Rule, bool, Arguments<'_>),
 ) {
     let (Some(group), options) = (state.group(id.group), state.options(id.group)) else {
         return;
@@ -160,11 +164,11 @@ fn arrivals(
     for slot in placed.filter(is_new) {
         let (cluster, node) = (group.cluster, slot.node);
         let key = NodeKey { cluster, node };
-        let found = format!("shard {id} came to node {node}");
+        let found = format_args!("shard {id} came to node {node}");
         let is_allowed = state
             .node(key)
             .is_some_and(|it| options.rules.allows(&it.labels));
-        require(Rule::Labels, is_allowed, found.clone());
+        require(Rule::Labels, is_allowed, found);
         let has_room = options.is_assignment() || state.watermark(key) == Watermark::None;
         require(Rule::Watermark, has_room, found);
     }
@@ -176,7 +180,7 @@ fn compare(
     id: ShardId,
     old: &Shard,
     new: &Shard,
-    require: &mut impl FnMut(Rule, bool, String),
+    require: &mut impl FnMut(Rule, bool, Arguments<'_>),
 ) {
     let Some(group) = state.group(id.group) else {
         return;
@@ -189,7 +193,7 @@ fn compare(
     require(
         Rule::EpochsCount,
         counted,
-        format!("shard {id}: {old:?} became {new:?}"),
+        format_args!("shard {id}: {old:?} became {new:?}"),
     );
     let serves = |node: NodeId| {
         let node = state.node(NodeKey {
@@ -203,14 +207,14 @@ fn compare(
         require(
             Rule::LeaderAlive,
             alive,
-            format!("shard {id} is led by {leader:?}"),
+            format_args!("shard {id} is led by {leader:?}"),
         );
     }
     if let Some((from, to)) = old.acting_leader().zip(new.acting_leader()) {
         require(
             Rule::Handover,
             from == to || serves(from.node).is_none_or(|node| node.epoch != from.epoch),
-            format!("shard {id}: {to:?} leads at once after {from:?}"),
+            format_args!("shard {id}: {to:?} leads at once after {from:?}"),
         );
     }
     for node in new
@@ -220,7 +224,7 @@ fn compare(
         require(
             Rule::JoinsAlive,
             serves(node).is_some(),
-            format!("shard {id}: node {node} joined"),
+            format_args!("shard {id}: node {node} joined"),
         );
     }
     if state.options(group.id).is_assignment() {
@@ -233,7 +237,7 @@ fn compare(
     require(
         Rule::EnoughInSync,
         !gone || enough,
-        format!("shard {id}: {left} of {before} in sync are left"),
+        format_args!("shard {id}: {left} of {before} in sync are left"),
     );
 }
 
@@ -244,7 +248,7 @@ fn elr_preserved(
     id: ShardId,
     old: &Shard,
     new: &Shard,
-    require: &mut impl FnMut(Rule, bool, String),
+    require: &mut impl FnMut(Rule, bool, Arguments<'_>),
 ) {
     if new.leader.is_none() {
         let intact = |node: &NodeId| {
@@ -264,13 +268,13 @@ fn elr_preserved(
         require(
             Rule::ElrPreserved,
             kept,
-            format!("shard {id}: {old:?} became {new:?}"),
+            format_args!("shard {id}: {old:?} became {new:?}"),
         );
     }
 }
 
 /// Checks the move limits when an operator starts, counting independently of the scheduler.
-fn limits(state: &State, started: &Operator, require: &mut impl FnMut(Rule, bool, String)) {
+fn limits(state: &State, started: &Operator, require: &mut impl FnMut(Rule, bool, Arguments<'_>)) {
     let Some((group, to)) = state.group(started.shard.group).zip(started.to) else {
         return;
     };
@@ -310,6 +314,6 @@ fn limits(state: &State, started: &Operator, require: &mut impl FnMut(Rule, bool
     require(
         Rule::Limits,
         within,
-        format!("{started:?} began although a limit was reached"),
+        format_args!("{started:?} began although a limit was reached"),
     );
 }

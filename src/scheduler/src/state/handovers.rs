@@ -35,7 +35,7 @@ impl Handovers {
         if old == new {
             return;
         }
-        let entry = |Handover { from, revision }: Handover| {
+        let entry = |Handover { from, revision, .. }: Handover| {
             let node = from.node;
             (NodeKey { cluster, node }, from.epoch, revision, id)
         };
@@ -76,6 +76,16 @@ impl State {
             .range(first..=last)
             .nth(PENDING_MAX - 1)
             .is_some()
+    }
+
+    /// Those of [`State::handovers_from`] that wait for nothing else.
+    pub fn plain_handovers_from(
+        &self,
+        leader: Session,
+        revision: u64,
+    ) -> impl Iterator<Item = ShardId> + '_ {
+        self.handovers_from(leader, revision)
+            .filter(|id| !self.shard(*id).is_some_and(Shard::compares_logs))
     }
 
     /// The shards with a pending handover from `leader` at or before `revision`.

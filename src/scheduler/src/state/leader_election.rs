@@ -7,6 +7,7 @@
 //! use it to see whether a command is needed.
 
 use super::{NodeEntry, State};
+use crate::command::LeaderChoice;
 use crate::constraints::{Candidate, Duty, Rank};
 use crate::entity::*;
 use crate::mutation::mutant;
@@ -47,7 +48,7 @@ impl State {
         let group = self.group(id.group)?;
         let node = &self.node_entry(group.cluster, leader)?.node;
         let alive = node.liveness == Liveness::Serving && node.epoch == current.epoch;
-        if alive && node.may_lead() {
+        if alive && node.keeps_leaders() {
             return None;
         }
         if self.options(id.group).is_assignment() {
@@ -56,7 +57,17 @@ impl State {
         let candidate = self.best_candidate(group, shard, InSync::Yes, Some(leader));
         let mut after = shard.clone();
         if alive {
-            match candidate.filter(|candidate| !candidate.rank.is_last_resort) {
+            if !node.stopping && self.needs_lagging_leader(group, shard) {
+                return None;
+            }
+            // Without a leader in between, asynchronous followers go on to catch up.
+            let suffices = |Successor { leader, rank }: &Successor| {
+                let is_asynchronous = self
+                    .node_entry(group.cluster, leader.node)
+                    .is_some_and(|entry| entry.node.is_asynchronous);
+                !rank.is_last_resort || node.stopping && (rank.symptom.is_some() || is_asynchronous)
+            };
+            match candidate.filter(suffices) {
                 Some(candidate) => after.set_leader(candidate.leader, &group.policy),
                 None if node.stopping && !self.may_catch_up(group.cluster, shard) => {
                     self.make_leaderless(group.cluster, &mut after);
@@ -126,6 +137,55 @@ impl State {
         let mut after = shard.clone();
         after.set_leader(candidate.leader, &group.policy);
         Some(after)
+    }
+
+    /// Returns the shard after a choice of the Raft leader; `None` if that is outdated.
+    pub(crate) fn after_choice(&self, choice: &LeaderChoice) -> Option<Shard> {
+        let LeaderChoice {
+            shard: id,
+            expected,
+            to,
+            ends_handover,
+        } = *choice;
+        let group = self.group(id.group)?;
+        let shard = self
+            .shard(id)
+            .filter(|shard| shard.shard_epoch == expected && shard.is_complete_on(to))?;
+        let broker = &self
+            .node_entry(group.cluster, to)
+            .filter(|entry| entry.node.may_follow())?
+            .node;
+        let mut after = shard.clone();
+        // Otherwise the ISR could reach `min_isr` with a replica that does not follow, and the ELR would be forgotten.
+        if let Some(old) = shard.leader.filter(|_| shard.elr().any(|node| node == to)) {
+            let is_intact = self
+                .node_entry(group.cluster, old.node)
+                .is_some_and(|entry| !entry.node.unclean);
+            after.remove_from_isr(old.node, is_intact);
+        }
+        after.set_leader(
+            Leader {
+                node: to,
+                epoch: broker.epoch,
+            },
+            &group.policy,
+        );
+        after.handover.take_if(|_| ends_handover);
+        Some(after)
+    }
+
+    /// Whether the leader would drop out of the ISR as a follower, and the shard cannot commit without it.
+    pub(crate) fn needs_lagging_leader(&self, group: &Group, shard: &Shard) -> bool {
+        let broker = |node| Some(&self.node_entry(group.cluster, node)?.node);
+        let reliable = shard
+            .isr()
+            .filter(|node| broker(*node).is_some_and(Node::is_reliable));
+        shard
+            .leader
+            .and_then(|leader| broker(leader.node)?.symptom())
+            == Some(Symptom::Lagging)
+            && !group.options.is_assignment()
+            && reliable.count() < usize::from(group.policy.min_isr)
     }
 
     /// Whether the shard has a live out-of-sync replica that could join the ISR.

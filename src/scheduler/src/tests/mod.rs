@@ -1,11 +1,21 @@
 //! Scheduler tests: examples on small clusters, and random histories checked against the invariants.
 
+/// Returns the violation of a simulation's check.
+macro_rules! ensure {
+    ($holds:expr, $($violation:tt)*) => {
+        if let false = $holds {
+            return Err(format!($($violation)*));
+        }
+    };
+}
+
 mod addresses;
 mod assignments;
 mod balanced;
 mod changed;
 mod closed_loop;
 mod combined;
+mod disruption;
 mod explained;
 mod failover;
 mod fixture;
@@ -17,6 +27,7 @@ mod intents;
 mod load;
 mod model;
 mod moves;
+mod outages;
 mod planned;
 mod predicted;
 mod refusals;

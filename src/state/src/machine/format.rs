@@ -26,8 +26,8 @@ pub fn encode_raise_format(format: u8) -> Bytes {
     with_format(format, &encode(no_op))
 }
 
-/// Variants of the placement and of the registry command in format 1. The later ones are of format 2, unless the
-/// command names a later format itself.
+/// Variants of the placement and of the registry command in format 1. Later placement commands are of format 2,
+/// unless they name a later format themselves. Later registry commands are of format 3.
 const PLACEMENT_VARIANTS_V1: u8 = 49;
 const REGISTRY_VARIANTS_V1: u8 = 13;
 
@@ -44,7 +44,8 @@ pub(super) fn of_kind(command: &command::Command) -> u8 {
         | LeaseCheckpoint(_) | Auth(_) => true,
         Placement(encoded) if encoded.first() >= Some(&TAGGED_FORMAT) => return encoded[0],
         Placement(encoded) => is_known(encoded, PLACEMENT_VARIANTS_V1),
-        Registry(encoded) => is_known(encoded, REGISTRY_VARIANTS_V1),
+        Registry(encoded) if is_known(encoded, REGISTRY_VARIANTS_V1) => true,
+        Registry(_) => return TAGGED_FORMAT,
     };
     if is_v1 { FORMAT_MIN } else { 2 }
 }
@@ -87,7 +88,7 @@ mod tests {
             (encode(command::Command::Placement(variant(49))), 2),
             // The last variant of format 1.
             (encode_registry(&registry::Command::Expire), 1),
-            (encode(command::Command::Registry(variant(13))), 2),
+            (encode(command::Command::Registry(variant(13))), 3),
             (encode_skip(7), 1),
             (encode_raise_format(2), 2),
         ] {

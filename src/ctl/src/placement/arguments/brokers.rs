@@ -37,7 +37,7 @@ pub enum NodeCommand {
         #[arg(value_name = "BROKER")]
         node: NodeName,
     },
-    /// Allow new replicas on a broker again
+    /// Allow new replicas on a broker again, and trust it if it is suspect
     #[command(after_help = "Example:\n  placement-ctl broker uncordon 3")]
     Uncordon {
         /// Broker id or alias

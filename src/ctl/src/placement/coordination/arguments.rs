@@ -198,6 +198,9 @@ pub enum RestartCommand {
         /// Broker ids in restart order [default: all serving brokers]
         #[arg(value_name = "BROKERS")]
         nodes: Vec<u32>,
+        /// Stop each broker even if shards then refuse writes
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         wait: Wait,
     },

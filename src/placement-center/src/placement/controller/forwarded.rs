@@ -42,6 +42,7 @@ impl Controller {
                 Request::Contacts(cluster) => Response::Contacts(core.contacts(*cluster)?),
                 Request::ReportLogEnds(session, logs) => {
                     core.record_log_ends(*session, logs)?;
+                    self.stepped_down.notify_one();
                     Response::Reported
                 }
                 Request::LogEnds(shard) => Response::LogEnds(core.log_ends(*shard)?),

@@ -13,6 +13,7 @@
 //! on the center does not delay it.
 
 mod balancing;
+mod format;
 mod forwarded;
 mod probe;
 mod proof;
@@ -23,19 +24,19 @@ mod updates;
 pub use balancing::{run_balancer, run_load_balancer};
 pub(crate) use forwarded::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
 pub use proof::run_proof_renewal;
-pub use reconcile::run_controller;
+pub(crate) use reconcile::run_controller;
 
 use crate::config::PlacementConfig;
 use consensus::{Handle, PendingReply, ReadError, Role};
 use parking_lot::Mutex;
 use proof::Proof;
-use scheduler::State;
 use scheduler::controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
-use scheduler::controller::{Core, Host, NotLeader};
-use scheduler::entity::{ClusterId, Millis, NodeKey};
+use scheduler::controller::{Core, Host, NotLeader, Settings};
+use scheduler::entity::{Millis, NodeKey};
+use scheduler::{Freeze, State};
 use state::machine::Reply;
 use state::placement::PlacementReader;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -92,15 +93,13 @@ impl Host for Member {
 pub struct Controller {
     pub(crate) core: Arc<Core<Member>>,
     handle: Handle<Reply>,
-    /// Per cluster, the unresponsive brokers that the fence rate limit keeps from being fenced.
-    pub(super) frozen: Mutex<BTreeMap<ClusterId, usize>>,
     /// Allows one request at a time to plan, simulate or explain by load, since each occupies a whole core.
     load_planning: Arc<Semaphore>,
     /// Locked while a partial update is proposed.
     update_in_flight: tokio::sync::Mutex<Option<PendingReply<Reply>>>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
-    /// Wakes the controller when a deposed shard leader reports that it has stepped down.
+    /// Wakes the controller when a deposed shard leader reports that it has stepped down, or log ends arrive.
     stepped_down: Notify,
     /// Exported as metrics.
     pub counters: Counters,
@@ -117,8 +116,15 @@ impl Controller {
             lease_ms: millis(config.lease),
             drift_ms: millis(config.drift),
             probe_ms: millis(config.probe),
-            fence_percent: u64::from(config.fence_percent),
-            window_ms: millis(config.fence_window),
+        };
+        let settings = Settings {
+            liveness,
+            freeze: Freeze {
+                percent: config.fence_percent.into(),
+                window_ms: millis(config.fence_window),
+            },
+            unclean_wait_ms: millis(config.unclean_wait),
+            position_wait_ms: millis(config.position_wait),
         };
         let member = Member {
             handle: handle.clone(),
@@ -126,9 +132,8 @@ impl Controller {
             started: Instant::now(),
         };
         Controller {
-            core: Arc::new(Core::new(member, liveness, millis(config.unclean_wait))),
+            core: Arc::new(Core::new(member, settings)),
             handle,
-            frozen: Mutex::default(),
             load_planning: Arc::new(Semaphore::new(1)),
             update_in_flight: tokio::sync::Mutex::default(),
             proof: Mutex::default(),

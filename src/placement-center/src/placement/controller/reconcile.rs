@@ -1,14 +1,15 @@
 //! Runs the controller's passes while this member is the Raft leader, and proposes their commands: fencing, elections
 //! and operator steps.
 
+use super::format::FormatGate;
 use super::throttle::ElectionThrottle;
 use super::{Controller, probe};
+use crate::placement::service::Placement;
 use consensus::Role;
 use scheduler::controller::Host;
-use scheduler::entity::ClusterId;
+use scheduler::entity::{Millis, NodeKey, Symptom};
 use scheduler::{Command, Recovery, Session, State};
 use state::machine::{self, Reply};
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -33,14 +34,16 @@ const COMMANDS_PER_PASS_MAX: usize = 512;
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a new leader to apply the entries of earlier terms. It then retries.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum concurrent probes. Further suspects count as unreachable without a probe.
+/// Maximum concurrent probes. Further brokers count as unreachable without a probe.
 const PROBES_MAX: usize = 256;
 
 /// Runs the controller until `stop` is cancelled.
-pub async fn run_controller(
-    controller: Arc<Controller>,
+pub(crate) async fn run_controller(
+    placement: Arc<Placement>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
+    let controller = Arc::clone(&placement.controller);
+    let mut gate = FormatGate::new(placement);
     let mut changes = controller.core.host.placement.subscribe();
     let mut probes = JoinSet::new();
     let mut pause = Duration::ZERO;
@@ -61,7 +64,7 @@ pub async fn run_controller(
         changes.mark_unchanged();
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            took = controller.reconcile(&mut probes) => pause = took * PAUSE_FACTOR,
+            took = controller.reconcile(&mut probes, &mut gate) => pause = took * PAUSE_FACTOR,
         }
     }
 }
@@ -69,7 +72,7 @@ pub async fn run_controller(
 impl Controller {
     /// Runs passes and proposes their commands until no follow-up work remains. Returns the longest time that a pass
     /// locked the placement state.
-    async fn reconcile(&self, probes: &mut JoinSet<()>) -> Duration {
+    async fn reconcile(&self, probes: &mut JoinSet<()>, gate: &mut FormatGate) -> Duration {
         while probes.try_join_next().is_some() {}
         let Some(term) = self.follow_leadership().await else {
             return Duration::ZERO;
@@ -82,15 +85,15 @@ impl Controller {
                 Some((core.pass(term)?, started.elapsed()))
             });
             // Leadership was lost, or the pass panicked; the next call retries.
-            let Some(Some((result, took))) = pass.await else {
+            let Some(Some((mut result, took))) = pass.await else {
                 return lock_time;
             };
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.counters.passes.fetch_add(1, Relaxed);
             self.counters.pass_micros.fetch_add(micros, Relaxed);
             lock_time = lock_time.max(took);
-            self.update_frozen(result.frozen);
-            self.probe(result.suspects, probes);
+            gate.admit(&mut result);
+            self.probe(result.probes, probes);
             let mut commands = result.commands;
             let has_more = commands.len() > COMMANDS_PER_PASS_MAX;
             commands.truncate(COMMANDS_PER_PASS_MAX);
@@ -114,7 +117,6 @@ impl Controller {
         if status.role != Role::Leader {
             if tracked_term.is_some() {
                 self.core.demote();
-                self.frozen.lock().clear();
             }
             return None;
         }
@@ -213,7 +215,7 @@ impl Controller {
                 let is_stopping = |state: &State| {
                     (state.node(session.node)).is_some_and(|broker| broker.stopping)
                 };
-                let broker = broker_label(*session);
+                let broker = broker_label(session.node);
                 if self.core.host.read(is_stopping) {
                     log::info!("broker {broker} has shut down");
                 } else {
@@ -225,8 +227,9 @@ impl Controller {
                 shard.group.0,
                 shard.number
             ),
+            (Command::SetSuspicion(key, verdict), _) => log_verdict(*key, *verdict),
             (Command::ServeNode(session), _) => {
-                log::info!("broker {} is serving", broker_label(*session))
+                log::info!("broker {} is serving", broker_label(session.node))
             }
             (Command::StoreLoadPlan(new), scheduler::Reply::Plan(id)) => log::info!(
                 "plan {} balances the load of cluster {} with {} moves: highest utilization from {} to {} permille \
@@ -271,32 +274,18 @@ impl Controller {
         true
     }
 
-    fn update_frozen(&self, unresponsive: BTreeMap<ClusterId, usize>) {
-        let mut frozen = self.frozen.lock();
-        for (cluster, count) in &unresponsive {
-            if !frozen.contains_key(cluster) {
-                log::error!(
-                    "{count} more brokers of cluster {} are unresponsive, but the fence rate limit is reached, so they \
-                     are not fenced yet; check the center's network",
-                    cluster.0
-                );
-            }
-        }
-        *frozen = unresponsive;
-    }
-
-    /// Starts a TCP probe of each suspect. A probe ends before the lease does unless the name lookup is slow, in which
+    /// Starts a TCP probe of each broker. A probe ends before the lease does unless the name lookup is slow, in which
     /// case the broker gets another `probe_ms`.
-    fn probe(&self, suspects: Vec<(Session, Vec<String>)>, probes: &mut JoinSet<()>) {
-        for (suspect, addresses) in suspects {
+    fn probe(&self, brokers: Vec<(Session, Vec<String>)>, probes: &mut JoinSet<()>) {
+        for (broker, addresses) in brokers {
             if probes.len() >= PROBES_MAX || addresses.is_empty() {
-                self.core.probed(suspect, false);
+                self.core.probed(broker, false);
                 continue;
             }
             let (core, time) = (Arc::clone(&self.core), self.lease / 3);
             probes.spawn(async move {
                 let accepts = probe::accepts(addresses, time).await;
-                core.probed(suspect, accepts.unwrap_or(false));
+                core.probed(broker, accepts.unwrap_or(false));
             });
         }
     }
@@ -313,12 +302,23 @@ fn is_bulk_change(command: &Command) -> bool {
         command,
         Command::ElectBatch { .. }
             | Command::ShrinkBatch { .. }
+            | Command::ChooseLeaders(_)
             | Command::Elect { .. }
             | Command::FinishHandovers { .. }
     )
 }
 
-fn broker_label(session: Session) -> String {
-    let node = session.node;
+fn broker_label(node: NodeKey) -> String {
     format!("{} of cluster {}", node.node, node.cluster.0)
+}
+
+fn log_verdict(key: NodeKey, verdict: Option<(Symptom, Millis)>) {
+    let broker = broker_label(key);
+    match verdict {
+        Some((symptom, probation)) => log::warn!(
+            "broker {broker} is suspect, with a probation of {probation} ms: {}",
+            symptom.reason()
+        ),
+        None => log::info!("broker {broker} is no longer suspect"),
+    }
 }

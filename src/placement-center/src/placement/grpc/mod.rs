@@ -24,7 +24,6 @@ use crate::server::grpc::streaming::Streamed;
 use heartbeats::Heartbeats;
 use protocol::Encoded;
 use std::sync::Arc;
-use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
 use wire::placement_service_server::PlacementService;
@@ -139,13 +138,15 @@ native_service! {
 
 native_service! {
     impl ShardService for Grpc<Placement> {
+        type WatchLeadersStream = Streamed<WatchLeadersResponse>;
+
         async fn watch_leaders(
             &self,
             request: Request<WatchLeadersRequest>,
-        ) -> Result<Response<BoxStream<WatchLeadersResponse>>, Status> {
+        ) -> Result<Response<Streamed<WatchLeadersResponse>>, Status> {
             let (call, request) = Call::native(&self.frontend, Rpc::WatchLeaders, request)?;
             match lookup::LeaderWatch::open(&self.service, self.service.services(call.deadline()), request).await {
-                Ok(watch) => Ok(feed(call, watch).map(|stream| Box::pin(stream) as _)),
+                Ok(watch) => Ok(feed(call, watch)),
                 Err(failure) => call.finish_native(Err(failure)),
             }
         }

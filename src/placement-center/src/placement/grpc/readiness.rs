@@ -31,6 +31,9 @@ pub(super) async fn report_shards(
         .readiness()
         .report(&session, report, addresses)
         .await?;
+    if request.asynchronous {
+        services.readiness().declare_asynchronous(&session).await?;
+    }
     Ok(wire::ReportShardsResponse { needs_full })
 }
 

@@ -59,7 +59,13 @@ fn shard_preview(state: &scheduler::State, id: ShardId, reports: &[LogReport]) -
             .recovery_leader(id, reports)
             .map_err(|rejection| rejection.to_string()),
     };
-    let first = reports.first().and_then(|log| ends(log.node));
+    // A program that forgets its position in a restart reports 0, whatever data it has. So 0 means empty only
+    // without a last epoch, and if no replica was behind.
+    let were_in_sync = shard.last_known_isr().count() == shard.replicas().count();
+    let first = reports
+        .first()
+        .filter(|log| log.end > 0 || log.last_epoch == 0 && were_in_sync)
+        .and_then(|log| ends(log.node));
     let logs = shard.replicas().filter_map(log).map(|log| ReplicaLog {
         node: log.node,
         last_epoch: log.last_epoch,

@@ -165,9 +165,15 @@ impl Health<'_> {
                 IntentState::Progressing | IntentState::Blocked
             )
         });
-        let mut problems = problems::find(&counts, &readiness, &outages, &intents);
+        let has_unreachable = placement.read(|state| {
+            state
+                .suspects(cluster)
+                .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable)
+        });
+        let mut problems = problems::find(&counts, &readiness, &outages, &intents, has_unreachable);
         let summary = self.load.summary(cluster, HOTTEST_MAX).await?;
         placement.read(|state| {
+            problems.extend(problems::of_suspects(state, cluster));
             problems.extend(problems::of_readiness(state, &readiness));
             problems.extend(problems::of_spread(state, &broken_spreads));
             problems.extend(problems::address_clashes(state, cluster));

@@ -8,10 +8,11 @@ use crate::raft::peers::BROKERS;
 use crate::raft::reply::{FromReply, replies, typed};
 use crate::raft::write::{is_between_leaders, permitted};
 use crate::raft::{Deadline, Raft, not_applied};
+use scheduler::controller::Host;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::Readiness;
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, ShardId};
-use scheduler::{DownNodes, LogReport, PartialUpdate, Rejection, State};
+use scheduler::{DownNodes, Freeze, LogReport, PartialUpdate, Rejection, State};
 use state::machine::decode_reply;
 use state::placement::{PlacementReply, decode_peer_message, encode_peer_message};
 use std::collections::BTreeMap;
@@ -85,13 +86,13 @@ impl Leader<'_> {
         Ok(Contacts(contacts.collect()))
     }
 
-    pub(super) async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
+    pub(crate) async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
         let request = BrokerRequest::ExpiredLeases(cluster);
         if let Some(expired) = self
             .ask_if_supported::<Vec<ExpiredLease>>(cluster, request)
             .await?
         {
-            return Ok(ExpiredLeases::new(cluster, expired));
+            return Ok(ExpiredLeases::new(self.controller, cluster, expired));
         }
         // The leader runs version 0.1.0: estimate instead.
         let contacts = self.contacts(cluster).await?.0.into_values();
@@ -101,7 +102,7 @@ impl Leader<'_> {
             session: contact.heartbeat.session,
             frozen: false,
         });
-        Ok(ExpiredLeases::new(cluster, overdue))
+        Ok(ExpiredLeases::new(self.controller, cluster, overdue))
     }
 
     /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
@@ -217,18 +218,31 @@ impl Contacts {
 #[derive(Debug)]
 pub(crate) struct ExpiredLeases {
     cluster: ClusterId,
-    /// Per expired session, whether the fence rate limit is holding back its fencing.
+    /// Per expired session, whether a leader of version 0.3.0 or older is holding back its fence.
     expired: BTreeMap<(NodeId, NodeEpoch), bool>,
+    freeze: Freeze,
+    /// See [`Freeze::frozen`].
+    frozen: Vec<NodeId>,
 }
 
 impl ExpiredLeases {
+    /// Reads the placement state, which must not be locked.
     pub(crate) fn new(
+        controller: &Controller,
         cluster: ClusterId,
         leases: impl IntoIterator<Item = ExpiredLease>,
     ) -> ExpiredLeases {
         let entry = |ExpiredLease { session, frozen }| ((session.node.node, session.epoch), frozen);
         let expired = leases.into_iter().map(entry).collect();
-        ExpiredLeases { cluster, expired }
+        let host = &controller.core.host;
+        let freeze = controller.core.settings.freeze;
+        let frozen = host.read(|state| freeze.frozen(state, cluster, host.log_time_ms()));
+        ExpiredLeases {
+            cluster,
+            expired,
+            freeze,
+            frozen,
+        }
     }
 
     /// Whether the lease of a broker has expired and it is not fenced yet.
@@ -237,12 +251,18 @@ impl ExpiredLeases {
             && self.expired.contains_key(&(broker.id, broker.epoch))
     }
 
-    /// Whether the broker's lease has expired but `fence_percent` keeps it from being fenced.
+    /// Whether the broker is down, and `fence_percent` delays the replacement of its replicas.
     pub(crate) fn is_frozen(&self, broker: &Node) -> bool {
-        self.is_expired(broker) && self.expired.get(&(broker.id, broker.epoch)) == Some(&true)
+        self.frozen.binary_search(&broker.id).is_ok()
+            || self.is_expired(broker)
+                && self.expired.get(&(broker.id, broker.epoch)) == Some(&true)
     }
 
     pub(crate) fn down(&self, state: &State) -> DownNodes {
-        DownNodes::of(state, self.cluster, |broker| self.is_expired(broker))
+        DownNodes::of(state, self.cluster, |broker| self.is_expired(broker)).frozen_by(
+            self.freeze,
+            state,
+            self.cluster,
+        )
     }
 }

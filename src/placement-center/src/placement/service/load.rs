@@ -114,7 +114,7 @@ impl Load<'_> {
     }
 
     /// Returns whether the center has a data format, after raising it if every member reads it.
-    async fn raise_format(self, format: u8) -> bool {
+    pub(super) async fn raise_format(self, format: u8) -> bool {
         let mut failed = self.raise_failed.lock().await;
         if self.store.format().is_ok_and(|current| current >= format) {
             return true;

@@ -47,7 +47,7 @@ pub(crate) struct Placement {
     pub(crate) config: PlacementConfig,
     /// Allows one planner run at a time, since it occupies a whole core.
     pub(crate) planning: Arc<Semaphore>,
-    /// When a load report last failed to raise the data format. Locked during an attempt.
+    /// When a report last failed to raise the data format. Locked during an attempt.
     pub(crate) raise_failed: Mutex<Option<Instant>>,
 }
 
@@ -84,7 +84,7 @@ services! {
     registration: registration::Registration { store, leader, clusters }
     groups: groups::Groups { store, leader, load }
     shards: shards::Shards { store, leader, load }
-    readiness: readiness::ShardReports { store, leader }
+    readiness: readiness::ShardReports { store, leader, load }
     lookup: lookup::Lookup { store }
     recovery: recovery::Recovery { store, leader }
     moves: moves::Moves { store, load }

@@ -2,6 +2,7 @@
 
 use super::Result;
 use super::leader::Leader;
+use super::load::Load;
 use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::error::ServiceError;
@@ -9,6 +10,7 @@ use crate::placement::controller::BrokerRequest;
 use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::entity::ShardId;
 use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session};
+use state::placement::TAGGED_FORMAT;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,6 +21,7 @@ const FORMAT: u8 = 2;
 pub(crate) struct ShardReports<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
+    pub(super) load: Load<'a>,
 }
 
 impl ShardReports<'_> {
@@ -47,6 +50,27 @@ impl ShardReports<'_> {
         }
         self.publish(session, &report, addresses).await?;
         Ok(!is_recorded)
+    }
+
+    /// Records that a broker replicates asynchronously, as soon as the center has the data format for that.
+    pub(crate) async fn declare_asynchronous(self, session: &SessionName) -> Result<()> {
+        let session = self.store.session(session).await?;
+        if self.store.local().read(|state| {
+            state
+                .node(session.node)
+                .is_none_or(|broker| broker.is_asynchronous)
+        }) {
+            return Ok(());
+        }
+        let may_raise = self.leader.config.failover_raises_format;
+        if self.store.format()? >= TAGGED_FORMAT
+            || may_raise && self.load.raise_format(TAGGED_FORMAT).await
+        {
+            self.store
+                .change(Command::MarkAsynchronous(session))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Stores the addresses that have changed.
@@ -108,7 +132,7 @@ impl ShardReports<'_> {
             return Ok(());
         };
         let stopped: Vec<ShardId> = self.store.local().read(|state| {
-            let pending = state.handovers_from(from, revision);
+            let pending = state.plain_handovers_from(from, revision);
             pending
                 .filter(|id| statuses.get(id).is_none_or(|it| it.stopping_ms == 0))
                 .collect()

@@ -93,9 +93,10 @@ impl Shards<'_> {
         let range = |state: &State, cluster| Ok((cluster, selection.range(state, cluster)?));
         let ((cluster, (group, after)), revision) = self.store.read_cluster(cluster, range).await?;
         let (expired, readiness) = match selection.problem {
-            None | Some(ShardProblem::Unhealthy) => {
-                (ExpiredLeases::new(cluster, []), Readiness::default())
-            }
+            None | Some(ShardProblem::Unhealthy) => (
+                ExpiredLeases::new(self.leader.controller, cluster, []),
+                Readiness::default(),
+            ),
             Some(_) => (
                 self.leader.expired_leases(cluster).await?,
                 self.leader.readiness(cluster, true).await?,
@@ -170,7 +171,8 @@ impl Shards<'_> {
     }
 
     /// Makes `to`, or else the preferred broker, the shard's leader, if the shard is at the `expected` epoch. Waits up
-    /// to a second for the old leader to step down, and returns the shard as it is then.
+    /// to a second for the old leader to step down, and returns the shard as it is then. An asynchronous successor
+    /// must also have caught up.
     pub(crate) async fn transfer_leader(
         self,
         name: &ShardName,
@@ -191,13 +193,26 @@ impl Shards<'_> {
             let mut changes = local.subscribe();
             let is_pending =
                 |state: &State| (state.shard(shard)).is_some_and(|shard| shard.handover.is_some());
-            let handover = async {
-                local.reached(revision).await;
-                while local.read(is_pending) && changes.changed().await.is_ok() {}
-            };
-            let soon = store.deadline.no_later_than(HANDOVER_WAIT);
+            let elected = store
+                .read_at(revision, |state| state.shard(shard).cloned())
+                .await?;
+            let compared = elected.filter(Shard::compares_logs);
+            let handover =
+                async { while local.read(is_pending) && changes.changed().await.is_ok() {} };
+            let catch_up = compared
+                .as_ref()
+                .map_or(Duration::ZERO, |_| self.leader.config.position_wait);
+            let soon = store.deadline.no_later_than(HANDOVER_WAIT + catch_up);
             let _ = soon.within(&store.raft.abort, handover).await;
-            shard_at(store, shard, revision).await
+            let ((_, current), revision) = shard_at(store, shard, revision).await?;
+            match compared.and_then(|elected| elected.leader.zip(current.leader)) {
+                Some((wanted, leader)) if wanted != leader => Err(scheduler::Rejection::Waiting(format!(
+                    "broker {} did not catch up within placement.position_wait_ms, so broker {} leads",
+                    wanted.node, leader.node
+                )).into()),
+                Some(_) if current.compares_logs() => Err(crate::error::ServiceError::TimedOut(crate::error::Outcome::Unknown)),
+                _ => Ok(((shard, current), revision)),
+            }
         };
         let target = to.map_or("its preferred node".to_owned(), |to| format!("node {to}"));
         audit_change(

@@ -200,7 +200,7 @@ impl<'a> Store<'a> {
     }
 
     /// Whether every member is known to read a data format.
-    pub(super) async fn may_use_format(self, format: u8) -> bool {
+    pub(crate) async fn may_use_format(self, format: u8) -> bool {
         let soon = self.deadline.no_later_than(VERSIONS_TIMEOUT);
         let asking = self.members.require_format(format, None, soon);
         matches!(soon.within(&self.raft.abort, asking).await, Ok(Ok(())))

@@ -6,12 +6,13 @@
 mod checks;
 mod probe;
 
-use crate::raft::Raft;
+use crate::placement::controller::Controller;
+use crate::placement::service::Placement;
+use crate::placement::service::leader::ExpiredLeases;
 use checks::Checks;
 use consensus::{Handle, Priority, Role};
-use registry::entity::{ClusterId, EntryKey, Key, NodeId};
+use registry::entity::{EntryKey, Key};
 use registry::{Command, State};
-use scheduler::entity::{Liveness, NodeKey};
 use state::machine::{self, Reply};
 use state::placement;
 use state::registry::RegistryReader;
@@ -34,16 +35,22 @@ pub struct RegistryController {
     handle: Handle<Reply>,
     registry: Arc<RegistryReader>,
     placement: Arc<placement::PlacementReader>,
+    brokers: Arc<Controller>,
 }
 
 impl RegistryController {
     /// Returns the dependencies of the registry controller.
-    pub(crate) fn new(raft: &Raft) -> RegistryController {
+    pub(crate) fn new(
+        Placement {
+            raft, controller, ..
+        }: &Placement,
+    ) -> RegistryController {
         RegistryController {
             // Vital priority, so that a client that fills the proposal queue cannot keep its own entries from expiring.
             handle: raft.handle.with_priority(Priority::Vital),
             registry: Arc::clone(&raft.published.registry),
             placement: Arc::clone(&raft.published.placement),
+            brokers: Arc::clone(controller),
         }
     }
 }
@@ -91,40 +98,45 @@ pub async fn run_registry_controller(
 }
 
 impl RegistryController {
-    /// Returns a `Proceed` for each rolling restart whose current broker is back and healthy.
+    /// Returns a `Proceed` for each rolling restart whose current broker is back, and whose next one can be stopped.
     fn restarts(&self) -> Vec<Command> {
-        let returned = self.registry.read(|state| {
-            let running = state.all_running();
-            let returned = running.filter_map(|(cluster, restart, running)| {
-                let (node, epoch) = running.turn()?;
-                let presence = state.presence(cluster, node)?;
-                (presence.up && presence.epoch > epoch).then_some((cluster, restart, node))
+        let between_turns = self.registry.read(|state| {
+            let restarts = state.all_running().filter(|(cluster, _, restart)| {
+                restart.turn().is_none_or(|(node, epoch)| {
+                    state
+                        .presence(*cluster, node)
+                        .is_some_and(|presence| presence.up && presence.epoch > epoch)
+                })
             });
-            returned.collect::<Vec<_>>()
+            restarts
+                .map(|(cluster, id, restart)| (cluster, id, restart.clone()))
+                .collect::<Vec<_>>()
         });
-        let ready = returned
+        let commands = between_turns
             .into_iter()
-            .filter(|(cluster, _, node)| self.is_healthy_after_restart(*cluster, *node));
-        let commands = ready.map(|(cluster, restart, node)| Command::Proceed {
-            cluster,
-            restart,
-            node,
-        });
+            .filter_map(|(cluster, id, restart)| {
+                let returned = restart.turn().map(|(node, _)| node);
+                let next = restart.waiting.first().copied();
+                let expired = ExpiredLeases::new(
+                    &self.brokers,
+                    cluster,
+                    self.brokers.core.expired_leases(cluster).ok()?,
+                );
+                let may_proceed = self.placement.read(|state| {
+                    state.may_restart(
+                        cluster,
+                        (returned, next),
+                        restart.is_forced,
+                        &expired.down(state),
+                    )
+                });
+                may_proceed.then_some(Command::Proceed {
+                    cluster,
+                    restart: id,
+                    node: returned.or(next)?,
+                })
+            });
         commands.collect()
-    }
-
-    /// Whether a broker is serving and its cluster has no unhealthy shard.
-    fn is_healthy_after_restart(&self, cluster: ClusterId, node: NodeId) -> bool {
-        self.placement.read(|state| {
-            let serves = state
-                .node(NodeKey { cluster, node })
-                .is_some_and(|node| node.liveness == Liveness::Serving);
-            let is_own = |shard: scheduler::entity::ShardId| {
-                let group = state.group(shard.group);
-                group.is_some_and(|group| group.cluster == cluster)
-            };
-            serves && !state.unhealthy_shards().any(is_own)
-        })
     }
 
     /// Proposes `commands` in batches. The next pass finds failed ones again.
@@ -195,7 +207,7 @@ fn log_outcome(command: &Command, reply: &registry::Reply) {
             );
         }
         (Command::Proceed { node, restart, .. }, _) => {
-            log::info!("restart {restart}: node {node} is back");
+            log::info!("restart {restart}: node {node} is ready");
         }
         _ => {}
     }

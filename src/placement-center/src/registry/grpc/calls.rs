@@ -169,8 +169,12 @@ pub(super) async fn start_restart(
         Registry::for_programs(services),
         cluster_from(request.cluster)?,
     );
-    let starting =
-        (registry.fleet()).start_restart(&cluster, &request.nodes, request.node_timeout_ms);
+    let starting = (registry.fleet()).start_restart(
+        &cluster,
+        &request.nodes,
+        request.node_timeout_ms,
+        request.force,
+    );
     let (id, revision) = starting.await?;
     Ok(StartRestartResponse { id, revision })
 }

@@ -238,7 +238,7 @@ fn broadcast(id: u64, broadcast: &Broadcast) -> wire::Broadcast {
 
 fn restart(id: u64, restart: &Restart) -> wire::Restart {
     let (state, reason) = match &restart.state {
-        RestartState::Running { .. } => (restart::State::Running, ""),
+        RestartState::Running { .. } | RestartState::Queued => (restart::State::Running, ""),
         RestartState::Done => (restart::State::Done, ""),
         RestartState::Stopped(reason) => (restart::State::Stopped, reason.as_str()),
     };

@@ -81,8 +81,12 @@ async fn start(
 ) -> Result<(StatusCode, Json<Started>), ApiError> {
     let cluster = cluster(name)?;
     let body: Start = shared.optional_body(request, HINT_START).await?;
-    let starting =
-        (registry(&shared).fleet()).start_restart(&cluster, &body.nodes, body.node_timeout_ms);
+    let starting = (registry(&shared).fleet()).start_restart(
+        &cluster,
+        &body.nodes,
+        body.node_timeout_ms,
+        body.force,
+    );
     let (id, revision) = starting.await?;
     Ok((StatusCode::CREATED, Json(Started { id, revision })))
 }

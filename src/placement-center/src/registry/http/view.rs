@@ -189,6 +189,7 @@ fn broadcast_view(id: u64, broadcast: &Broadcast) -> BroadcastView {
 fn restart_view(id: u64, restart: &Restart) -> RestartView {
     let (state, reason, turn) = match &restart.state {
         RestartState::Running { node, since, .. } => ("running", None, Some((node.0, *since))),
+        RestartState::Queued => ("running", None, None),
         RestartState::Done => ("done", None, None),
         RestartState::Stopped(reason) => ("stopped", Some(reason.clone()), None),
     };

@@ -1,11 +1,13 @@
 //! What concerns all brokers of a cluster: counters, broadcasts and rolling restarts.
 
 use super::{Registry, or_default};
-use crate::audit::wording;
+use crate::audit::{audit_change, wording};
 use crate::placement::service::names::{ClusterName, SessionName, broker_id};
 use crate::placement::service::{Result, Versioned};
 use registry::Command;
 use registry::entity::{Ack, Millis};
+use scheduler::entity::{ClusterId, Liveness, NodeId, NodeKey};
+use state::placement::TAGGED_FORMAT;
 
 /// Default time for brokers to acknowledge a broadcast.
 const BROADCAST_MS: Millis = 30_000;
@@ -76,25 +78,66 @@ impl Fleet<'_> {
     }
 
     /// Starts a rolling restart of `brokers`, or of all if that is empty, and returns its id. A `timeout` of 0 selects
-    /// the default.
+    /// the default. Unless it `is_forced`, it waits while shards need its first broker.
     pub(crate) async fn start_restart(
         self,
         cluster: &ClusterName,
         brokers: &[u32],
         timeout: Millis,
+        is_forced: bool,
     ) -> Result<Versioned<u64>> {
+        let manner = if is_forced { ", by force" } else { "" };
         let what = format!(
-            "restart {} of {cluster}, one after the other",
+            "restart {} of {cluster}, one after the other{manner}",
             wording::nodes(brokers)
         );
-        let nodes = (brokers.iter().copied().map(broker_id)).collect::<Result<_>>()?;
+        let nodes = (brokers.iter().copied().map(broker_id)).collect::<Result<Vec<_>>>()?;
         let timeout = or_default(timeout, RESTART_MS);
-        let command = |cluster| Command::StartRestart {
-            cluster,
-            nodes,
-            timeout,
+        let starting = async {
+            let cluster = self.registry.store.cluster(cluster).await?;
+            let reason = if is_forced {
+                Some("the restart is forced".to_owned())
+            } else {
+                self.blocker(cluster, nodes.first().copied()).await?
+            };
+            let command = match reason {
+                None => Command::StartRestart {
+                    cluster,
+                    nodes,
+                    timeout,
+                },
+                Some(_) if self.registry.store.may_use_format(TAGGED_FORMAT).await => {
+                    Command::QueueRestart {
+                        cluster,
+                        nodes,
+                        timeout,
+                        is_forced,
+                    }
+                }
+                Some(reason) => {
+                    let limit = "to wait or be forced, a restart needs every member of the center upgraded and running";
+                    return Err(scheduler::Rejection::Waiting(format!("{reason}; {limit}")).into());
+                }
+            };
+            self.registry.propose(command).await
         };
-        self.registry.change(Some(what), cluster, command).await
+        audit_change(&what, starting).await
+    }
+
+    /// Why a broker, by default the first that serves, must not be stopped now.
+    async fn blocker(&self, cluster: ClusterId, broker: Option<NodeId>) -> Result<Option<String>> {
+        let expired = self.registry.leader.expired_leases(cluster).await?;
+        Ok(self.registry.store.raft.published.placement.read(|state| {
+            let mut serving = state
+                .nodes(cluster)
+                .filter(|known| known.liveness == Liveness::Serving);
+            let node = broker.or_else(|| Some(serving.next()?.id))?;
+            Some(
+                state
+                    .restart_blocker(NodeKey { cluster, node }, &expired.down(state))?
+                    .0,
+            )
+        }))
     }
 
     pub(crate) async fn stop_restart(

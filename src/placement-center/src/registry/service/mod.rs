@@ -8,6 +8,7 @@ pub(crate) mod fleet;
 
 use crate::audit::audit_change;
 use crate::error::ServiceError;
+use crate::placement::service::leader::Leader;
 use crate::placement::service::names::{ClusterName, missing};
 use crate::placement::service::store::Store;
 use crate::placement::service::{Result, Services, Versioned};
@@ -31,6 +32,7 @@ replies! { Reply:
 #[derive(Clone, Copy)]
 pub(crate) struct Registry<'a> {
     store: Store<'a>,
+    leader: Leader<'a>,
     /// Whether locks, elections and counters are audited too. Programs change them too often for that.
     audits_all: bool,
 }
@@ -38,12 +40,20 @@ pub(crate) struct Registry<'a> {
 impl<'a> Registry<'a> {
     pub(crate) fn for_programs(services: Services<'a>) -> Registry<'a> {
         let (store, audits_all) = (services.store(), false);
-        Registry { store, audits_all }
+        Registry {
+            store,
+            leader: services.leader(),
+            audits_all,
+        }
     }
 
     pub(crate) fn for_operators(services: Services<'a>) -> Registry<'a> {
         let (store, audits_all) = (services.store(), true);
-        Registry { store, audits_all }
+        Registry {
+            store,
+            leader: services.leader(),
+            audits_all,
+        }
     }
 
     pub(crate) fn claims(self) -> claims::Claims<'a> {

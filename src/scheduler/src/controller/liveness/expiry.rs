@@ -9,7 +9,7 @@ use crate::entity::{ClusterId, Liveness, NodeKey};
 pub struct ExpiredLease {
     /// The broker.
     pub session: Session,
-    /// Whether `fence_percent` is holding back its fence.
+    /// Whether `fence_percent` is holding back its fence. Only leaders of version 0.3.0 or older do that.
     pub frozen: bool,
 }
 
@@ -25,7 +25,7 @@ impl Sessions {
                 node: *key,
                 epoch: broker.info.epoch,
             },
-            frozen: broker.frozen && !broker.pending_fence,
+            frozen: false,
         });
         expired_leases.collect()
     }

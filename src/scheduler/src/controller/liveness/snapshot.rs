@@ -10,7 +10,6 @@ pub(super) struct BrokerInfo {
     pub(super) liveness: Liveness,
     pub(super) state: NodeState,
     pub(super) since: Millis,
-    pub(super) stopping: bool,
     pub(super) leaders: u32,
     pub(super) config_version: u64,
 }
@@ -53,7 +52,6 @@ impl BrokerInfo {
             liveness: node.liveness,
             state: node.state(),
             since: node.since,
-            stopping: node.stopping,
             leaders: state.node_load(key).leaders,
             config_version: config_version(state, key),
         }
@@ -61,11 +59,6 @@ impl BrokerInfo {
 
     pub(super) fn is_alive(&self) -> bool {
         matches!(self.liveness, Liveness::Serving | Liveness::Registered)
-    }
-
-    /// Whether the broker counts toward `fence_percent`, because fencing it would take leaders from shards.
-    pub(super) fn counts_toward_limit(&self) -> bool {
-        self.liveness == Liveness::Serving && !self.stopping
     }
 }
 

@@ -8,8 +8,6 @@ const CONFIG: LivenessConfig = LivenessConfig {
     lease_ms: 3_000,
     drift_ms: 200,
     probe_ms: 1_000,
-    fence_percent: 40,
-    window_ms: 60_000,
 };
 
 struct Rig {
@@ -133,7 +131,7 @@ fn broker_is_fenced_after_lease_plus_drift() {
     }
     rig.record_heartbeat(2, 9, 3_000);
     rig.record_heartbeat(3, 9, 3_000);
-    assert_eq!(rig.check(3_100).suspects, [rig.session(1)]);
+    assert_eq!(rig.check(3_100).probes, [rig.session(1)]);
     let suspect = rig.session(1);
     rig.sessions.probed(suspect, false);
     assert_eq!(rig.expired(4_199), [0; 0]);
@@ -173,9 +171,9 @@ fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
 fn reachable_broker_gets_one_grace_period() {
     let mut rig = Rig::new(2);
     rig.record_heartbeat(2, 9, 3_000);
-    let suspects = rig.check(1_500).suspects;
-    assert_eq!(suspects, [rig.session(1)]);
-    rig.sessions.probed(suspects[0], true);
+    let probes = rig.check(1_500).probes;
+    assert_eq!(probes, [rig.session(1)]);
+    rig.sessions.probed(probes[0], true);
     assert_eq!(rig.expired(4_199), [0; 0]);
     assert_eq!(rig.expired(4_200), [1]);
 }
@@ -196,59 +194,22 @@ fn new_raft_leader_grants_every_broker_a_full_lease() {
 }
 
 #[test]
-fn fence_percent_limits_fences_per_window() {
-    let mut rig = Rig::new(6);
-    let report = rig.check(10_000);
-    assert_eq!(report.expired.len(), 3, "40 % of 6, rounded up");
-    assert_eq!(report.frozen, [(ClusterId(1), 3)].into());
-    for session in report.expired {
-        rig.apply(Command::FenceNode(session));
-    }
-    rig.sessions
-        .update(BrokerSnapshot::take(&rig.state), 10_010);
-    let still = rig.check(70_009);
-    assert_eq!(still.expired, []);
-    assert_eq!(still.frozen, [(ClusterId(1), 3)].into());
-    // Log time has not advanced, because it was ahead of the clock.
-    let later = rig.check(70_010);
-    assert_eq!(later.expired.len(), 2, "40 % of the 3 that are left");
-}
-
-#[test]
-fn restarted_broker_is_fenced_despite_fence_limit() {
+fn every_expired_lease_is_fenced_at_once() {
     let mut rig = Rig::new(5);
     assert_eq!(rig.sessions.expired_leases(ClusterId(1), 2_999), []);
     assert_eq!(rig.sessions.expired_leases(ClusterId(1), 3_000).len(), 5);
-    assert_eq!(rig.expired(10_000), [1, 2]);
-    rig.sessions.restarted(key(4));
-    // A heartbeat shows that the old process is alive after all.
-    rig.sessions.restarted(key(5));
-    rig.record_heartbeat(5, 0, 10_000);
-    assert_eq!(rig.expired(20_000), [1, 2, 4]);
-    let expired_leases = rig.sessions.expired_leases(ClusterId(1), 20_000);
-    let frozen = expired_leases.iter().filter(|it| it.frozen);
-    assert!(frozen.map(|it| it.session.node).eq([key(3), key(5)]));
+    assert_eq!(rig.expired(10_000), [1, 2, 3, 4, 5]);
 }
 
 #[test]
-fn fences_outside_the_window_do_not_count_after_leader_change() {
-    let mut rig = Rig::new(6);
+fn time_away_survives_a_leader_change() {
+    let mut rig = Rig::new(3);
     for session in rig.check(10_000).expired {
         rig.apply(Command::FenceNode(session));
     }
     rig.sessions.promote(7, &rig.state, 0, 1_060_000);
     let away = rig.check(1).away.into_values();
     assert_eq!(away.collect::<Vec<_>>(), [60_001; 3]);
-    assert_eq!(rig.expired(10_000).len(), 2, "40 % of the 3 that are left");
-    // This member's clock is behind log time, so the fences may have been recent.
-    rig.sessions.promote(8, &rig.state, 0, 900_000);
-    assert_eq!(rig.expired(10_000), [0; 0]);
-}
-
-#[test]
-fn a_single_broker_can_always_be_fenced() {
-    let mut rig = Rig::new(1);
-    assert_eq!(rig.expired(10_000), [1]);
 }
 
 #[test]

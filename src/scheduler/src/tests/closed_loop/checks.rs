@@ -17,14 +17,6 @@ const NOISE_PLANS_MAX: usize = 4;
 /// Up to this peak, in thousandths, the center does not balance load.
 const IDLE_PERMILLE: u64 = 110;
 
-macro_rules! ensure {
-    ($holds:expr, $($violation:tt)*) => {
-        if let false = $holds {
-            return Err(format!($($violation)*));
-        }
-    };
-}
-
 #[derive(Default)]
 pub(super) struct Observer {
     /// The newest operator and the number of moves that were checked.

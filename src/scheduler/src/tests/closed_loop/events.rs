@@ -33,8 +33,7 @@ pub(super) enum Event {
 pub(super) fn draw_fleet(seed: u64) -> Fleet {
     let mut fleet = Fleet::new(seed);
     fleet.balances_counts = true;
-    // Checking the state after every command is slow.
-    fleet.previous = seed.is_multiple_of(10).then(Default::default);
+    fleet.previous = Some(Default::default());
     fleet.noise_percent = pick(&mut fleet, &[0, 0, 5]);
     fleet.saturates = pick(&mut fleet, &[false, true]);
     fleet.copy_seconds = pick(&mut fleet, &[1, 3, 12]);

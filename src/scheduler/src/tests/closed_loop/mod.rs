@@ -75,11 +75,15 @@ fn simulate(seed: u64, draw: fn(u64) -> Fleet) -> Result<(), String> {
     })
 }
 
-fn check_seeds(default_count: u64, draw: fn(u64) -> Fleet) {
+/// The seeds that `SIM_FIRST` and `SIM_SEEDS` select.
+pub(super) fn seeds(default_count: u64) -> std::ops::Range<u64> {
     let variable = |name| std::env::var(name).ok().map(|it| it.parse().expect(name));
     let first = variable("SIM_FIRST").unwrap_or(0);
-    let seeds = first..first + variable("SIM_SEEDS").unwrap_or(default_count);
-    let violations: Vec<String> = seeds
+    first..first + variable("SIM_SEEDS").unwrap_or(default_count)
+}
+
+fn check_seeds(default_count: u64, draw: fn(u64) -> Fleet) {
+    let violations: Vec<String> = seeds(default_count)
         .filter_map(|seed| simulate(seed, draw).err())
         .collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));

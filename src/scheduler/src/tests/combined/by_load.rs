@@ -162,7 +162,7 @@ fn a_failover_of_many_shards_goes_by_load_throughout() {
         .expect("a follower");
     assert!(leaders(&fleet)[other.0 as usize - 1] > 1_000);
     fleet.machine(other).process = Process::Dead;
-    fleet.run(4);
+    fleet.run(5);
     assert_eq!(leaders(&fleet)[other.0 as usize - 1], 0);
     assert!(fleet.peak() <= 730, "{:?}", fleet.utilization());
 }

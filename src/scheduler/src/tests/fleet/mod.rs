@@ -7,8 +7,7 @@ mod loads;
 pub use brokers::{Machine, Process};
 pub use loads::{Random, log_load, zipf};
 
-use scheduler::controller::liveness::LivenessConfig;
-use scheduler::controller::{Core, Host};
+use scheduler::controller::{Core, Host, Settings};
 use scheduler::entity::*;
 use scheduler::invariants::{Previous, check};
 use scheduler::load::{Report, Snapshot};
@@ -100,15 +99,8 @@ impl Deref for Fleet {
 impl Fleet {
     /// An empty cluster whose brokers may report load.
     pub fn new(seed: u64) -> Fleet {
-        let liveness = LivenessConfig {
-            lease_ms: 3_000,
-            drift_ms: 300,
-            probe_ms: 0,
-            fence_percent: 100,
-            window_ms: 60_000,
-        };
         let mut fleet = Fleet {
-            core: Core::new(Member::default(), liveness, 30_000),
+            core: Core::new(Member::default(), Settings::default()),
             machines: BTreeMap::new(),
             loads: BTreeMap::new(),
             noise_percent: 0,

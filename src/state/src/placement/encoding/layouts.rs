@@ -23,7 +23,8 @@ structs! {
     Node {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
-    };
+    } since 3 { 1: suspicion, 2: is_asynchronous };
+    Suspicion { symptom, since, probation };
     Run { process_id, started, hidden; labels };
     Labels { rack, zone, host, others };
     Caps { replicas, leaders };
@@ -36,7 +37,7 @@ structs! {
     Rules { require, forbid, leader_zones };
     Shard { slots, leader, leader_epoch, shard_epoch, preferred, recovering; handover };
     Leader { node, epoch };
-    Handover { from, revision };
+    Handover { from, revision } since 3 { 1: compares_logs };
     ReplicaAddress { epoch, sequence, address };
     Slot { node, role, sync };
     Operator { id, shard, kind, plan, from, to, steps, created, deadline, progress };
@@ -63,6 +64,7 @@ enums! {
     Balance { 0 Automatic, 1 Manual }
     Liveness { 0 Registered, 1 Serving, 2 Fenced, 3 Removed }
     NodeState { 0 Registered, 1 Serving, 2 Draining, 3 Fenced, 4 Removed }
+    Symptom { 0 Slow, 1 Failing, 2 Flapping, 3 Isolated, 4 Lagging, 5 Unreachable }
     Domain { 0 Host, 1 Rack, 2 Zone }
     Strictness { 0 Strict, 1 Preferred }
     Unclean { 0 Never, 1 Ask, 2 Allow }
@@ -99,6 +101,7 @@ enums! {
 // Commands and their replies.
 structs! {
     NewAddress { shard, leader_epoch, address };
+    LeaderChoice { shard, expected, to, ends_handover };
     LoadPlan { plan, effect, is_automatic };
     ConfigChange { scope, expected, values };
     Description { node, weight, labels, caps };
@@ -165,6 +168,9 @@ enums! {
         48 StoreLoadPlan(plan),
         50 PublishAddresses { session, sequence, addresses },
         51 @ 3 NoteMemory(cluster),
+        52 @ 3 SetSuspicion(broker, verdict),
+        53 @ 3 MarkAsynchronous(session),
+        54 @ 3 ChooseLeaders(choices),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },
@@ -186,7 +192,7 @@ enums! {
     Constraint {
         0 Unknown, 1 NotServing, 2 StaleEpoch, 3 Stopping, 4 Draining, 5 Cordoned, 6 Maintenance, 7 HasReplica,
         8 NoReplica, 9 NotInSync, 10 Leads, 11 LeadsAlready, 12 ReplicaCap, 13 LeaderCap, 14 Domain, 15 Recovering,
-        16 Hidden, 17 Labels, 18 LeaderZone, 19 DiskFull,
+        16 Hidden, 17 Labels, 18 LeaderZone, 19 DiskFull, 20 @ 3 Suspect,
     }
     Origin { 0 Empty, 1 Adopted(broker), 2 Recovered(group) }
 }

@@ -81,6 +81,12 @@ impl Draft {
             ),
             ElectBatch { node, .. } => broker(node, "elected", "was replaced as leader of")
                 .map(|draft| draft.with_suffix(Suffix::Elected)),
+            SetSuspicion(node, Some((symptom, _))) => broker(
+                node,
+                "suspect",
+                &format!("is suspect: {}", symptom.reason()),
+            ),
+            SetSuspicion(node, None) => broker(node, "trusted", "is no longer suspect"),
             SetLimits { cluster, .. } => {
                 let text = "the move limits were changed".to_owned();
                 Some(draft(*cluster, "limits", text))
@@ -153,6 +159,18 @@ impl Draft {
             TransferLeader { shard, .. } => {
                 let (cluster, name) = shard_name(state, *shard)?;
                 Some(draft(cluster, "led", name).with_suffix(Suffix::Leader(*shard)))
+            }
+            ChooseLeaders(choices) => {
+                let (first, rest) = choices.split_first()?;
+                let (cluster, name) = shard_name(state, first.shard)?;
+                Some(match rest.len() {
+                    0 => draft(cluster, "led", name).with_suffix(Suffix::Leader(first.shard)),
+                    more => draft(
+                        cluster,
+                        "elected",
+                        format!("leaders were chosen for {name} and {more} more"),
+                    ),
+                })
             }
             ApproveUnclean(recovery) => {
                 let (cluster, name) = shard_name(state, recovery.shard)?;

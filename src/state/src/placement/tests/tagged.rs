@@ -47,6 +47,36 @@ fn added_fields_are_tagged_and_left_out_while_they_are_zero() {
 fn added_commands_keep_their_bytes() {
     let command = Command::NoteMemory(ClusterId(7));
     assert_eq!(encode_command(&command)[..], [3, 51, 7]);
+    let node = NodeKey {
+        cluster: ClusterId(7),
+        node: NodeId(2),
+    };
+    let shard = ShardId {
+        group: GroupId(1),
+        number: 4,
+    };
+    let choice = scheduler::LeaderChoice {
+        shard,
+        expected: 9,
+        to: node.node,
+        ends_handover: true,
+    };
+    for (command, bytes) in [
+        (
+            Command::SetSuspicion(node, Some((Symptom::Lagging, 100))),
+            &[3, 52, 7, 2, 0, 1, 4, 100][..],
+        ),
+        (
+            Command::MarkAsynchronous(scheduler::Session { node, epoch: 5 }),
+            &[3, 53, 7, 2, 0, 5, 0],
+        ),
+        (
+            Command::ChooseLeaders(vec![choice]),
+            &[3, 54, 1, 1, 4, 0, 9, 2, 1, 0],
+        ),
+    ] {
+        assert_eq!(encode_command(&command)[..], *bytes);
+    }
 }
 
 #[test]

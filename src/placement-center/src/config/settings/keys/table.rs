@@ -226,12 +226,16 @@ pub const KEYS: &[Key] = keys! {
     "placement.drift_ms" => millis!(node.placement.drift, 0..=600_000),
     /// Grace period after lease expiry for a broker that still accepts connections; 0 disables probing.
     "placement.probe_ms" => millis!(node.placement.probe, 0..=3_600_000),
-    /// Percentage of a cluster's brokers that may be fenced within placement.fence_window_ms.
+    /// Percentage of a cluster's brokers whose wait for a repair may begin within placement.fence_window_ms.
     "placement.fence_percent" => number!(node.placement.fence_percent: u32, 1..=100),
     /// Time window for placement.fence_percent.
     "placement.fence_window_ms" => millis!(node.placement.fence_window, 0..=86_400_000),
     /// How long a shard waits for a complete replica before an unclean election, if its group allows one.
     "placement.unclean_wait_ms" => millis!(node.placement.unclean_wait, 0..=86_400_000),
+    /// How long a change of leader waits for asynchronous replicas to report their positions or catch up.
+    "placement.position_wait_ms" => millis!(node.placement.position_wait, 100..=600_000),
+    /// Whether the first suspect or asynchronous broker raises the data format to 3, which both need.
+    "placement.failover_raises_format" => field!(Switch, node.placement.failover_raises_format),
 
     /// Address that the DNS listener binds. If not set: addr.
     "dns.addr" => field!(Address, node.dns.addr),

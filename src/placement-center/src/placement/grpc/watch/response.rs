@@ -176,7 +176,7 @@ mod tests {
                 shard_epoch,
                 preferred: NodeId(preferred),
                 recovering,
-                handover: waits.then(|| Box::new(Handover { from: leader, revision: 1 })),
+                handover: waits.then(|| Box::new(Handover { from: leader, revision: 1, compares_logs: false })),
             };
             (ShardId { group: GroupId(group), number }, shard)
         }

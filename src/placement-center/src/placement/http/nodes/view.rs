@@ -1,7 +1,7 @@
 //! A broker as the HTTP API shows it.
 
 use crate::placement::service::brokers::BrokerInfo;
-use rest::brokers::BrokerView;
+use rest::brokers::{BrokerView, SuspectView};
 use scheduler::Intent;
 use scheduler::entity::*;
 
@@ -25,6 +25,13 @@ pub(super) fn broker_view(info: BrokerInfo<'_>, intents: &[Intent]) -> BrokerVie
         state: broker.state().into(),
         status: Some(info.status.into()),
         fencing_frozen: info.is_frozen,
+        suspect: broker.suspicion.map(|suspicion| SuspectView {
+            symptom: suspicion.symptom.into(),
+            reason: suspicion.symptom.reason().to_owned(),
+            since_ms: suspicion.since,
+            probation_ms: suspicion.probation,
+        }),
+        asynchronous: broker.is_asynchronous,
         directory: declared(|identity| &identity.directory),
         durable: identity.is_some_and(|identity| identity.durable),
         user: Some(declared(|identity| &identity.user)),

@@ -36,7 +36,8 @@ pub(super) async fn of(
         let by_counts = || state.intents(cluster, &expired.down(state), &Figures::Unmeasured, now);
         let mut intents = with_load.unwrap_or_else(by_counts);
         let restart = newest.map(|(id, restart)| {
-            let blocker = restart_blocker(state, cluster, &restart, &intents, now);
+            let blocker = restart_blocker(state, cluster, &restart, &intents, now)
+                .or_else(|| next_blocker(state, cluster, &restart, expired));
             rolling_restart(id, restart).blocked_by(blocker)
         });
         intents.extend(restart);
@@ -112,7 +113,11 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
 }
 
 fn rolling_restart(id: u64, restart: Restart) -> Intent {
-    let remaining = restart.waiting.len() + usize::from(restart.state != RestartState::Done);
+    let remaining = restart.waiting.len()
+        + usize::from(!matches!(
+            restart.state,
+            RestartState::Done | RestartState::Queued
+        ));
     let title = format!("rolling restart {id}");
     let mut intent = Intent::new(IntentKind::RollingRestart, id, title, remaining);
     intent.node = restart.turn().map(|(node, _)| node);
@@ -121,8 +126,30 @@ fn rolling_restart(id: u64, restart: Restart) -> Intent {
             intent.cancelled("it was stopped".to_owned())
         }
         RestartState::Stopped(reason) => intent.cancelled(reason),
-        RestartState::Running { .. } | RestartState::Done => intent,
+        RestartState::Running { .. } | RestartState::Done | RestartState::Queued => intent,
     }
+}
+
+/// Why the next broker cannot be stopped although the current one has caught up, and the remedy.
+fn next_blocker(
+    state: &scheduler::State,
+    cluster: ClusterId,
+    restart: &Restart,
+    expired: &ExpiredLeases,
+) -> Option<(String, String)> {
+    let is_back = restart.turn().is_none_or(|(node, epoch)| {
+        let key = NodeKey { cluster, node };
+        let counts = state.node_load(key);
+        state
+            .node(key)
+            .is_some_and(|broker| broker.epoch > epoch && broker.may_follow())
+            && counts.in_sync == counts.replicas
+    });
+    let node = *restart
+        .waiting
+        .first()
+        .filter(|_| is_back && restart.is_active() && !restart.is_forced)?;
+    state.restart_blocker(NodeKey { cluster, node }, &expired.down(state))
 }
 
 /// Why the current broker's restart is blocked, and the remedy.
@@ -152,6 +179,7 @@ fn restart_blocker(
                 "start it, and have a supervisor restart brokers that exit".to_owned(),
             )
         }),
+        Some(_) if restart.is_forced => None,
         // The next broker waits until every shard has all of its replicas in sync.
         Some(_) => others.iter().find_map(|other| {
             let lacks_replicas = match other.kind {

@@ -19,6 +19,7 @@ pub(super) fn find(
     readiness: &Readiness,
     outages: &Outages,
     intents: &[Intent],
+    has_unreachable: bool,
 ) -> Vec<Problem> {
     use Severity::{Critical, Warning};
     let shards = |count: u64, what: &str| {
@@ -32,7 +33,11 @@ pub(super) fn find(
                 counts.unavailable.saturating_sub(unready),
                 "have no live leader",
             ),
-            "start the brokers that are down; if all run, see `placement-ctl shard recover --all --dry-run`",
+            if has_unreachable && outages.not_serving.is_empty() {
+                scheduler::entity::UNREACHABLE_REMEDY
+            } else {
+                "start the brokers that are down; if all run, see `placement-ctl shard recover --all --dry-run`"
+            },
         ),
         (
             (Critical, "under_min_isr"),
@@ -40,7 +45,12 @@ pub(super) fn find(
                 counts.under_min_isr,
                 "refuse writes: fewer than min ISR replicas are in sync",
             ),
-            "start the brokers that are down, drain those that will not return, or lower the group's --min-isr",
+            if outages.not_serving.is_empty() {
+                "every broker runs, so followers lag or cannot reach their leader: fix any suspect broker, and see \
+                 `placement-ctl shard list --only under-min-isr`"
+            } else {
+                "start the brokers that are down, drain those that will not return, or lower the group's --min-isr"
+            },
         ),
         (
             (Critical, "stalled"),
@@ -53,10 +63,10 @@ pub(super) fn find(
         (
             (Critical, "fencing_frozen"),
             brokers(
-                "fencing is frozen by placement.fence_percent for",
+                "many brokers have failed at once, so placement.fence_percent delays the repair of",
                 &outages.frozen,
             ),
-            "check the center's network, then start these brokers; fencing resumes after placement.fence_window_ms",
+            "check the center's network, then start these brokers; a drain replaces their replicas now",
         ),
         (
             (Warning, "brokers_down"),
@@ -83,6 +93,20 @@ pub(super) fn find(
             })
         });
     found.chain(intents.iter().filter_map(blocked)).collect()
+}
+
+/// The worst suspects, each with a remedy of its own.
+pub(super) fn of_suspects(state: &State, cluster: ClusterId) -> Vec<Problem> {
+    let mut suspects: Vec<_> = state.suspects(cluster).collect();
+    suspects.sort_by_key(|(_, suspicion)| std::cmp::Reverse(suspicion.symptom));
+    let problems = suspects
+        .into_iter()
+        .take(NAMED_MAX)
+        .map(|(broker, suspicion)| {
+            let message = format!("broker {broker} is suspect: {}", suspicion.symptom.reason());
+            warning("suspect", message, &suspicion.remedy(broker))
+        });
+    problems.collect()
 }
 
 pub(super) fn of_readiness(placement: &State, readiness: &Readiness) -> Vec<Problem> {

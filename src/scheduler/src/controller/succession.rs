@@ -1,0 +1,253 @@
+//! Chooses leaders by log position where replication is asynchronous, so that replicas in the ISR can differ.
+//!
+//! `apply` elects a successor as usual, but holds it in a handover. Meanwhile the replicas report their log ends:
+//!
+//! * If the old leader reports one too, the successor starts when it has reached that. If it does not in time, the old
+//!   leader resumes.
+//! * Otherwise the most advanced replica starts, once all have reported or the time is up.
+
+use super::log_ends::{LogEnds, Position};
+use crate::constraints::{Candidate, Duty};
+use crate::entity::*;
+use crate::mutation::mutant;
+use crate::{LeaderChoice, Observations, Session, State};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A leader that shuts down cannot resume, so its followers get this many times the usual wait.
+const SHUTDOWN_FACTOR: u64 = 2;
+
+/// Since when each shard has taken no writes, by its leader epoch.
+#[derive(Debug, Default)]
+pub(super) struct Successions(BTreeMap<(ShardId, u64), Millis>);
+
+/// What a pass knows.
+pub(super) struct Inputs<'a> {
+    pub(super) state: &'a State,
+    pub(super) observed: &'a Observations,
+    pub(super) log_ends: &'a LogEnds,
+    pub(super) now: Millis,
+    pub(super) wait_ms: Millis,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Decisions {
+    pub(super) choices: Vec<LeaderChoice>,
+    /// Successors that did not catch up in time.
+    pub(super) slow: BTreeSet<NodeKey>,
+    /// Leaderless shards that the checkers must leave to this module.
+    pub(super) compared: BTreeSet<ShardId>,
+}
+
+impl Successions {
+    pub(super) fn decide(&mut self, inputs: &Inputs<'_>) -> Decisions {
+        let state = inputs.state;
+        let before = std::mem::take(&mut self.0);
+        let mut decisions = Decisions::default();
+        if !state
+            .nodes
+            .iter()
+            .any(|(_, entry)| entry.node.is_asynchronous)
+            && before.is_empty()
+            && state.deposed_leaders().next().is_none()
+        {
+            return decisions;
+        }
+        let handovers = state
+            .deposed_leaders()
+            .flat_map(|(from, _)| state.handovers_from(from, u64::MAX));
+        let handovers = handovers.filter(|id| state.shard(*id).is_some_and(Shard::compares_logs));
+        for id in handovers.chain(state.leaderless()) {
+            let Some((group, shard)) = state.group(id.group).zip(state.shard(id)) else {
+                continue;
+            };
+            let contest = Contest {
+                inputs,
+                id,
+                group,
+                shard,
+            };
+            let key = (id, shard.leader_epoch);
+            let Some(since) = before
+                .get(&key)
+                .copied()
+                .or_else(|| contest.has_begun().then_some(inputs.now))
+            else {
+                continue;
+            };
+            self.0.insert(key, since);
+            if shard.leader.is_none() {
+                decisions.compared.insert(id);
+            }
+            let chosen = match contest.final_position() {
+                Some((old, target)) => {
+                    contest.after_catch_up(old, target, since, &mut decisions.slow)
+                }
+                None => contest.most_advanced(since),
+            };
+            decisions.choices.extend(chosen.map(|to| LeaderChoice {
+                shard: id,
+                expected: shard.shard_epoch,
+                to,
+                ends_handover: shard.compares_logs(),
+            }));
+        }
+        decisions
+    }
+}
+
+/// The choice of one shard's leader.
+struct Contest<'a> {
+    inputs: &'a Inputs<'a>,
+    id: ShardId,
+    group: &'a Group,
+    shard: &'a Shard,
+}
+
+impl Contest<'_> {
+    fn key(&self, node: NodeId) -> NodeKey {
+        NodeKey {
+            cluster: self.group.cluster,
+            node,
+        }
+    }
+
+    fn broker(&self, node: NodeId) -> Option<&Node> {
+        self.inputs.state.node(self.key(node))
+    }
+
+    /// The broker's log end, if it was reported at `since` or later.
+    fn position(&self, broker: &Node, since: Millis) -> Option<Position> {
+        self.inputs
+            .log_ends
+            .position((self.id, self.shard.leader_epoch), broker, since)
+    }
+
+    /// The deposed leader, unless it has restarted.
+    fn old_leader(&self) -> Option<&Node> {
+        let from = self.shard.handover.as_ref()?.from;
+        self.broker(from.node)
+            .filter(|broker| broker.epoch == from.epoch)
+    }
+
+    /// Whether no leader takes writes, and there are logs to compare.
+    fn has_begun(&self) -> bool {
+        let Some(handover) = &self.shard.handover else {
+            let mut eligible = self.shard.elr().filter_map(|node| self.broker(node));
+            return eligible.any(|broker| broker.is_asynchronous)
+                && self.candidates().next().is_some();
+        };
+        let from = Session {
+            node: self.key(handover.from.node),
+            epoch: handover.from.epoch,
+        };
+        let mut stepped_down = self.inputs.observed.stepped_down.iter();
+        // An asynchronous broker reports a log end only after it has stepped down, whatever its other shards do.
+        let has_reported = |old: &Node| old.is_asynchronous && self.position(old, 0).is_some();
+        handover.compares_logs
+            && (stepped_down
+                .any(|(session, revision)| *session == from && *revision >= handover.revision)
+                || self.old_leader().is_some_and(has_reported))
+    }
+
+    /// The live replicas that have every committed record.
+    fn candidates(&self) -> impl Iterator<Item = &Node> {
+        let complete = self.shard.isr().chain(self.shard.elr());
+        let heard = complete.filter(|node| !self.inputs.observed.silent.contains(&self.key(*node)));
+        heard
+            .filter_map(|node| self.broker(node))
+            .filter(|broker| broker.may_follow())
+    }
+
+    /// The old leader, if its followers can still get records from it.
+    fn source(&self) -> Option<&Node> {
+        self.old_leader().filter(|old| {
+            old.liveness == Liveness::Serving
+                && (old.stopping || self.shard.isr().any(|node| node == old.id))
+                && !mutant!(HandoverSkipsCatchUp)
+        })
+    }
+
+    /// That leader and the end of its log, if that is known.
+    fn final_position(&self) -> Option<(&Node, Position)> {
+        let old = self.source()?;
+        Some((
+            old,
+            self.position(old, 0).filter(|position| position.end > 0)?,
+        ))
+    }
+
+    fn after_catch_up(
+        &self,
+        old: &Node,
+        target: Position,
+        since: Millis,
+        slow: &mut BTreeSet<NodeKey>,
+    ) -> Option<NodeId> {
+        let successor = self.shard.leader?.node;
+        let caught_up = || {
+            self.candidates()
+                .filter(|broker| broker.id != old.id && self.position(broker, 0) >= Some(target))
+        };
+        if caught_up().any(|broker| broker.id == successor) {
+            return Some(successor);
+        }
+        let waited = self.inputs.now.saturating_sub(since);
+        if waited < self.inputs.wait_ms {
+            return None;
+        }
+        if old.symptom() == Some(Symptom::Unreachable) {
+            return self.best(self.candidates());
+        }
+        slow.insert(self.key(successor));
+        if old.stopping {
+            let is_due =
+                caught_up().next().is_some() || waited >= SHUTDOWN_FACTOR * self.inputs.wait_ms;
+            return self.best(self.candidates()).filter(|_| is_due);
+        }
+        // Whatever wants the old leader gone tries again, and then passes over this successor.
+        Some(old.id)
+    }
+
+    fn most_advanced(&self, since: Millis) -> Option<NodeId> {
+        // A leader that was deposed for a fault has records that it can never commit.
+        let deposed = self.old_leader().filter(|old| {
+            self.source().is_some() || old.suspicion.is_some() || mutant!(HandoverSkipsCatchUp)
+        });
+        let candidates = || {
+            self.candidates()
+                .filter(|broker| deposed.is_none_or(|old| old.id != broker.id))
+        };
+        let expected = match self.shard.leader {
+            Some(_) => candidates().count(),
+            // Brokers that have failed together often return together.
+            None => self.shard.elr().count(),
+        };
+        let reported = candidates().filter(|broker| self.position(broker, since).is_some());
+        let awaits_source = self
+            .source()
+            .is_some_and(|old| self.position(old, 0).is_none());
+        let is_complete = !awaits_source && (expected <= 1 || reported.count() == expected);
+        self.best(candidates())
+            .filter(|_| is_complete || self.inputs.now >= since + self.inputs.wait_ms)
+    }
+
+    /// The reachable one with the newest log; among equals the elected successor, then the one with the best rank.
+    fn best<'a>(&self, brokers: impl Iterator<Item = &'a Node>) -> Option<NodeId> {
+        let best = brokers.min_by_key(|broker| {
+            let counts = self.inputs.state.node_load(self.key(broker.id));
+            let candidate = Candidate::new(broker, &self.group.options.rules)
+                .holding(counts.replicas, counts.leaders);
+            (
+                broker.symptom() == Some(Symptom::Unreachable),
+                Reverse(
+                    self.position(broker, 0)
+                        .filter(|_| !mutant!(PositionsIgnored)),
+                ),
+                !self.shard.is_led_by(broker.id),
+                candidate.rank(Duty::Leader, counts.leaders),
+            )
+        });
+        best.map(|broker| broker.id)
+    }
+}

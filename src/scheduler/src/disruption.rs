@@ -1,0 +1,119 @@
+//! Whether a broker can be stopped without costing a shard its writes.
+
+use crate::availability::DownNodes;
+use crate::entity::*;
+use crate::mutation::mutant;
+use crate::state::State;
+
+impl State {
+    /// Whether a rolling restart may go on from the broker that has `returned` to the `next` one. If it `is_forced`, it
+    /// waits only until the former has caught up wherever a shard has a leader.
+    pub fn may_restart(
+        &self,
+        cluster: ClusterId,
+        (returned, next): (Option<NodeId>, Option<NodeId>),
+        is_forced: bool,
+        down: &DownNodes,
+    ) -> bool {
+        let has_recovered = returned.is_none_or(|returned| {
+            let catches_up = |shard: &Shard| {
+                shard.leader.is_some()
+                    && shard
+                        .slot(returned)
+                        .is_some_and(|slot| slot.sync != InSync::Yes)
+            };
+            let is_awaited = |id: ShardId| {
+                self.group(id.group)
+                    .is_some_and(|group| group.cluster == cluster)
+                    && (!is_forced || self.shard(id).is_some_and(catches_up))
+            };
+            !down.contains(returned) && !self.unhealthy_shards().any(is_awaited)
+        });
+        has_recovered
+            && (is_forced
+                || next.is_none_or(|node| {
+                    self.restart_blocker(NodeKey { cluster, node }, down)
+                        .is_none()
+                }))
+    }
+
+    /// Why a rolling restart must not stop a broker now, and the remedy.
+    pub fn restart_blocker(&self, key: NodeKey, down: &DownNodes) -> Option<(String, String)> {
+        let (reason, remedy) = self
+            .stop_blocker(key, down)
+            .filter(|_| !mutant!(RestartUnchecked))?;
+        Some((
+            reason,
+            format!("{remedy}; to accept the outage, stop the restart and start it with --force"),
+        ))
+    }
+
+    /// Names a shard that needs the broker for its writes because another one is absent, and the remedy. A shard that
+    /// always needs all of its replicas does not count, since no wait would help it.
+    pub(crate) fn stop_blocker(&self, key: NodeKey, down: &DownNodes) -> Option<(String, String)> {
+        let NodeKey {
+            cluster,
+            node: stopped,
+        } = key;
+        let works = |node| {
+            !down.contains(node)
+                && self
+                    .node(NodeKey { cluster, node })
+                    .is_some_and(Node::is_reliable)
+        };
+        let mut groups = self.groups().filter(|group| group.cluster == cluster);
+        groups.find_map(
+            |Group {
+                 id,
+                 name,
+                 policy,
+                 options,
+                 ..
+             }| {
+                let mut shards = self.shards(*id).iter().enumerate();
+                let (number, absent) = if options.is_assignment() {
+                    let others = || {
+                        self.nodes(cluster).filter(|broker| {
+                            let takes_shards =
+                                !(broker.cordoned || broker.draining || broker.run.hidden);
+                            broker.id != stopped
+                                && takes_shards
+                                && options.rules.allows(&broker.labels)
+                        })
+                    };
+                    let absent = others()
+                        .next()
+                        .filter(|_| others().all(|broker| !works(broker.id)))?;
+                    (
+                        shards.find(|(_, shard)| shard.is_led_by(stopped))?.0,
+                        absent.id,
+                    )
+                } else {
+                    let stays = |slot: &&Slot| {
+                        slot.sync == InSync::Yes && slot.role != Role::Removing && works(slot.node)
+                    };
+                    shards.find_map(|(number, shard)| {
+                        let others = || shard.slots().iter().filter(|slot| slot.node != stopped);
+                        let is_needed = shard.isr().any(|node| node == stopped)
+                            && others().filter(stays).count() < usize::from(policy.min_isr);
+                        Some((
+                            number,
+                            others().rfind(|slot| is_needed && !stays(slot))?.node,
+                        ))
+                    })?
+                };
+                let (condition, remedy) = match down.contains(absent) {
+                    true => ("is down", format!("start broker {absent}")),
+                    false => (
+                        "is not reliably in sync",
+                        format!("wait for broker {absent}, or check its log"),
+                    ),
+                };
+                let effect = format!(
+                    "stopping broker {stopped} would stop the writes to shard {name}/{number}"
+                );
+                Some((format!("{effect}: broker {absent} {condition}"), remedy))
+            },
+        )
+    }
+}
