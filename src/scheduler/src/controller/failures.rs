@@ -1,9 +1,12 @@
 //! Gives a shard that fails on its leader to another broker, and keeps rebalancing from undoing that.
 
+mod recurrence;
+
 use super::readiness::{Readiness, Reports, ShardState};
 use crate::constraints::Urgency;
 use crate::entity::*;
-use crate::{Command, NewPlan, Observations, Session, State};
+use crate::{Command, IsrReport, LeaderChoice, NewPlan, Observations, Session, State};
+use recurrence::{Recurrences, is_alike};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A shard tries this many brokers without a pause. After that it is probably the shard's fault.
@@ -17,6 +20,7 @@ const MEMORY_MS: Millis = 3_600_000;
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     shards: BTreeMap<ShardId, History>,
+    recurrences: Recurrences,
     /// For each broker, the number of shards that have failed on it and work elsewhere.
     pub(super) failed_shards: BTreeMap<NodeKey, usize>,
 }
@@ -31,10 +35,12 @@ struct History {
     backoff: Millis,
     /// Whether it has been ready since the last failure.
     has_recovered: bool,
+    /// The broker of the last failure, until the shard is ready again.
+    deposed: Option<NodeKey>,
 }
 
 impl Failures {
-    /// The transfers that are due.
+    /// The transfers and ISR changes that are due.
     pub(super) fn decide(
         &mut self,
         state: &State,
@@ -43,30 +49,99 @@ impl Failures {
         now: Millis,
     ) -> Vec<Command> {
         self.update(state, reports, now);
+        self.recurrences.begin_pass(now);
+        let mut commands = self.dismiss_deposed(state, reports);
         let mut targets = BTreeMap::new();
         let transfers = reports.failing_leaders(state).filter_map(|(id, leader)| {
             let (shard, cluster) = (state.shard(id)?, leader.node.cluster);
             let history = self.shards.entry(id).or_default();
             history.record(leader, shard.leader_epoch, now);
+            let is_replicated = !state.options(id.group).is_assignment();
+            let cause = reports.detail(state, id, leader.node.node);
+            if is_replicated && !self.recurrences.note(id, leader.node.node, cause, now) {
+                return None;
+            }
             let has_waited = now >= history.last.1 + history.backoff;
             let penalty = |node| {
                 let key = NodeKey { cluster, node };
                 let failed_at = history.brokers.get(&key).map(|(time, _)| *time);
                 let is_prompt = failed_at.is_none() && history.brokers.len() <= PROMPT_MOVES;
-                let works = reports.state(state, id, node) != Some(ShardState::Failing);
-                (works && (is_prompt || has_waited))
-                    .then(|| (failed_at, self.failed_shards.contains_key(&key)))
+                let reported = reports.state(state, id, node);
+                let shares_cause =
+                    is_replicated && is_alike(cause, reports.detail(state, id, node));
+                let works = reported != Some(ShardState::Failing) && !shares_cause;
+                (works && (is_prompt || has_waited)).then(|| {
+                    (
+                        reported > Some(ShardState::Ready),
+                        failed_at,
+                        self.failed_shards.contains_key(&key),
+                    )
+                })
             };
             let targets = targets
                 .entry(cluster)
                 .or_insert_with(|| observed.targets(state, cluster));
-            Some(Command::TransferLeader {
+            let expected = shard.shard_epoch;
+            if let Some(to) = targets.leader_by(id, Urgency::Rescue, penalty) {
+                return Some(Command::TransferLeader {
+                    shard: id,
+                    to: Some(to),
+                    expected: Some(expected),
+                });
+            }
+            // As after a death, even against caps, `leader_zones` or a drain. Such a broker implies data format 3.
+            let to = shard.isr().find(|node| {
+                let broker = state.node(NodeKey {
+                    cluster,
+                    node: *node,
+                });
+                let is_fit = |broker: &Node| {
+                    broker.is_asynchronous && broker.may_follow() && broker.is_reliable()
+                };
+                broker.is_some_and(is_fit)
+                    && !targets.down.contains(node)
+                    && penalty(*node).is_some()
+            })?;
+            Some(Command::ChooseLeaders(vec![LeaderChoice {
                 shard: id,
-                to: Some(targets.leader_by(id, Urgency::Rescue, penalty)?),
-                expected: Some(shard.shard_epoch),
-            })
+                expected,
+                to,
+                ends_handover: false,
+            }]))
         });
-        transfers.collect()
+        commands.extend(transfers);
+        commands
+    }
+
+    /// Takes a leader that still fails after its failover out of the ISR, if that can do without it. Commits would
+    /// otherwise wait for the successor's lag limit.
+    fn dismiss_deposed(&mut self, state: &State, reports: &Reports) -> Vec<Command> {
+        let commands = self.shards.iter_mut().filter_map(|(id, history)| {
+            let shard = state.shard(*id)?;
+            let leader = shard.acting_leader()?;
+            let deposed = history
+                .deposed
+                .take_if(|_| reports.state(state, *id, leader.node) == Some(ShardState::Ready))?;
+            let key = |node| NodeKey { node, ..deposed };
+            let rest = shard.isr().filter(|node| *node != deposed.node);
+            let isr: Vec<_> = rest
+                .map(|node| Some((node, state.node(key(node))?.epoch)))
+                .collect::<Option<_>>()?;
+            let is_due = reports.state(state, *id, deposed.node) == Some(ShardState::Failing)
+                && (state.group(id.group)?.policy.min_isr.into()..shard.isr().count())
+                    .contains(&isr.len());
+            is_due.then_some(Command::ReportIsr(IsrReport {
+                leader: Session {
+                    node: key(leader.node),
+                    epoch: leader.epoch,
+                },
+                shard: *id,
+                leader_epoch: shard.leader_epoch,
+                shard_epoch: shard.shard_epoch,
+                isr,
+            }))
+        });
+        commands.collect()
     }
 
     /// Notes recoveries, and forgets old failures and those of brokers that have restarted.
@@ -153,6 +228,7 @@ impl History {
             .insert(leader.node, (now, leader.epoch))
             .is_some();
         self.has_recovered = false;
+        self.deposed = Some(leader.node);
         if self.last.0 != leader_epoch {
             self.last = (leader_epoch, now);
             let factor = if is_repeat || self.brokers.len() > PROMPT_MOVES {

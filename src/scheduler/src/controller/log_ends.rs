@@ -3,7 +3,7 @@
 //!
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
-use crate::entity::{Node, NodeId, ShardId};
+use crate::entity::{Node, NodeId, NodeKey, ShardId};
 use crate::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
 
@@ -132,6 +132,13 @@ impl LogEnds {
             if !is_settled && state.shard(*shard)?.is_unverified() {
                 return None;
             }
+            let is_empty = reported
+                .reports
+                .iter()
+                .all(|report| (report.last_epoch, report.end) == (0, 0));
+            if is_empty && awaits_asynchronous(state, *shard) {
+                return None;
+            }
             state.recovery(*shard, &reported.reports, waited)
         });
         let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();
@@ -148,6 +155,23 @@ fn is_leaderless_in_epoch(state: &State, shard: ShardId, leader_epoch: u64) -> b
     known.is_some_and(|known| {
         (known.leader.is_none() || known.compares_logs()) && known.leader_epoch == leader_epoch
     })
+}
+
+/// Whether an eligible replica of an asynchronous program is away. Such programs often restart empty, and an empty
+/// leader would wipe that replica when it returns.
+fn awaits_asynchronous(state: &State, id: ShardId) -> bool {
+    state
+        .group(id.group)
+        .zip(state.shard(id))
+        .is_some_and(|(group, shard)| {
+            let mut eligible = shard.elr().filter_map(|node| {
+                state.node(NodeKey {
+                    cluster: group.cluster,
+                    node,
+                })
+            });
+            eligible.any(|broker| broker.is_asynchronous)
+        })
 }
 
 fn has_replica(state: &State, session: Session, shard: ShardId) -> bool {

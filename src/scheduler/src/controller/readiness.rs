@@ -179,6 +179,14 @@ impl Reports {
         Some(current.map_or(ShardState::Starting, |it| it.state))
     }
 
+    /// The cause or progress that a broker has last reported for a shard.
+    pub(super) fn detail(&self, state: &State, id: ShardId, node: NodeId) -> &str {
+        let status = self
+            .of(state, id, node)
+            .and_then(|reported| reported.shards.get(&id));
+        status.map_or("", |status| &status.detail)
+    }
+
     /// The shards that fail on their leader, and might work on another.
     pub(super) fn failing_leaders<'a>(
         &'a self,

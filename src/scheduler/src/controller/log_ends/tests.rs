@@ -244,3 +244,24 @@ fn stale_and_unknown_reports_are_ignored() {
     assert_eq!(ends(&reported, &state), []);
     assert_eq!(reported.decide(&state, 100_000, WAIT), []);
 }
+
+#[test]
+fn empty_replicas_wait_for_an_eligible_asynchronous_one() {
+    let mut state = lost(Unclean::Allow, 1);
+    let mut reported = LogEnds::default();
+    for node in 1..=2 {
+        reported.record(
+            &state,
+            session(&state, node),
+            &[LogEnd {
+                last_epoch: 0,
+                ..log(&state, 0)
+            }],
+            0,
+        );
+    }
+    assert_eq!(reported.decide(&state, WAIT, WAIT).len(), 1);
+    let away = session(&state, 3);
+    done(&mut state, Command::MarkAsynchronous(away));
+    assert_eq!(reported.decide(&state, 2 * WAIT, WAIT), []);
+}
