@@ -141,6 +141,7 @@ test-all: ## run every suite and print a table of the results; ARGS="suite ..." 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture $(or $(ARGS),closed_loop:: outages::)
+	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --lib core::tests::one_leader)
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
@@ -194,13 +195,18 @@ chart-test: needs-conda needs-chart test-programs
 	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
 	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
 
-redis-test: needs-redis test-programs ## test failover, drain and replacement of Redis under the agent; installs Redis
+redis-test: ## test Redis under the agent's driver and under the example's hooks; installs Redis and ioredis
+redis-test: needs-redis needs-lint test-programs
+	@cp -r tests/redis/ioredis "$(TARGET_DIR)"
+	@npm install --prefix "$(TARGET_DIR)/ioredis" --ignore-scripts --no-audit --no-fund --loglevel=error
+	@IOREDIS="$(TARGET_DIR)/ioredis" $(EXAMPLE_TESTS) tests/redis/driver.py $(ARGS)
 	@$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS)
 	@$(if $(ARGS),,tests/redis/demo.sh "$(TEST_BINARIES)")
 
 postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
 postgres-test: needs-postgres test-programs
 	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
+	@$(if $(ARGS),,$(EXAMPLE_TESTS) tests/postgres/hazards.py)
 
 lookup-test: ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
 lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs
@@ -248,9 +254,9 @@ bench-control: setup ## benchmark placement: failover, heartbeats, planner, load
 	@$(CARGO) bench --profile release --locked --workspace --bench planner -- --large --rounds 1
 	@$(CARGO) bench --profile release --locked --workspace --bench load
 
-bench-redis: ## compare the failover of Redis under the agent and under Sentinel; takes minutes
+bench-redis: ## run Redis under the agent and under Sentinel through random faults; ARGS=1-100 are the seeds
 bench-redis: needs-redis test-programs
-	@$(EXAMPLE_TESTS) tests/redis/compare.py $(ARGS)
+	@$(EXAMPLE_TESTS) tests/redis/oracle.py $(ARGS)
 
 deny: ## check the licenses and sources of the dependencies
 	@bin/cargo-tool.sh "$(TOOLS)" deny

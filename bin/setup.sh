@@ -93,7 +93,7 @@ missing_packages() {
   # These add only what one example or make target needs.
   if [ "$wanted" = redis ]; then
     command -v redis-server >/dev/null || echo redis-server
-    command -v redis-sentinel >/dev/null || echo redis-sentinel
+    command -v openssl >/dev/null || echo openssl
     command -v curl >/dev/null || echo curl
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
   elif [ "$wanted" = postgres ]; then

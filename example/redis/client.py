@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import itertools
 import json
+import os
 import sys
 import time
 import urllib.request
@@ -31,6 +32,7 @@ def connect(address: str, timeout_s: float = TIMEOUT_S) -> Redis:
     return Redis(
         host,
         int(port),
+        password=os.environ.get("REDISCLI_AUTH"),
         socket_timeout=timeout_s,
         socket_connect_timeout=timeout_s,
         retry=NO_RETRY,

@@ -6,6 +6,19 @@ set -euo pipefail
 conf=$PWD/redis.conf
 cd "$PLACEMENT_DATA"
 
+# setting NAME: its value in redis.conf, without quotes.
+setting() {
+    local name value found=
+    while read -r name value; do
+        [[ $name != "$1" ]] || found=${value%$'\r'}
+    done <"$conf"
+    found=${found#[\"\']}
+    echo "${found%[\"\']}"
+}
+
+password=$(setting requirepass)
+[[ -z $password ]] || export REDISCLI_AUTH=$password
+
 # send COMMAND...: sends the commands in one write, so that Redis runs no other client's command between them.
 send() {
     local commands
@@ -27,26 +40,48 @@ check() {
 serve() {
     check "$PLACEMENT_ADDRESS"
     local host=${PLACEMENT_ADDRESS%:*} port=${PLACEMENT_ADDRESS##*:}
-    exec redis-server "$conf" --bind "$host" --port "$port" --replica-announce-ip "$host"
+    if [[ $host != 127.* && $host != localhost && -z $password && $(setting protected-mode) != no ]]; then
+        echo "redis.sh: protected mode refuses replicas on other machines: set requirepass in $conf" >&2
+        exit 1
+    fi
+    # Redis would ignore the snapshot, start empty, and overwrite it. An append-only file may begin with one.
+    if [[ $(setting appendonly) == yes && -e dump.rdb && ! -e appendonlydir && ! -e appendonly.aof ]]; then
+        cp dump.rdb appendonly.new && sync appendonly.new && mv appendonly.new appendonly.aof
+    fi
+    # From standard input, where other users cannot read it.
+    exec redis-server "$conf" --bind "$host" --port "$port" --replica-announce-ip "$host" - \
+        <<<"$(sed -n 's/^ *requirepass /masterauth /p' "$conf")"
 }
 
 # Redis cannot wait for particular replicas, so the primary tells its clients which ones, in the hash `placement`.
+# Only a script can write at maxmemory.
 lead() {
-    local followers=()
+    local followers=() script="#!lua flags=allow-oom\nreturn redis.call('HSET', KEYS[1], unpack(ARGV))"
     [[ -z $PLACEMENT_IN_SYNC ]] || mapfile -t followers <<<"$PLACEMENT_IN_SYNC"
     check "${followers[@]}"
-    send "REPLICAOF NO ONE" \
-        "HSET placement epoch $PLACEMENT_EPOCH may_commit $PLACEMENT_MAY_COMMIT in_sync \"${followers[*]}\""
+    local fields="epoch $PLACEMENT_EPOCH may_commit $PLACEMENT_MAY_COMMIT in_sync \"${followers[*]}\""
+    send "REPLICAOF NO ONE" "EVAL \"$script\" 1 placement $fields"
+}
+
+# replicate HOST PORT. Clients look for the primary again only when their connection ends. Some of a demoted one's
+# come straight back, before its successor is known.
+replicate() {
+    local role closing=()
+    role=$(redis-cli -s redis.sock role)
+    if [[ $role == master* || $role == $'slave\n127.0.0.1\n0\n'* && $2 != 0 ]]; then
+        closing=("CLIENT KILL TYPE normal" "CLIENT KILL TYPE pubsub")
+    fi
+    send "REPLICAOF $1 $2" "${closing[@]}"
 }
 
 follow() {
     check "$PLACEMENT_LEADER"
-    send "REPLICAOF ${PLACEMENT_LEADER%:*} ${PLACEMENT_LEADER##*:}"
+    replicate "${PLACEMENT_LEADER%:*}" "${PLACEMENT_LEADER##*:}"
 }
 
 # A disconnected replica keeps its data and refuses writes.
 stop() {
-    send "REPLICAOF 127.0.0.1 0"
+    replicate 127.0.0.1 0
 }
 
 # Flushed as a primary, which starts a new replication history. As a replica it would later resume from its old offset.
@@ -56,13 +91,14 @@ drop() {
 
 status() {
     printf '%s\n' "INFO "{replication,persistence,keyspace} "HGET placement epoch" |
-        redis-cli -s redis.sock | awk -F '[:,=\r]' '
+        { redis-cli -s redis.sock 2>&1 || true; } | awk -F '[:,=\r]' '
+        /max number of clients|Broken pipe|Connection reset|Server closed/ { is_full = 1 }
         /^slave[0-9]+:/ && $7 == "online" { followers = followers separator "\"" $3 ":" $5 "\": " $9; separator = ", " }
         /^db[0-9]+:|^loading:1/ { has_data = 1 }
         /^[0-9]+$/ { epoch = $1 }
         { info[$1] = $2 }
         END {
-            if (!("role" in info)) { print "Redis gave no replication state" > "/dev/stderr"; exit 1 }
+            if (!("role" in info || is_full)) { print "Redis gave no replication state: " $0 > "/dev/stderr"; exit 1 }
             # Keeps the agent from registering a Redis that could not lead yet.
             if (info["loading"] && !info["master_port"]) { print "Redis is loading its data" > "/dev/stderr"; exit 1 }
             if (ENVIRON["PLACEMENT_SHARDS"] ~ /["\\]/) { print "the group needs a plain name" > "/dev/stderr"; exit 1 }
@@ -70,7 +106,15 @@ status() {
             count = split(ENVIRON["PLACEMENT_SHARDS"], shards, "\n")
             printf "{\"shards\": {"
             for (at = 1; at <= count; at++) {
+                # It goes on serving the clients that it has.
+                if (is_full) {
+                    printf "\"%s\": {\"has_data\": true, ", shards[at]
+                    printf "\"problem\": \"Redis closes new connections; see maxclients\"}%s", at < count ? ", " : ""
+                    continue
+                }
                 printf "\"%s\": {\"leading\": %s, ", shards[at], info["role"] == "master" ? "true" : "false"
+                is_following = info["master_link_status"] == "up" || info["master_sync_in_progress"] || info["loading"]
+                printf "\"following\": %s, ", is_following ? "true" : "false"
                 printf "\"has_data\": %s, ", has_data ? "true" : "false"
                 printf "\"position\": %s, \"epoch\": %s, ", info["master_repl_offset"], epoch == "" ? 0 : epoch
                 printf "\"followers\": {%s}}%s", followers, at < count ? ", " : ""

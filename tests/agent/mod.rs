@@ -8,6 +8,7 @@ mod fleet;
 mod guarantees;
 mod hooks;
 mod isolation;
+mod last_copy;
 mod linking;
 mod long;
 mod lookup;

@@ -1,14 +1,11 @@
 """Tests example/redis under confirmed writes. Each test runs in namespaces of its own, side by side."""
 
 import os
-import shutil
 import signal
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import client
@@ -19,12 +16,13 @@ from rig import (
     Writer,
     address,
     confirming_writer,
-    isolated,
     lost_writes,
     run,
+    run_tests,
     send_signal,
     set_and_wait,
     until,
+    write_snapshot,
 )
 
 
@@ -89,12 +87,14 @@ def write_is_unconfirmed_while_an_electable_replica_lacks_it(rig: AgentRig, _: W
     rig.wait_in_sync(NODES)
 
 
-def replica_promoted_by_hand_is_restarted(rig: AgentRig, _: Writer) -> None:
+def replica_promoted_by_hand_is_demoted(rig: AgentRig, _: Writer) -> None:
     rogue = followers(rig)[0]
-    pids = rig.pids(rogue, "redis-server")
+    run_id = rig.local(rogue).info()["run_id"]
+    epoch = rig.request(f"nodes/{rogue}")["epoch"]
     rig.local(rogue).replicaof("no", "one")
-    until("a new Redis", lambda: rig.pids(rogue, "redis-server") not in ([], pids))
+    until("a new registration", lambda: rig.request(f"nodes/{rogue}")["epoch"] > epoch)
     rig.wait_in_sync(NODES)
+    assert rig.local(rogue).info()["run_id"] == run_id
 
 
 def empty_replica_is_not_elected_after_all_have_stopped(rig: AgentRig, writer: Writer) -> None:
@@ -267,6 +267,93 @@ def lagging_replica_is_named_and_replaced(rig: AgentRig, _: Writer) -> None:
     until("its replacement", lambda: behind not in rig.shard()["replicas"])
 
 
+def full_memory_costs_no_server(rig: AgentRig, _: Writer) -> None:
+    restarted, other = followers(rig)
+    run_ids = {node: rig.local(node).info()["run_id"] for node in (rig.primary(), other)}
+    for node in run_ids:
+        rig.local(node).config_set("maxmemory", 1)
+    send_signal(rig.pids(restarted, "redis-server"), signal.SIGKILL)
+    time.sleep(10)
+    assert {node: rig.local(node).info()["run_id"] for node in run_ids} == run_ids
+    until("the ISR", lambda: len(rig.shard()["isr"]) == len(NODES))
+    for node in run_ids:
+        rig.local(node).config_set("maxmemory", 0)
+
+
+def too_many_clients_cost_no_server(rig: AgentRig, _: Writer) -> None:
+    epoch = rig.shard()["leader_epoch"]
+    connection = rig.local(rig.primary())
+    connection.config_set("maxclients", 1)
+    time.sleep(8)
+    assert rig.shard()["leader_epoch"] == epoch
+    assert "maxclients" in rig.ctl("cluster", "health")
+    connection.config_set("maxclients", 100)
+
+
+def transfer_closes_the_connections_of_the_old_primary(rig: AgentRig, _: Writer) -> None:
+    connection = rig.local(rig.primary())
+    before = connection.client_id()
+    rig.ctl("shard", "transfer", "cache/0", "--to", str(followers(rig)[0]))
+    assert until("a connection", connection.client_id) != before
+
+
+def old_primary_takes_no_write_after_its_successor(rig: AgentRig, writer: Writer) -> None:
+    rig.ctl("cluster", "balance", "manual")
+    for paused in ("redis-server", "placement-agent", None):
+        old = rig.primary()
+        probes = {node: Writer(f"probe{node}", partial(rig.local(node).set, value="x")) for node in NODES}
+        staying = Writer(f"staying:{paused}", partial(rig.set_confirmed, rig.local(old)))
+        until("writes", lambda: staying.written)  # noqa: B023
+        pids = rig.pids(old, paused) if paused else []
+        send_signal(pids, signal.SIGSTOP)
+        rig.set_connected(old, bool(paused))
+        [new] = until("a successor", lambda: {rig.primary()} - {old})  # noqa: B023
+        first = min(until("its writes", partial(probes[new].times_after, 0)))
+        rig.set_connected(old, True)
+        send_signal(pids, signal.SIGCONT)
+        time.sleep(2)
+        rig.wait_in_sync(NODES)
+        for each in (staying, *probes.values()):
+            each.stop()
+        assert probes[old].times_after(first) == [], paused
+        writer.written.update(staying.written)
+
+
+def start_over(rig: AgentRig, writer: Writer, lines: str) -> None:
+    """Deletes the group and the data, stops the agents, and adds lines to redis.conf."""
+    rig.ctl("group", "delete", "cache")
+    until("the drops", lambda: not list(rig.directory.glob("host*/placement-shards/*.json")))
+    writer.written.clear()
+    for node in NODES:
+        rig.processes[node].terminate()
+        rig.processes[node].wait(60)
+        (rig.directory / f"host{node}/dump.rdb").unlink()
+    with (rig.example / "redis.conf").open("a") as conf:
+        conf.write(lines)
+
+
+def snapshot_is_adopted_with_an_append_only_file(rig: AgentRig, writer: Writer) -> None:
+    start_over(rig, writer, "appendonly yes\n")
+    writer.written.update({f"old:{number}": 0 for number in range(1000)})
+    write_snapshot(rig.directory / "host2", list(writer.written))
+    for node in NODES:
+        rig.start(node, f"rack{node}")
+    rig.create_group("--adopt-from", "2")
+    rig.wait_in_sync(NODES)
+
+
+def protected_mode_is_named_and_a_password_works(rig: AgentRig, writer: Writer) -> None:
+    start_over(rig, writer, "protected-mode yes\n")
+    for node in NODES:
+        rig.start(node, f"rack{node}")
+    until("the reason", lambda: "set requirepass" in (rig.directory / "host1.out").read_text())
+    with (rig.example / "redis.conf").open("a") as conf:
+        conf.write('requirepass "open sesame"\n')
+    os.environ["REDISCLI_AUTH"] = "open sesame"
+    rig.create_group()
+    rig.wait_in_sync(NODES)
+
+
 TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
     test.__name__: test
     for test in (
@@ -275,7 +362,7 @@ TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
         lost_host_is_replaced,
         rolling_restart,
         write_is_unconfirmed_while_an_electable_replica_lacks_it,
-        replica_promoted_by_hand_is_restarted,
+        replica_promoted_by_hand_is_demoted,
         empty_replica_is_not_elected_after_all_have_stopped,
         existing_data_is_kept_and_adopted,
         busy_replica_is_not_restarted,
@@ -287,6 +374,12 @@ TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
         power_loss_keeps_the_data_of_the_last_in_sync_replicas,
         firewalled_primary_is_replaced,
         lagging_replica_is_named_and_replaced,
+        full_memory_costs_no_server,
+        old_primary_takes_no_write_after_its_successor,
+        too_many_clients_cost_no_server,
+        transfer_closes_the_connections_of_the_old_primary,
+        snapshot_is_adopted_with_an_append_only_file,
+        protected_mode_is_named_and_a_password_works,
     )
 }
 
@@ -300,27 +393,7 @@ def run_inside(name: str, directory: Path) -> None:
     until("confirmed writes afterwards", lambda: len(writer.times_after(finished)) > 20)
     writer.stop()
     assert lost_writes(rig, writer) == []
-    print(f"ok: {name}, {len(writer.written)} confirmed writes")
-
-
-def run_test(name: str) -> bool:
-    directory = tempfile.mkdtemp(prefix="redis-")
-    if subprocess.run(isolated([sys.executable, __file__, "--inside", name, directory]), check=False).returncode != 0:
-        print(f"FAILED: {name}; see {directory}")
-        return False
-    shutil.rmtree(directory)
-    return True
-
-
-def main(arguments: list[str]) -> int:
-    """Runs the tests whose names contain the argument, if there is one."""
-    if arguments[:1] == ["--inside"]:
-        run_inside(arguments[1], Path(arguments[2]))
-        return 0
-    names = [name for name in TESTS if "".join(arguments) in name]
-    with ThreadPoolExecutor(4) as pool:
-        return 0 if names and all(list(pool.map(run_test, names))) else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(run_tests(list(TESTS), run_inside))

@@ -10,11 +10,13 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
+import tempfile
 import threading
 import time
 import urllib.request
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -27,8 +29,6 @@ BINARIES = ROOT / os.environ.get("BINARIES", "target/debug")
 BRIDGE = "10.77.0.254"
 PORT = 6379
 NODES = (1, 2, 3)
-# In the comparison: the center's lease, and Sentinel's down-after-milliseconds.
-DETECTION_MS = 3000
 DEADLINE_S = 60
 FAILURES = (OSError, RedisError, client.UnconfirmedError)
 
@@ -41,6 +41,29 @@ def isolated(command: list[str]) -> list[str]:
     # The shell is process 1, and reaps orphans.
     init = ["bash", "-c", '"$@"; exit $?', "init"]
     return ["unshare", *as_root, "--net", "--pid", "--fork", "--kill-child", "--mount-proc", *init, *command]
+
+
+def run_tests(names: list[str], run_inside: Callable[[str, Path], None]) -> int:
+    """Runs this script again for each test whose name contains its argument, and returns the exit code."""
+    script, *arguments = sys.argv
+    if arguments[:1] == ["--inside"]:
+        run_inside(arguments[1], Path(arguments[2]))
+        return 0
+
+    def passes(name: str) -> bool:
+        directory = tempfile.mkdtemp(prefix="redis-")
+        if subprocess.run(isolated([sys.executable, script, "--inside", name, directory]), check=False).returncode != 0:
+            print(f"FAILED: {name}; see {directory}", flush=True)
+            return False
+        print(f"ok: {name}", flush=True)
+        shutil.rmtree(directory)
+        return True
+
+    selected = [name for name in names if "".join(arguments) in name]
+    with ThreadPoolExecutor(4) as pool:
+        results = list(pool.map(passes, selected))
+    print(f"{script}: {sum(results)} passed, {results.count(False)} failed, {len(names) - len(selected)} not selected")
+    return 0 if all(results) else 1
 
 
 def run(*command: str) -> str:
@@ -81,6 +104,18 @@ def set_and_wait(primary: Redis, key: str) -> int:
     return int(pipeline.execute()[1])
 
 
+def write_snapshot(directory: Path, keys: list[str], server: str = "redis-server") -> None:
+    """Leaves the dump.rdb of a Redis that has never replicated."""
+    with subprocess.Popen(
+        [server, "--port", "0", "--unixsocket", "own.sock"], cwd=directory, stdout=subprocess.DEVNULL
+    ) as process:
+        connection = Redis(unix_socket_path=str(directory / "own.sock"), retry=client.NO_RETRY, protocol=2)
+        try:
+            until("the snapshot's keys", lambda: connection.mset(dict.fromkeys(keys, "x")))
+        finally:
+            process.terminate()
+
+
 class Hosts:
     """Hosts on a bridge. Files go into `directory`."""
 
@@ -93,6 +128,9 @@ class Hosts:
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "switch", "up", "type", "bridge")
         run("ip", "address", "add", f"{BRIDGE}/24", "dev", "switch")
+
+    def host(self, node: int) -> str:
+        return f"10.77.0.{node}"
 
     def add_host(self, node: int) -> None:
         host, link = f"host{node}", f"link{node}"
@@ -152,7 +190,7 @@ class Agents(Hosts):
 
     def start(self, node: int, rack: str) -> None:
         flags = {"conf": "example/agent.toml", "center": f"{BRIDGE}:8871", "node": node, "rack": rack}
-        flags |= {"address": f"10.77.0.{node}:{self.PORT}", "data": f"host{node}", "health-listen": "0.0.0.0:9401"}
+        flags |= {"address": f"{self.host(node)}:{self.PORT}", "data": f"host{node}", "health-listen": "0.0.0.0:9401"}
         self.spawn_on(node, [str(BINARIES / "placement-agent"), *(f"--{key}={it}" for key, it in flags.items())])
 
     def ctl(self, *arguments: str) -> str:
@@ -170,29 +208,7 @@ class Agents(Hosts):
         return self.request(f"shards/{self.GROUP}/0")
 
 
-class Rig(Hosts, ABC):
-    """What Redis under the agent and under Sentinel have in common."""
-
-    @abstractmethod
-    def find_primary(self) -> str:
-        """Asks for the primary's address, as a client does."""
-
-    @abstractmethod
-    def set_confirmed(self, primary: Redis, key: str) -> None:
-        """Writes a key, and raises unless it is confirmed."""
-
-    def primary(self) -> int:
-        return int(until("a primary", self.find_primary).split(":")[0].rpartition(".")[2])
-
-    def local(self, node: int) -> Redis:
-        """A client on the host itself, which no partition separates from its Redis. It waits out a pause."""
-        path = str(self.directory / f"host{node}/redis.sock")
-        return Redis(
-            unix_socket_path=path, socket_timeout=DEADLINE_S, retry=client.NO_RETRY, protocol=2, decode_responses=True
-        )
-
-
-class AgentRig(Agents, Rig):
+class AgentRig(Agents):
     """Three instances of example/redis. `settings` are further keys of their agents."""
 
     def __init__(self, directory: Path, settings: str = "") -> None:
@@ -204,6 +220,21 @@ class AgentRig(Agents, Rig):
             self.add(node, f"rack{node}")
         self.create_group()
         self.wait_in_sync(NODES)
+
+    def primary(self) -> int:
+        return int(until("a primary", self.find_primary).split(":")[0].rpartition(".")[2])
+
+    def local(self, node: int) -> Redis:
+        """A client on the host itself, which no partition separates from its Redis. It waits out a pause."""
+        path = str(self.directory / f"host{node}/redis.sock")
+        return Redis(
+            unix_socket_path=path,
+            password=os.environ.get("REDISCLI_AUTH"),
+            socket_timeout=DEADLINE_S,
+            retry=client.NO_RETRY,
+            protocol=2,
+            decode_responses=True,
+        )
 
     def create_group(self, *flags: str) -> None:
         until("the group", lambda: self.ctl("group", "create", "cache", "--shards=1", "--strictness=strict", *flags))
@@ -225,52 +256,6 @@ class AgentRig(Agents, Rig):
 
     def set_confirmed(self, primary: Redis, key: str) -> None:
         client.set_confirmed(primary, key, "x")
-
-
-class SentinelRig(Rig):
-    """Three sentinels with a quorum of two. The primary refuses writes without a replica, as Redis recommends."""
-
-    PORTS = (26379, 26380, 26381)
-
-    def __init__(self, directory: Path) -> None:
-        super().__init__(directory)
-        for node in NODES:
-            self.add_host(node)
-            settings = ["--dir", f"host{node}", "--unixsocket", "redis.sock", "--protected-mode", "no"]
-            settings += ["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"]
-            settings += ["--min-replicas-to-write", "1", "--min-replicas-max-lag", str(DETECTION_MS // 1000)]
-            if node != 1:
-                settings += ["--replicaof", "10.77.0.1", str(PORT)]
-            self.spawn_on(node, ["redis-server", *settings])
-        until("the replicas", lambda: self.local(1).wait(2, 100) == 2)
-        for port in self.PORTS:
-            conf = directory / f"sentinel{port}.conf"
-            conf.write_text(
-                f"bind {BRIDGE}\nport {port}\nsentinel monitor cache 10.77.0.1 {PORT} 2\n"
-                f"sentinel down-after-milliseconds cache {DETECTION_MS}\n"
-                f"sentinel failover-timeout cache {2 * DETECTION_MS}\n"
-            )
-            self.spawn(f"sentinel{port}", ["redis-sentinel", str(conf)])
-        self.sentinels = [client.connect(f"{BRIDGE}:{port}") for port in self.PORTS]
-        until("the sentinels", lambda: all(map(self.knows_everyone, self.sentinels)))
-
-    @staticmethod
-    def primary_state(sentinel: Redis) -> Any:
-        return sentinel.sentinel_master("cache", return_responses=True)
-
-    def knows_everyone(self, sentinel: Redis) -> bool:
-        state = self.primary_state(sentinel)
-        return bool(state["num-slaves"] == 2 and state["num-other-sentinels"] == 2)
-
-    def find_primary(self) -> str:
-        """Asks every sentinel, and believes the one with the newest configuration."""
-        newest = max(self.sentinels, key=lambda sentinel: int(self.primary_state(sentinel)["config-epoch"]))
-        found: Any = newest.sentinel_get_master_addr_by_name("cache", return_responses=True)
-        return f"{found[0]}:{found[1]}"
-
-    def set_confirmed(self, primary: Redis, key: str) -> None:
-        if set_and_wait(primary, key) < 1:
-            raise client.UnconfirmedError("no replica has acknowledged it")
 
 
 class Writer(threading.Thread):
@@ -302,7 +287,7 @@ class Writer(threading.Thread):
         self.join()
 
 
-def confirming_writer(rig: Rig) -> Writer:
+def confirming_writer(rig: AgentRig) -> Writer:
     """A client that looks the primary up again after every failure."""
     connections: list[Redis] = []
 
@@ -314,6 +299,6 @@ def confirming_writer(rig: Rig) -> Writer:
     return Writer("confirmed", write)
 
 
-def lost_writes(rig: Rig, *writers: Writer) -> list[str]:
+def lost_writes(rig: AgentRig, *writers: Writer) -> list[str]:
     keys = [key for writer in writers for key in list(writer.written)]
     return client.missing_keys(client.connect(until("a primary", rig.find_primary), 10), keys)

@@ -5,7 +5,8 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
-const PURE: [&str; 5] = [
+const PURE: [&str; 6] = [
+    "src/agent/src/core",
     "src/state/src/kv/",
     "src/state/src/machine",
     "src/consensus/src/core",

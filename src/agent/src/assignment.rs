@@ -25,6 +25,8 @@ pub struct Assignment {
     pub record: Record,
     pub shard: Shard,
     pub min_isr: usize,
+    /// The replica count of its group.
+    pub replicas_wanted: u32,
     /// Whether this registration is the leader. It also needs the lease.
     pub leads: bool,
     /// The other brokers that have a replica, learners included.
@@ -44,6 +46,12 @@ pub struct Peer {
     pub is_stopping: bool,
 }
 
+impl Peer {
+    fn stays(&self) -> bool {
+        self.is_live && !self.is_stopping
+    }
+}
+
 impl Assignment {
     /// The assignments of broker `me`, by name.
     pub fn all(layout: &Layout, me: IsrMember) -> BTreeMap<ShardName, Assignment> {
@@ -55,7 +63,7 @@ impl Assignment {
     fn of(layout: &Layout, shard: &Shard, me: IsrMember) -> Option<Assignment> {
         let id = shard.id?;
         let group = layout.groups.get(&id.group)?;
-        let min_isr = group.policy.as_ref()?.min_isr as usize;
+        let policy = group.policy.as_ref()?;
         let peer = |id: &u32| {
             let node = layout.nodes.get(id).filter(|_| *id != me.node)?;
             let peer = Peer {
@@ -78,7 +86,8 @@ impl Assignment {
                 is_only_copy: false,
             },
             shard: shard.clone(),
-            min_isr,
+            min_isr: policy.min_isr as usize,
+            replicas_wanted: policy.replicas,
             leads: shard.leader == me.node && shard.leader_node_epoch == me.epoch,
             peers: hosts.filter_map(peer).collect(),
         })
@@ -89,6 +98,20 @@ impl Assignment {
         let leader = self.peers.get(&self.shard.leader)?;
         let is_current = leader.epoch == self.shard.leader_node_epoch;
         (self.record.is_replicated && is_current).then_some(leader)
+    }
+
+    /// Whether another broker leads, and is not about to stop.
+    pub fn has_other_leader(&self) -> bool {
+        !self.shard.recovering && self.leader_to_follow().is_some_and(Peer::stays)
+    }
+
+    /// Whether another broker is in sync, and is not about to stop.
+    pub fn has_other_copy(&self) -> bool {
+        self.shard
+            .isr
+            .iter()
+            .filter_map(|node| self.peers.get(node))
+            .any(Peer::stays)
     }
 
     /// Whether a successor has been elected, and has not started yet.

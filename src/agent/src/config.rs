@@ -1,29 +1,33 @@
 //! The configuration file: parsing, and the client and registration that it describes.
 
 mod checks;
-mod lenient;
+pub mod lenient;
 mod timing;
 
+use crate::core::{Settings, Supervision};
 use crate::error::Error;
 use crate::hook::{Hook, Kind};
 use crate::ports::Ports;
+use crate::redis;
 use crate::values::Values;
 use input::{encoding, spelling};
 use placement_client::broker::Registration;
 use placement_client::cluster::{Caps, ClusterName, Labels, cluster};
 use placement_client::{Client, Options, Tls};
+use rustix::process::Signal;
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
-use timing::Timing;
+pub use timing::Timing;
 
 /// Deadline of a call to the center. Until it has passed, an unanswered call may still take effect.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Of the configuration, certificates and passwords.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The file. `config/placement-agent.toml` documents every key.
 #[derive(Debug, Deserialize)]
@@ -67,6 +71,7 @@ pub struct Config {
     hooks: BTreeMap<Kind, Hook>,
     #[serde(default)]
     pub timing: Timing,
+    redis: Option<redis::Options>,
     tls: Option<TlsFiles>,
     login: Option<Login>,
     /// The directory of the file. Commands run there, and relative paths start there.
@@ -125,6 +130,9 @@ pub struct Overrides {
     /// Address on which to serve health checks and metrics
     #[arg(long, value_name = "IP:PORT")]
     health_listen: Option<SocketAddr>,
+    /// Address on which to answer Redis Sentinel clients
+    #[arg(long, value_name = "IP:PORT")]
+    sentinel_listen: Option<SocketAddr>,
 }
 
 impl Config {
@@ -154,6 +162,7 @@ impl Config {
         config
             .check_broker()
             .and_then(|()| config.resolve_paths())
+            .and_then(|()| config.install_driver(&text, overrides.sentinel_listen))
             .and_then(|()| config.check_commands())
             .map_err(|message| Error::file(path, message))?;
         Ok(config)
@@ -163,6 +172,7 @@ impl Config {
     fn resolve_paths(&mut self) -> Result<(), String> {
         let mut paths = vec![&mut self.data];
         paths.extend(self.login.iter_mut().map(|it| &mut it.password_file));
+        paths.extend(self.redis.iter_mut().flat_map(redis::Options::paths));
         if let Some(tls) = &mut self.tls {
             paths.extend(
                 std::iter::once(&mut tls.ca)
@@ -175,7 +185,7 @@ impl Config {
         }
         let hooks = self.hooks.values_mut().filter_map(|hook| match hook {
             Hook::Command(command) => command.first_mut(),
-            Hook::Http(_) => None,
+            Hook::Http(_) | Hook::Redis(_) => None,
         });
         let names = hooks.chain(self.program.as_mut().and_then(|it| it.command.first_mut()));
         for name in names.filter(|it| spelling::is_unexpanded(Path::new(it))) {
@@ -184,6 +194,94 @@ impl Config {
                 .to_string();
         }
         Ok(())
+    }
+
+    /// Turns the section `redis` into a program and its hooks. `text` is the file.
+    fn install_driver(
+        &mut self,
+        text: &str,
+        sentinel_listen: Option<SocketAddr>,
+    ) -> Result<(), String> {
+        let Some(mut options) = self.redis.take() else {
+            return sentinel_listen.map_or(Ok(()), |_| {
+                Err("--sentinel-listen needs the section `redis`".to_owned())
+            });
+        };
+        if self.program.is_some() || self.hooks.keys().any(|kind| *kind != Kind::Ready) {
+            return Err(
+                "`redis` takes the place of `program` and of every hook but `ready`".to_owned(),
+            );
+        }
+        if self.durable || self.synchronous || *self.max_replicas.get_or_insert(1) != 1 {
+            return Err(
+                "Redis is neither `durable` nor `synchronous`, and its `max_replicas` is 1"
+                    .to_owned(),
+            );
+        }
+        let address = self
+            .address
+            .as_ref()
+            .ok_or("with `redis`, set `address` or --address to where clients reach it")?;
+        options.sentinel.listen = sentinel_listen.or(options.sentinel.listen);
+        if let Some(listen) = options.sentinel.listen {
+            self.labels.insert(
+                redis::sentinel::PORT_LABEL.to_owned(),
+                listen.port().to_string(),
+            );
+        }
+        let driver = Rc::new(redis::Driver::new(options, address, self)?);
+        self.program = Some(Program {
+            command: driver.launch.command(),
+            per_shard: false,
+            stop_signal: Some(Signal::TERM.as_raw()),
+        });
+        for kind in [
+            Kind::Lead,
+            Kind::Follow,
+            Kind::Stop,
+            Kind::Drop,
+            Kind::Offline,
+            Kind::Status,
+        ] {
+            self.hooks.insert(kind, Hook::Redis(driver.clone()));
+        }
+        let keys: toml::Table = text.parse().unwrap_or_default();
+        if keys
+            .get("timing")
+            .and_then(|timing| timing.get("lag_ms"))
+            .is_none()
+        {
+            self.timing.lag = redis::LAG_DEFAULT;
+        }
+        Ok(())
+    }
+
+    pub fn driver(&self) -> Option<&redis::Driver> {
+        match self.hook(Kind::Status)? {
+            Hook::Redis(driver) => Some(driver),
+            Hook::Command(_) | Hook::Http(_) => None,
+        }
+    }
+
+    pub fn sentinel_listen(&self) -> Option<SocketAddr> {
+        self.driver()?.launch.options.sentinel.listen
+    }
+
+    /// What the core needs.
+    pub fn settings(&self) -> Settings {
+        Settings {
+            timing: self.timing.clone(),
+            hooks: self.hooks.keys().copied().collect(),
+            supervision: match &self.program {
+                None => Supervision::External,
+                Some(program) if program.per_shard => Supervision::PerShard,
+                Some(_) => Supervision::Server,
+            },
+            is_durable: self.durable,
+            is_synchronous: self.synchronous,
+            is_single: self.max_replicas == Some(1),
+            has_driver: self.driver().is_some(),
+        }
     }
 
     /// The hook of this kind, if one is configured.
@@ -212,7 +310,7 @@ impl Config {
             .with("data", self.data.to_string_lossy())
     }
 
-    fn cluster_name(&self) -> ClusterName {
+    pub fn cluster_name(&self) -> ClusterName {
         let (kind, name) = self.cluster.split_once(':').unwrap_or_default();
         cluster(kind, name)
     }

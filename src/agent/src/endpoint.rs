@@ -1,9 +1,8 @@
 //! The agent's HTTP server, and `GET /v1/assignments`: the assignments and the lease as JSON, on loopback.
 
 use crate::config::Config;
-use crate::readiness;
+use crate::core::Shard;
 use crate::session::Session;
-use crate::slot::Slot;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, ORIGIN};
@@ -67,19 +66,30 @@ impl Published {
         self.error.replace(error.clone()) != error
     }
 
+    pub fn allows_leading(&self) -> bool {
+        self.session().is_some_and(|session| {
+            session.lease.state().allows_leading && session.core().allows_leading()
+        })
+    }
+
+    /// Zero unless the center stands behind the lease.
+    pub fn lease_remaining(&self) -> Duration {
+        let session = self
+            .session()
+            .filter(|session| self.allows_leading() && session.lease.state().is_exclusive);
+        session
+            .map(|session| session.lease.remaining())
+            .unwrap_or_default()
+    }
+
     fn json(&self) -> Value {
         let session = self.session();
-        let remaining = session
-            .as_ref()
-            .filter(|it| it.lease.is_exclusive())
-            .map(|it| it.lease.remaining());
-        let remaining = remaining.unwrap_or_default();
+        let remaining = self.lease_remaining();
         let shards: Vec<Value> = match &session {
             Some(session) => session
-                .slots
-                .borrow()
-                .values()
-                .map(|it| shard(session, it))
+                .core()
+                .shards()
+                .map(|held| shard(session, held))
                 .collect(),
             None => Vec::new(),
         };
@@ -88,26 +98,28 @@ impl Published {
             "node": self.node,
             "registered": session.is_some(),
             "lease": {"valid": !remaining.is_zero(), "remaining_ms": remaining.as_millis()},
-            "keeping_roles": session.as_ref().is_some_and(|it| it.lease.allows_leading() && remaining.is_zero()),
+            "keeping_roles": self.allows_leading() && remaining.is_zero(),
             "shards": shards,
             "error": *self.error.borrow(),
         })
     }
 }
 
-fn shard(session: &Session, slot: &Slot) -> Value {
-    let (state, detail) = readiness::of(session, slot);
-    let assignment = slot.assignment.borrow();
-    let shard = assignment.as_ref().map(|it| &it.shard);
+fn shard(session: &Session, shard: &Shard) -> Value {
+    let ((state, detail), _) = session.describe(shard);
+    let leader = shard
+        .assignment
+        .as_ref()
+        .map(|assignment| assignment.shard.leader);
     json!({
-        "shard": slot.name.to_string(),
-        "assigned": shard.is_some(),
-        "leader": shard.map(|it| it.leader).filter(|leader| *leader != 0),
-        "role": slot.role.get(),
+        "shard": shard.name.to_string(),
+        "assigned": leader.is_some(),
+        "leader": leader.filter(|leader| *leader != 0),
+        "role": shard.role,
         "state": state,
-        "detail": Some(detail).filter(|it| !it.is_empty()),
-        "epoch": slot.epoch.get(),
-        "error": *slot.error.borrow(),
+        "detail": Some(detail).filter(|detail| !detail.is_empty()),
+        "epoch": shard.epoch,
+        "error": shard.error,
     })
 }
 

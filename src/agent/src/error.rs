@@ -1,4 +1,4 @@
-//! The two ways in which serving ends: the agent exits, or it starts the program over.
+//! The two ways in which serving ends: the agent exits, or it registers anew.
 
 use placement_client::Code;
 use std::io;
@@ -52,13 +52,6 @@ impl Error {
 }
 
 /// The program can no longer be trusted with its shards. Ends the registration; the agent then starts over.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(pub String);
-
-impl Failure {
-    /// Names the shard that it is about.
-    pub fn of(self, shard: &impl std::fmt::Display) -> Failure {
-        Failure(format!("{shard}: {self}"))
-    }
-}

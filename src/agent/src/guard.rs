@@ -1,10 +1,15 @@
 //! The guard: a process between the agent and each program or hook. It owns the command's whole process tree, and kills
 //! it when the lease ends or the agent exits, so this also happens while the agent is paused. This is the agent's side.
 //!
-//! The guard's standard input is a socket. The agent sends orders of 8 bytes: [`TERMINATE`], or a deadline in
-//! nanoseconds of `CLOCK_MONOTONIC`, which stays correct however late it is read. The first one starts the command, and
-//! the end of the stream kills it. The guard sends an [`Ending`] as a line of JSON, and [`ALL_GONE`] before it exits.
+//! A program whose data a kill would delete is *spared*: it is frozen when the lease ends, and gets SIGTERM when the
+//! agent exits.
+//!
+//! The guard's standard input is a socket. The agent sends orders of 8 bytes: one of the constants below, or a deadline
+//! in nanoseconds of `CLOCK_MONOTONIC`, which stays correct however late it is read. The first one starts the command,
+//! and the end of the stream ends it. The guard sends notices of one byte, an [`Ending`] as a line of JSON, and
+//! [`ALL_GONE`] before it exits.
 
+mod freezer;
 pub mod supervise;
 
 use crate::config::Config;
@@ -22,6 +27,7 @@ use std::os::unix::net::UnixStream as BlockingStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout};
@@ -30,7 +36,16 @@ use tokio::time::{Instant, timeout};
 const NEVER: u64 = u64::MAX;
 /// The order to send SIGTERM to every process, and to wait for all of them.
 const TERMINATE: u64 = 0;
-const ALL_GONE: &[u8] = b"\0";
+const FREEZE: u64 = 1;
+const THAW: u64 = 2;
+const SPARE: u64 = 3;
+const SPARE_NOT: u64 = 4;
+
+const ALL_GONE: u8 = 0;
+/// The answer to [`FREEZE`].
+const FROZEN: u8 = 1;
+/// The guard has frozen the processes, or has not thawed them, because the deadline has passed.
+const EXPIRED: u8 = 2;
 
 /// How a command has ended. Displays as the predicate of a sentence.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
@@ -53,7 +68,7 @@ pub enum Ending {
     NotStarted(String),
 }
 
-/// A command under a guard. Dropping it kills all of its processes, without waiting for them.
+/// A command under a guard. Dropping it ends all of its processes, without waiting for them.
 #[derive(Debug)]
 pub struct Guarded {
     pub link: Arc<Link>,
@@ -66,14 +81,15 @@ pub struct Guarded {
 pub struct Link {
     socket: BlockingStream,
     guard: Pid,
+    is_spared: AtomicBool,
 }
 
-/// The guard for a command, to be passed to [`Guarded::start`]. See [`supervise::Options::keep_daemons`].
+/// The guard for a command, to be passed to [`Guarded::start`]. `flag` is one of [`supervise::Options`].
 pub fn command(
     config: &Config,
     command: &[String],
     values: &Values,
-    keep_daemons: bool,
+    flag: Option<&str>,
 ) -> Command {
     let mut guard = process::own_executable("placement-guard");
     guard
@@ -86,7 +102,7 @@ pub fn command(
                 .and_then(|it| it.stop_signal)
                 .map(|it| format!("--stop-signal={it}")),
         )
-        .args(keep_daemons.then_some("--keep-daemons"))
+        .args(flag)
         .arg("--")
         .args(values.substitute(command))
         .envs(values.environment())
@@ -105,7 +121,11 @@ impl Guarded {
         let guard = Pid::from_child(&tokio::task::spawn_blocking(move || guard.spawn()).await??);
         let guarded = Guarded {
             reader: UnixStream::from_std(socket.try_clone()?)?,
-            link: Arc::new(Link { socket, guard }),
+            link: Arc::new(Link {
+                socket,
+                guard,
+                is_spared: AtomicBool::new(false),
+            }),
             received: RefCell::default(),
         };
         match lease {
@@ -123,7 +143,7 @@ impl Guarded {
 
     /// Sends SIGTERM, and SIGKILL after `limit`. Returns once every process is gone, and whether they exited in time.
     pub async fn terminate(&self, limit: Duration) -> bool {
-        self.link.send(TERMINATE);
+        self.link.terminate();
         let ending = timeout(limit, self.ended()).await;
         self.kill().await;
         matches!(ending, Ok(Ending::Exited(_) | Ending::Detached))
@@ -131,12 +151,30 @@ impl Guarded {
 
     /// Returns when every process is gone. Cancel safe.
     pub async fn ended(&self) -> Ending {
-        self.receive_until(ALL_GONE[0]).await
+        self.receive_until(ALL_GONE).await
     }
 
     /// Like [`Guarded::ended`], but does not wait for daemons that are kept.
     pub async fn exited(&self) -> Ending {
         self.receive_until(b'\n').await
+    }
+
+    /// Returns when no process can run, or all are gone.
+    pub async fn freeze(&self) {
+        self.link.send(FREEZE);
+        self.link.wake();
+        self.receive_until(FROZEN).await;
+        self.take_notice(FROZEN);
+    }
+
+    /// Whether the guard has sent [`EXPIRED`] since the last call. Something must be waiting for the end meanwhile.
+    pub fn take_lease_notice(&self) -> bool {
+        self.take_notice(EXPIRED)
+    }
+
+    fn take_notice(&self, notice: u8) -> bool {
+        let mut received = self.received.borrow_mut();
+        received.extract_if(.., |byte| *byte == notice).count() > 0
     }
 
     /// Whether the guard is known to have exited.
@@ -162,20 +200,20 @@ impl Guarded {
                 Ok(length) => self.received.borrow_mut().extend(&buffer[..length]),
             }
         }
-        let received = self.received.borrow();
-        serde_json::from_slice(received.strip_suffix(ALL_GONE).unwrap_or(&received))
-            .unwrap_or(Ending::Killed)
+        let mut line = self.received.borrow().clone();
+        line.retain(|byte| ![ALL_GONE, FROZEN, EXPIRED].contains(byte));
+        serde_json::from_slice(&line).unwrap_or(Ending::Killed)
     }
 }
 
 impl Drop for Guarded {
     fn drop(&mut self) {
-        self.link.kill();
+        self.link.close();
     }
 }
 
 impl Link {
-    /// Sets when the processes are killed; `None`: never.
+    /// Sets when the processes are killed or frozen; `None`: never.
     pub fn set_deadline(&self, deadline: Option<Instant>) {
         // Read first, so that a pause between the two readings of the clock makes the deadline earlier.
         let now = monotonic_ns();
@@ -184,19 +222,53 @@ impl Link {
         }));
     }
 
-    fn send(&self, order: u64) {
-        if (&self.socket).write_all(&order.to_be_bytes()).is_err() {
-            self.kill();
+    pub fn set_spared(&self, is_spared: bool) {
+        if self.is_spared.swap(is_spared, Relaxed) != is_spared {
+            self.send(if is_spared { SPARE } else { SPARE_NOT });
         }
     }
 
-    /// Has the guard kill the processes, even if it is paused.
+    pub fn thaw(&self) {
+        self.send(THAW);
+    }
+
+    pub fn terminate(&self) {
+        self.send(TERMINATE);
+    }
+
+    fn send(&self, order: u64) {
+        if (&self.socket).write_all(&order.to_be_bytes()).is_err() {
+            self.close();
+        }
+    }
+
+    /// Has the guard kill the processes, even if they are spared or it is paused.
     pub fn kill(&self) {
+        self.set_spared(false);
+        self.close();
+    }
+
+    /// Has the guard act on a deadline that has passed, even if it is paused. Returns whether it takes further orders.
+    pub fn expire(&self) -> bool {
+        let is_spared = self.is_spared.load(Relaxed);
+        if is_spared {
+            self.wake()
+        } else {
+            self.close()
+        }
+        is_spared
+    }
+
+    fn close(&self) {
+        self.wake();
+        let _ = self.socket.shutdown(Shutdown::Write);
+    }
+
+    fn wake(&self) {
         // While the guard has the socket open, its pid has not been reused.
         if (&self.socket).write(&[]).is_ok() {
             let _ = kill_process(self.guard, Signal::CONT);
         }
-        let _ = self.socket.shutdown(Shutdown::Write);
     }
 }
 

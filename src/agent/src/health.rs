@@ -2,14 +2,12 @@
 //! error.
 
 use crate::assignment::ShardName;
+use crate::core::Role;
 use crate::endpoint::{Answer, Published};
-use crate::hook::Kind;
-use crate::readiness::{self, Condition};
-use crate::session::Session;
-use crate::slot::{Role, Slot};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
+use placement_client::cluster::ShardState;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const USAGE: &str =
@@ -31,14 +29,16 @@ pub fn respond(request: &Parts, published: &Published) -> Answer {
             );
         }
         "/livez" => true,
-        "/readyz" => session.is_some_and(|it| it.lease.allows_leading()),
+        "/readyz" => published.allows_leading(),
         path => {
             let Some((roles, name)) = shard_check(path) else {
                 return (StatusCode::NOT_FOUND, TEXT, USAGE.to_owned());
             };
-            let role =
-                session.and_then(|it| Some(serving_role(&it, it.slots.borrow().get(&name)?)));
-            role.is_some_and(|it| roles.contains(&it))
+            let role = session.and_then(|session| {
+                let core = session.core();
+                Some(core.serving_role(core.shard(&name)?))
+            });
+            published.allows_leading() && role.is_some_and(|it| roles.contains(&it))
         }
     };
     match passes {
@@ -67,48 +67,13 @@ fn shard_check(path: &str) -> Option<(&'static [Role], ShardName)> {
     ))
 }
 
-/// The role in which clients may use a shard now: the program has it, and the center still wants it.
-fn serving_role(session: &Session, slot: &Slot) -> Role {
-    let assignment = slot.assignment.borrow();
-    let Some(assignment) = assignment
-        .as_ref()
-        .filter(|it| slot.id.get() == Some(it.record.id()))
-    else {
-        return Role::Stopped;
-    };
-    let has_role = match slot.role.get() {
-        Role::Leader => {
-            assignment.leads
-                && slot.leading_since.borrow().is_some()
-                && (session.config.hook(Kind::Ready).is_none()
-                    || slot.probed.borrow().0 == Condition::Ready)
-        }
-        _ => !assignment.leads && assignment.shard.isr.contains(&session.config.node),
-    };
-    let works = session.lease.allows_leading()
-        && !*session.program.is_offline.borrow()
-        && slot.condition.get().0 < Condition::Failing;
-    if has_role && works {
-        slot.role.get()
-    } else {
-        Role::Stopped
-    }
-}
-
 fn metrics(published: &Published) -> String {
     let session = published.session();
-    let lease = session
-        .as_ref()
-        .filter(|it| it.lease.is_exclusive())
-        .map(|it| it.lease.remaining());
     let mut shards = Vec::new();
     if let Some(session) = &session {
-        let slots = session.slots.borrow();
-        shards.extend(slots.values().map(|it| {
-            (
-                it.role.get(),
-                readiness::of(session, it).0.min(Condition::Failing),
-            )
+        shards.extend(session.core().shards().map(|shard| {
+            let ((condition, _), _) = session.describe(shard);
+            (shard.role, condition.state())
         }));
     }
     let mut text = format!(
@@ -125,10 +90,10 @@ fn metrics(published: &Published) -> String {
          # TYPE placement_agent_shards gauge\n",
         u8::from(session.is_some()),
         published.registrations.get(),
-        lease.unwrap_or_default().as_secs_f64(),
+        published.lease_remaining().as_secs_f64(),
     );
     for role in [Role::Leader, Role::Follower, Role::Stopped] {
-        for state in [Condition::Ready, Condition::Starting, Condition::Failing] {
+        for state in [ShardState::Ready, ShardState::Starting, ShardState::Failing] {
             let count = shards.iter().filter(|it| **it == (role, state)).count();
             text += &format!(
                 "placement_agent_shards{{role=\"{role:?}\",state=\"{state:?}\"}} {count}\n"

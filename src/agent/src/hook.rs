@@ -1,16 +1,17 @@
-//! The kinds of hooks, and how they fail. A hook is a command, or an HTTP request to a local port.
+//! The kinds of hooks, and how they fail. A hook is a command, an HTTP request to a local port, or a driver.
 
 mod run;
 
 pub use run::Call;
 
 use crate::guard::Ending;
-use crate::values;
+use crate::{redis, values};
 use hyper::{StatusCode, Uri};
 use serde::{Deserialize, Deserializer};
 use std::net::IpAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -67,6 +68,7 @@ impl fmt::Display for Kind {
 pub enum Hook {
     Command(Vec<String>),
     Http(Uri),
+    Redis(Rc<redis::Driver>),
 }
 
 impl<'de> Deserialize<'de> for Hook {
@@ -117,6 +119,10 @@ pub enum Cause {
     Response { status: StatusCode, body: Excerpt },
     #[error("gave no complete response: {0}")]
     Transport(Box<dyn std::error::Error + Send + Sync>),
+    #[error("failed: {0}")]
+    Driver(String),
+    #[error("needs the program stopped")]
+    WantsOffline,
     #[error("printed invalid output ({problem}){output}")]
     Output { problem: String, output: Excerpt },
 }
@@ -127,10 +133,11 @@ impl HookError {
         self.exit_code() == Some(EXIT_OFFLINE)
             || matches!(
                 self.cause,
-                Cause::Response {
-                    status: StatusCode::LOCKED,
-                    ..
-                }
+                Cause::WantsOffline
+                    | Cause::Response {
+                        status: StatusCode::LOCKED,
+                        ..
+                    }
             )
     }
 
@@ -151,7 +158,11 @@ impl HookError {
             Cause::Exit { ending, .. } => {
                 self.exit_code().is_none() && !matches!(ending, Ending::NotStarted(_))
             }
-            Cause::Start(_) | Cause::Response { .. } | Cause::Output { .. } => false,
+            Cause::Start(_)
+            | Cause::Driver(_)
+            | Cause::WantsOffline
+            | Cause::Response { .. }
+            | Cause::Output { .. } => false,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The lease as the agent uses it: leading ends before the lease does, because stopping a program takes time.
 
+use crate::core::LeaseState;
 use crate::guard::Link;
 use placement_client::broker::{Broker, LeadershipLease};
 use std::cell::Cell;
@@ -7,7 +8,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use std::{io, thread};
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Interval between readings of the lease, which signals no changes.
@@ -25,10 +25,6 @@ pub struct Lease {
     end: Cell<Instant>,
     /// The length of a lease. Falls gradually: a short one may be a late response, or a new setting of the center.
     length: Cell<Duration>,
-    /// Whether leading was allowed at the last reading.
-    allows_leading: watch::Sender<bool>,
-    /// The agent is exiting, and leads nothing more.
-    is_given_up: Cell<bool>,
     guards: Arc<Mutex<Guards>>,
 }
 
@@ -41,6 +37,7 @@ struct Guards {
     deadline: Instant,
     /// When the agent's main thread was last seen to run.
     alive_at: Instant,
+    is_withheld: bool,
 }
 
 impl Lease {
@@ -50,12 +47,11 @@ impl Lease {
             granted,
             end: Cell::new(now),
             length: Cell::default(),
-            allows_leading: watch::Sender::new(false),
-            is_given_up: Cell::new(false),
             guards: Arc::new(Mutex::new(Guards {
                 links: HashMap::new(),
                 deadline: now,
                 alive_at: now,
+                is_withheld: false,
             })),
         }
     }
@@ -68,7 +64,8 @@ impl Lease {
             let (guards, broker) = guards.upgrade().zip(broker.upgrade())?;
             let mut guards = lock(&guards);
             guards.renew(&broker.lease());
-            broker.suspend_heartbeats(guards.alive_at.elapsed() > STUCK_AFTER);
+            broker
+                .suspend_heartbeats(guards.is_withheld || guards.alive_at.elapsed() > STUCK_AFTER);
             Some(())
         };
         let forwarding = move || {
@@ -82,7 +79,7 @@ impl Lease {
             .map(drop)
     }
 
-    /// Reads the lease at every tick, which wakes the subscribers and shows that the agent is not stuck.
+    /// Reads the lease at every tick, which shows that the agent is not stuck.
     pub async fn keep_reading(&self) -> std::convert::Infallible {
         loop {
             self.remaining();
@@ -91,37 +88,29 @@ impl Lease {
         }
     }
 
-    /// How much longer the program may lead; zero once it has to stop. Wakes the subscribers if that is news.
+    /// How much longer the program may lead; zero once it has to stop.
     pub fn remaining(&self) -> Duration {
-        let end = self
-            .granted
-            .expires()
-            .map(Instant::from_std)
-            .filter(|_| !self.is_given_up.get());
+        let end = self.granted.expires().map(Instant::from_std);
         let left = end.map_or(Duration::ZERO, |end| end - Instant::now());
         if let Some(end) = end.filter(|end| *end > self.end.get()) {
             self.end.set(end);
             self.length.set(left.max(self.length.get() * 3 / 4));
         }
-        let remaining = left.saturating_sub(self.length.get() / PARTS);
-        let allows = !remaining.is_zero();
-        self.allows_leading
-            .send_if_modified(|before| std::mem::replace(before, allows) != allows);
-        remaining
+        left.saturating_sub(self.length.get() / PARTS)
     }
 
-    pub fn allows_leading(&self) -> bool {
-        !self.remaining().is_zero()
+    pub fn state(&self) -> LeaseState {
+        let allows_leading = !self.remaining().is_zero();
+        LeaseState {
+            allows_leading,
+            is_exclusive: allows_leading && self.granted.is_exclusive(),
+            length: self.length.get(),
+        }
     }
 
-    /// Whether the center stands behind the lease; not so while roles are only kept.
-    pub fn is_exclusive(&self) -> bool {
-        self.allows_leading() && self.granted.is_exclusive()
-    }
-
-    /// Ends leading for good. The renewals go on, so that stopping can take its time.
-    pub fn give_up(&self) {
-        self.is_given_up.set(true);
+    /// While this is set, the lease is not renewed.
+    pub fn withhold_heartbeats(&self, is_withheld: bool) {
+        lock(&self.guards).is_withheld = is_withheld;
     }
 
     /// Sets whether a guard kills its processes when the lease ends.
@@ -135,11 +124,6 @@ impl Lease {
         if before.is_some() != is_bound {
             link.set_deadline(is_bound.then_some(guards.deadline));
         }
-    }
-
-    /// Follows [`Lease::allows_leading`].
-    pub fn subscribe(&self) -> watch::Receiver<bool> {
-        self.allows_leading.subscribe()
     }
 }
 
@@ -160,9 +144,7 @@ impl Guards {
         } else if self.deadline <= now {
             // In case a guard is paused.
             self.links
-                .drain()
-                .filter_map(|(_, link)| link.upgrade())
-                .for_each(|link| link.kill());
+                .retain(|_, link| link.upgrade().is_some_and(|link| link.expire()));
         }
     }
 }
@@ -179,7 +161,7 @@ mod tests {
     fn leading_ends_before_the_lease_and_revocation_keeps_the_deadline() {
         let granted = LeadershipLease::default();
         let lease = Lease::new(granted.clone());
-        assert!(!lease.allows_leading());
+        assert!(!lease.state().allows_leading);
         let (now, hour) = (Instant::now(), Duration::from_secs(3600));
         granted.renew(now.into_std(), hour);
         assert!((hour * 7 / 10..hour * 8 / 10).contains(&lease.remaining()));
@@ -192,9 +174,9 @@ mod tests {
         assert!(deadline > now + hour * 9 / 10);
 
         granted.end();
-        assert!(!lease.allows_leading());
+        assert!(!lease.state().allows_leading);
         granted.renew(now.into_std(), hour / 10);
-        assert!(granted.holds() && !lease.allows_leading());
+        assert!(granted.holds() && !lease.state().allows_leading);
         assert_eq!(read_deadline(), deadline);
     }
 }

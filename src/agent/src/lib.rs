@@ -3,9 +3,11 @@
 //!
 //! Three rules keep two programs from leading one shard:
 //!
-//! 1. A shard counts as led from before its `lead` hook starts until its `stop` hook has succeeded (`slot`).
-//! 2. The center learns that a shard was given up only when it no longer counts as led (`session`, `readiness`).
-//! 3. While any shard counts as led, a separate process kills the program when the lease ends (`guard`).
+//! 1. A shard counts as led from before its `lead` hook starts until its `stop` hook has succeeded (`core`).
+//! 2. The center learns that a shard was given up only when it no longer counts as led, or the program is frozen.
+//! 3. While any shard counts as led, a separate process kills or freezes the program when the lease ends (`guard`).
+//!
+//! `core` makes the decisions. `session` feeds it and carries them out, and `lifecycle` starts one session after another.
 //!
 //! The shards are driven on one thread, so state does not change between two `await`s. What keeps the lease never waits
 //! for that thread: the client's heartbeats run on the runtime's workers, and `lease` passes renewals on to the guards.
@@ -19,11 +21,8 @@ mod lifecycle;
 mod session;
 
 mod assignment;
-mod isr;
-mod log_ends;
-mod readiness;
+mod core;
 mod reports;
-mod shard;
 mod slot;
 
 mod endpoint;
@@ -43,6 +42,7 @@ mod process;
 mod values;
 
 mod backoff;
+mod clock;
 mod error;
 mod logger;
 

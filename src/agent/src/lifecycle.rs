@@ -5,6 +5,7 @@
 
 use crate::backoff::Backoff;
 use crate::config::Config;
+use crate::core::{Event, Fate, Held, ProgramEvent};
 use crate::endpoint::{self, Published};
 use crate::error::{Error, Failure};
 use crate::health;
@@ -14,13 +15,14 @@ use crate::pacing::Pacer;
 use crate::process;
 use crate::program::Program;
 use crate::records::Records;
-use crate::session::{Session, Tasks};
-use crate::shard::Held;
-use crate::slot::Slot;
+use crate::redis::sentinel;
+use crate::reports;
+use crate::session::Session;
 use crate::status::{self, Sample};
 use futures::future::join_all;
 use placement_client::Client;
 use placement_client::broker::{Broker, DataDirectory, ShutdownEnd};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -42,6 +44,7 @@ struct Agent {
     records: Records,
     published: Rc<Published>,
     signals: Signals,
+    may_have_last_copy: bool,
 }
 
 /// SIGTERM and SIGINT.
@@ -52,10 +55,10 @@ struct Signals {
     is_stopping: bool,
 }
 
-/// Why a run of the program has ended.
+/// Why a registration has ended.
 enum End {
     Shutdown,
-    Failed(Failure),
+    Failed(Fate, Failure),
 }
 
 /// Runs the agent until a signal stops it.
@@ -68,6 +71,7 @@ pub async fn run(config: Config, client: Client) -> Result<(), Error> {
         client,
         published: Rc::new(Published::new(&config)),
         signals: Signals::listen().map_err(Error::system("handle signals"))?,
+        may_have_last_copy: false,
         config: Rc::new(config),
     };
     if agent.config.program.is_none() {
@@ -78,9 +82,19 @@ pub async fn run(config: Config, client: Client) -> Result<(), Error> {
         bind(agent.config.health_listen).await?,
     );
     let published = agent.published.clone();
+    let thaw_requests =
+        signal(SignalKind::user_defined1()).map_err(Error::system("handle signals"))?;
+    let discovery = sentinel::serve(
+        bind(agent.config.sentinel_listen()).await?,
+        agent.config.clone(),
+        agent.client.clone(),
+        &published,
+    );
     let result = tokio::select! {
         never = endpoint::serve(assignments, |it| endpoint::respond(it, &published)) => match never {},
         never = endpoint::serve(checks, |it| health::respond(it, &published)) => match never {},
+        never = thaw_on_request(thaw_requests, &published) => match never {},
+        never = Box::pin(discovery) => match never {},
         never = reaping => match never {},
         result = Box::pin(agent.run()) => result,
     };
@@ -101,31 +115,42 @@ async fn bind(address: Option<SocketAddr>) -> Result<Option<TcpListener>, Error>
 impl Agent {
     async fn run(mut self) -> Result<(), Error> {
         let mut backoff = Backoff::long();
+        let mut program = Rc::new(Program::default());
         loop {
             let started = Instant::now();
-            let End::Failed(failure) = self.run_program().await? else {
-                return Ok(());
+            let End::Failed(fate, failure) = self.run_program(&program).await? else {
+                break;
             };
+            if fate == Fate::Kill {
+                program = Rc::default();
+            }
             if self.signals.is_stopping {
-                return Ok(());
+                break;
             }
             let delay = backoff.after_run(started.elapsed());
             log::info!("starting over in {} ms", delay.as_millis());
             self.published.set_error(failure);
             tokio::select! {
                 () = sleep(delay) => {}
-                () = self.signals.next() => return Ok(()),
+                () = self.signals.next() => break,
             }
         }
+        let timing = &self.config.timing;
+        let mut limit = timing.shutdown;
+        if self.may_have_last_copy && program.running().is_some() {
+            limit = limit.max(timing.restart_after);
+            log::info!(
+                "the program may have the last copy of its data, and gets {limit:?} to exit"
+            );
+        }
+        self.signals
+            .unless_repeated(program.stop(limit))
+            .await
+            .map(drop)
     }
 
-    async fn run_program(&mut self) -> Result<End, Error> {
+    async fn run_program(&mut self, program: &Rc<Program>) -> Result<End, Error> {
         let config = self.config.clone();
-        let program = Rc::new(Program::default());
-        program
-            .start(&config, None, None)
-            .await
-            .map_err(Error::system("start the program"))?;
         let records = self.records.list()?.into_iter();
         let mut held: Vec<Held> = records
             .map(|record| Held {
@@ -133,92 +158,102 @@ impl Agent {
                 is_stopped: false,
             })
             .collect();
-
+        if program.running().is_none() {
+            program
+                .start(&config, None, None)
+                .await
+                .map_err(Error::system("start the program"))?;
+            self.may_have_last_copy = false;
+        }
         let registering = async {
             let sample = prepare(&config, &mut held, &self.published).await;
-            let (client, directory) = (&self.client, &self.directory);
-            let broker = register(&config, client, directory, &held, &self.published).await?;
-            Ok::<_, Error>(Some((sample, broker)))
+            let broker = register(
+                &config,
+                &self.client,
+                &self.directory,
+                &held,
+                &self.published,
+            )
+            .await?;
+            Ok::<_, Error>((sample, broker))
         };
-        let registered = tokio::select! {
+        let (sample, broker) = tokio::select! {
             registered = Box::pin(registering) => registered?,
-            () = self.signals.next() => None,
+            () = self.signals.next() => return Ok(End::Shutdown),
             failure = program.ended() => {
                 log::error!("{failure}");
-                return Ok(End::Failed(failure));
+                return Ok(End::Failed(Fate::Kill, failure));
             }
         };
-        let mut end = End::Shutdown;
-        if let Some((sample, broker)) = registered {
-            let session = Session::start(
-                config.clone(),
-                self.records.clone(),
-                broker,
-                program.clone(),
-                sample,
-            );
-            let session = session.map_err(Error::system("start a thread"))?;
-            self.published.set_session(&session);
-            end = tokio::select! {
-                end = Box::pin(self.serve(&session, held)) => end?,
-                never = session.lease.keep_reading() => match never {},
-            };
+        let session = Session::start(
+            config,
+            self.records.clone(),
+            broker,
+            program.clone(),
+            sample,
+            held,
+        );
+        let session = session.map_err(Error::system("start a thread"))?;
+        self.published.set_session(&session);
+        tokio::select! {
+            end = Box::pin(self.serve(&session)) => end,
+            never = session.lease.keep_reading() => match never {},
         }
-        if matches!(end, End::Shutdown) {
-            self.signals
-                .unless_repeated(program.stop(config.timing.shutdown))
-                .await?;
-        }
-        Ok(end)
     }
 
     /// Serves until the session ends, then makes sure that the program no longer leads.
-    async fn serve(&mut self, session: &Rc<Session>, held: Vec<Held>) -> Result<End, Error> {
-        let mut tasks = Tasks::new();
-        let end = tokio::select! {
-            failure = session.serve(&mut tasks, held) => Ok(End::Failed(failure)),
-            reason = session.broker.ended() => Err(Error::Unregistered(reason)),
-            result = shut_down(session, &mut self.signals) => result.map(|()| End::Shutdown),
-        };
-        tasks.shutdown().await;
-        session.lease.give_up();
-        match &end {
-            Ok(End::Shutdown) => {
-                session.bind_program(false);
-                return end;
+    async fn serve(&mut self, session: &Session) -> Result<End, Error> {
+        let mut fatal = None;
+        let leaving = async {
+            fatal = tokio::select! {
+                reason = session.broker.ended() => Some(Error::Unregistered(reason)),
+                result = shut_down(session, &mut self.signals) => result.err(),
+            };
+            // Without a program to end, only the stop hooks are left.
+            if !matches!(fatal, Some(Error::Interrupted)) || self.config.program.is_none() {
+                let result = self.signals.unless_repeated(stop_leading(session)).await;
+                fatal = result.err().or(fatal.take());
             }
-            Err(Error::Interrupted) if self.config.program.is_some() => return end,
-            Ok(End::Failed(failure)) => log::error!("{failure}; giving up all shards"),
-            Err(_) => {}
+        };
+        let end = tokio::select! {
+            (fate, failure) = Box::pin(session.serve()) => End::Failed(fate, failure),
+            () = Box::pin(leaving) => End::Shutdown,
+        };
+        self.may_have_last_copy = session.core().may_be_last_copy();
+        session.close().await;
+        session.instruct_guard();
+        if let End::Failed(fate, failure) = &end {
+            log::error!("{failure}; giving up all shards");
+            match fate {
+                Fate::Kill => self.signals.unless_repeated(kill(&session.program)).await?,
+                Fate::Keep => {}
+                Fate::Abandon if self.signals.is_stopping => {
+                    return Err(Error::MayLead(failure.clone()));
+                }
+                Fate::Abandon => log::error!("{failure}; THE PROGRAM MAY STILL LEAD"),
+            }
+            if *fate != Fate::Abandon && fatal.is_none() {
+                hand_over(session).await;
+            }
         }
-        match self
-            .signals
-            .unless_repeated(stop_everything(session))
-            .await?
+        // Its guard may have frozen it just before it stopped leading.
+        if let Some(program) = session
+            .program
+            .running()
+            .filter(|_| !session.core().may_lead())
         {
-            Ok(()) if end.is_ok() => hand_over(session).await,
-            Ok(()) => {}
-            Err(failure) if self.signals.is_stopping => return Err(Error::MayLead(failure)),
-            Err(failure) => log::error!("{failure}; THE PROGRAM MAY STILL LEAD"),
+            program.link.thaw();
         }
-        end
+        fatal.map_or(Ok(end), Err)
     }
 }
 
-/// Returns when no shard is led and no process is left.
-async fn stop_everything(session: &Session) -> Result<(), Failure> {
-    if let Some(program) = session.program.running() {
-        program.kill().await;
-    } else if session.config.server_command().is_none() {
-        session.step_down().await?;
+/// Returns when no process is left.
+async fn kill(program: &Program) {
+    if let Some(running) = program.running() {
+        running.kill().await;
     }
-    session
-        .slots
-        .borrow()
-        .values()
-        .for_each(|slot| drop(slot.daemons.take()));
     process::all_ended().await;
-    Ok(())
 }
 
 /// Waits until the program is healthy and leads none of the shards that it had. Returns its status.
@@ -271,7 +306,7 @@ async fn stop_all(config: &Config, held: &mut [Held]) -> Result<(), HookError> {
             let mut call = Call::new(
                 config,
                 Kind::Stop,
-                &Slot::new(held.record.name.clone()).values(config, 0),
+                &config.values().with_shard(&held.record.name, 0),
             );
             call.limit = config.timing.stop;
             turn.run(call.run()).await.map(|_| held.is_stopped = true)
@@ -310,6 +345,11 @@ async fn register(
 async fn shut_down(session: &Session, signals: &mut Signals) -> Result<(), Error> {
     signals.next().await;
     log::info!("handing over; a second signal stops the agent immediately");
+    session.handle(Event::Program(ProgramEvent::Exiting));
+    // A broker that is shutting down is not chosen again.
+    signals
+        .unless_repeated(wait_while(|| session.core().is_halted()))
+        .await?;
     let limit = session.config.timing.shutdown;
     match signals
         .unless_repeated(session.broker.shut_down_within(limit, drop))
@@ -320,24 +360,40 @@ async fn shut_down(session: &Session, signals: &mut Signals) -> Result<(), Error
         ShutdownEnd::CenterUnreachable(error) => log::warn!("no handover: {error}"),
         _ => log::info!("handed over"),
     }
-    session.lease.give_up();
-    let stopped = async {
-        if session.may_lead() {
-            while session.may_lead() {
-                sleep(TICK).await;
-            }
-            // The successors start as soon as the center knows.
-            let _ = session.broker.shut_down_within(HANDOVER_TIME, drop).await;
-        }
-    };
-    signals.unless_repeated(stopped).await
+    Ok(())
+}
+
+async fn stop_leading(session: &Session) {
+    session.handle(Event::Program(ProgramEvent::Exiting));
+    session.handle(Event::Program(ProgramEvent::GivenUp));
+    if session.core().may_lead() {
+        wait_while(|| session.core().may_lead()).await;
+        // The successors start as soon as the center knows.
+        let _ = session.broker.shut_down_within(HANDOVER_TIME, drop).await;
+    }
+}
+
+async fn wait_while(holds: impl Fn() -> bool) {
+    while holds() {
+        sleep(TICK).await;
+    }
+}
+
+/// Thaws the program at every SIGUSR1.
+async fn thaw_on_request(mut requests: Signal, published: &Published) -> Infallible {
+    loop {
+        requests.recv().await;
+        published
+            .session()
+            .inspect(|session| session.handle(Event::Program(ProgramEvent::ThawForced)));
+    }
 }
 
 /// Lets the center elect new leaders without waiting for the lease, now that the program has certainly stopped.
 async fn hand_over(session: &Session) {
     tokio::select! {
         _ = session.broker.shut_down_within(HANDOVER_TIME, drop) => {}
-        () = session.acknowledge_all() => {}
+        () = reports::acknowledge_all(session) => {}
     }
 }
 

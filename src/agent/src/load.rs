@@ -1,7 +1,7 @@
 //! Passes the load from the status hook on to the center.
 
+use crate::core::Core;
 use crate::session::Session;
-use crate::status::Status;
 use placement_client::broker::LoadReport;
 use placement_client::cluster::{Load, Resource};
 use serde::Deserialize;
@@ -86,11 +86,11 @@ pub async fn report(session: &Session) -> Infallible {
     loop {
         sleep(reporter.interval()).await;
         // The figures of a program that does not respond are unknown.
-        if session.status_error.borrow().is_some() {
+        if session.core().status_error().is_some() {
             continue;
         }
-        let sample = session.status.borrow().clone();
-        let error = match report_of(session, &sample.status) {
+        let report = report_of(&session.core());
+        let error = match report {
             Ok(None) => continue,
             Ok(Some(report)) => reporter
                 .send(&report)
@@ -106,7 +106,8 @@ pub async fn report(session: &Session) -> Infallible {
     }
 }
 
-fn report_of(session: &Session, status: &Status) -> Result<Option<LoadReport>, String> {
+fn report_of(core: &Core) -> Result<Option<LoadReport>, String> {
+    let status = &core.sample().status;
     let whole = or_zero(status.load.as_ref())?;
     let Some(capacity) = &status.capacity else {
         return Ok(None);
@@ -116,13 +117,13 @@ fn report_of(session: &Session, status: &Status) -> Result<Option<LoadReport>, S
         report.set_capacity(resource, amount);
     }
     let mut totals = Amounts::default().0;
-    for slot in session.slots.borrow().values() {
+    for held in core.shards() {
         let load = status
-            .shard(&slot.name)
+            .shard(&held.name)
             .and_then(|shard| shard.load.as_ref());
         for (resource, amount) in or_zero(load)?.each() {
             totals[resource as usize] = totals[resource as usize].saturating_add(amount);
-            if let Some(id) = slot.id.get() {
+            if let Some(id) = held.id() {
                 report.set_load(id, resource, amount);
             }
         }
@@ -155,6 +156,7 @@ impl From<BrokerLoad> for Load {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::status::Status;
 
     fn capacity(fields: &str) -> Result<Amounts, String> {
         let status: Status =

@@ -1,8 +1,9 @@
 //! Limits how fast hooks and processes are started, so that a failover of many shards does not swamp the machine. Each
 //! kind of hook has its own limit, and one that takes long makes way for the next.
 
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 /// Hooks that run at once, not counting slow ones.
@@ -15,36 +16,37 @@ const RUNNING_MAX: usize = 1_024;
 /// The limit of one kind.
 #[derive(Debug)]
 pub struct Pacer {
-    fresh: Semaphore,
-    running: Semaphore,
+    fresh: Arc<Semaphore>,
+    running: Arc<Semaphore>,
 }
 
-/// The right to run one hook.
-pub struct Turn<'a> {
-    fresh: Option<SemaphorePermit<'a>>,
-    _running: Option<SemaphorePermit<'a>>,
+/// The right to run one hook. The default is no limit.
+#[derive(Default)]
+pub struct Turn {
+    fresh: Option<OwnedSemaphorePermit>,
+    _running: Option<OwnedSemaphorePermit>,
 }
 
 impl Default for Pacer {
     fn default() -> Pacer {
         Pacer {
-            fresh: Semaphore::new(FRESH_MAX),
-            running: Semaphore::new(RUNNING_MAX),
+            fresh: Arc::new(Semaphore::new(FRESH_MAX)),
+            running: Arc::new(Semaphore::new(RUNNING_MAX)),
         }
     }
 }
 
 impl Pacer {
     /// Cancelling this loses the place in the queue.
-    pub async fn turn(&self) -> Turn<'_> {
+    pub async fn turn(&self) -> Turn {
         Turn {
-            _running: self.running.acquire().await.ok(),
-            fresh: self.fresh.acquire().await.ok(),
+            _running: self.running.clone().acquire_owned().await.ok(),
+            fresh: self.fresh.clone().acquire_owned().await.ok(),
         }
     }
 }
 
-impl Turn<'_> {
+impl Turn {
     pub async fn run<T>(mut self, work: impl Future<Output = T>) -> T {
         let mut work = Box::pin(work);
         if let Ok(result) = timeout(SLOW_AFTER, &mut work).await {

@@ -5,13 +5,14 @@ use crate::error::Failure;
 use crate::guard::{self, Guarded};
 use crate::hook::Kind;
 use crate::lease::Lease;
+use crate::records;
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Its current run. Dropping this kills it.
+/// Its current run. Dropping this ends it.
 #[derive(Debug, Default)]
 pub struct Program {
     running: RefCell<Option<Rc<Guarded>>>,
@@ -28,11 +29,16 @@ impl Program {
         lease: Option<&Lease>,
     ) -> io::Result<()> {
         if let Some(command) = config.server_command() {
+            if let Some(driver) = config.driver() {
+                driver.prepare().await.map_err(io::Error::other)?;
+            }
+            let lock = format!("--lock={}", config.data.join(records::DIRECTORY).display());
             let values = config
                 .values()
                 .with("step", step.map(|it| it.to_string()).unwrap_or_default());
             let guarded =
-                Guarded::start(guard::command(config, command, &values, false), lease).await?;
+                Guarded::start(guard::command(config, command, &values, Some(&lock)), lease)
+                    .await?;
             self.running.replace(Some(Rc::new(guarded)));
         }
         Ok(())

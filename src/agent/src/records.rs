@@ -2,13 +2,17 @@
 //! shards to stop, and which replicas may have to be dropped.
 
 use crate::assignment::ShardName;
-use crate::error::{Error, Failure};
+use crate::error::Error;
 use placement_client::cluster::ShardId;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use tokio::sync::Semaphore;
+
+/// Below the data directory.
+pub const DIRECTORY: &str = "placement-shards";
 
 /// Writes in progress. Each takes a blocking thread, which are also needed to start processes.
 static WRITES: Semaphore = Semaphore::const_new(16);
@@ -45,7 +49,7 @@ pub struct Records(PathBuf);
 impl Records {
     /// Creates the directory, and the data directory, if needed. An empty data directory is given to `user`.
     pub fn open(data: &Path, user: Option<&str>) -> Result<Records, Error> {
-        let path = data.join("placement-shards");
+        let path = data.join(DIRECTORY);
         let create = || {
             fs::create_dir_all(data)?;
             if let Some(user) = user.map(crate::process::find_user).transpose()?
@@ -74,38 +78,29 @@ impl Records {
     }
 
     /// Stores a record atomically and durably.
-    pub async fn add(&self, record: &Record) -> Result<(), Failure> {
+    pub async fn add(&self, record: &Record) -> Result<(), String> {
         let content = record.clone();
         self.change(record.file_name(), move |path| {
-            let temporary = path.with_extension("new");
-            let mut file = File::create(&temporary)?;
-            file.write_all(&serde_json::to_vec(&content)?)?;
-            file.sync_all()?;
-            fs::rename(temporary, path)
+            replace(path, |file| file.write_all(&serde_json::to_vec(&content)?))
         })
         .await
     }
 
-    /// Removes a record durably.
-    pub async fn remove(&self, record: &Record) -> Result<(), Failure> {
-        self.change(record.file_name(), |path| fs::remove_file(path))
-            .await
-    }
-
-    /// Notes that the program has reported this position for a replica that was just dropped.
-    pub async fn mark_empty(&self, position: u64) -> Result<(), Failure> {
-        self.change(format!("{position}.empty"), |path| {
-            File::create(path).map(drop)
+    /// Removes a record durably, and marks the `position` that the program reports after the drop as empty.
+    pub async fn remove(&self, record: &Record, position: Option<u64>) -> Result<(), String> {
+        let mark = position.map(|position| self.empty_mark(position));
+        self.change(record.file_name(), |path| {
+            mark.map(File::create).transpose()?;
+            if path.exists() {
+                fs::remove_file(path)
+            } else {
+                Ok(())
+            }
         })
         .await
     }
 
-    /// See [`Records::mark_empty`].
-    pub fn is_marked_empty(&self, position: u64) -> bool {
-        self.empty_mark(position).exists()
-    }
-
-    /// The file that [`Records::mark_empty`] creates. An operator may create it too.
+    /// The file that says that the program is empty at this position. An operator may create it too.
     pub fn empty_mark(&self, position: u64) -> PathBuf {
         self.0.join(format!("{position}.empty"))
     }
@@ -114,7 +109,7 @@ impl Records {
         &self,
         name: String,
         change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), String> {
         let directory = self.0.clone();
         let path = directory.join(name);
         let _permit = WRITES.acquire().await;
@@ -123,6 +118,29 @@ impl Records {
             File::open(directory)?.sync_all()
         });
         let result = writing.await.unwrap_or_else(|error| Err(error.into()));
-        result.map_err(|error| Failure(format!("cannot write to {}: {error}", self.0.display())))
+        result.map_err(|error| format!("cannot write to {}: {error}", self.0.display()))
     }
+}
+
+/// Replaces a file atomically. The directory may belong to the program's user, so no link in it is followed.
+pub fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let temporary = path.with_added_extension("new");
+    let _ = fs::remove_file(&temporary);
+    let mut file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&temporary)?;
+    let result = write(&mut file)
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::rename(&temporary, path));
+    result.inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+/// Opens a file in such a directory for reading, unless it is a link.
+pub fn open_plain(path: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .custom_flags(nix::libc::O_NOFOLLOW)
+        .open(path)
 }

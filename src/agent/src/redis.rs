@@ -1,32 +1,205 @@
-//! Supports the Redis hooks of version 0.2.0, which do not report `has_data`. Redis keeps its position when it is flushed,
-//! so their status is the same for an empty Redis and for one with foreign data. Only Redis can tell the two apart.
+//! The driver for Redis and Valkey: the hooks of `docs/redis.md`, over one connection that stays open. It reads and
+//! writes no key, so it also works at `maxmemory` and `maxclients`.
 
-use std::io;
-use std::os::fd::AsRawFd;
-use std::path::Path;
+mod conf;
+mod connection;
+mod epochs;
+mod info;
+mod launch;
+pub mod legacy;
+pub mod sentinel;
+
+pub use launch::Options;
+
+use crate::clock::{self, Time};
+use crate::config::Config;
+use crate::hook::{Cause, Kind};
+use crate::values::Values;
+use connection::{Connection, Refusal};
+use epochs::Epochs;
+use info::Info;
+use launch::Launch;
+use serde_json::{Map, Value, json};
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::fs::File;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
-use tokio::time::timeout;
 
-/// `DBSIZE` fails while Redis loads its data, and `INFO` covers all databases.
-const REQUEST: &[u8] = b"DBSIZE\r\nINFO keyspace\r\n";
-const EMPTY_REPLY: &[u8] = b":0\r\n$12\r\n# Keyspace\r\n\r\n";
-const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The default of `lag_ms`. A replica acknowledges once a second.
+pub const LAG_DEFAULT: Duration = Duration::from_secs(4);
+/// Redis runs commands on one core.
+const CPU_MILLICORES: u64 = 1_000;
+/// CPU time is counted in ticks, so a shorter interval gives no useful rate.
+const CPU_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// A replica of this address keeps its data, refuses writes, and feeds only the replicas that it already has.
+const NOWHERE: (&str, &str) = ("127.0.0.1", "0");
 
-/// Whether a Redis listens where those hooks reach it, and confirms that it has no keys.
-pub async fn is_empty(data: &Path) -> bool {
-    matches!(timeout(REPLY_TIMEOUT, ask(data)).await, Ok(Ok(reply)) if reply == EMPTY_REPLY)
+#[derive(Debug)]
+pub struct Driver {
+    pub launch: Arc<Launch>,
+    connection: Connection,
+    epochs: RefCell<Epochs>,
+    /// When the CPU time was last read in this run, that time in seconds, and the millicores before then.
+    cpu: Cell<Option<(Time, f64, f64)>>,
 }
 
-async fn ask(data: &Path) -> io::Result<[u8; EMPTY_REPLY.len()]> {
-    // The directory's own path may be too long for a socket address.
-    let directory = File::open(data).await?;
-    let socket = format!("/proc/self/fd/{}/redis.sock", directory.as_raw_fd());
-    let mut stream = UnixStream::connect(socket).await?;
-    stream.write_all(REQUEST).await?;
-    let mut reply = [0; EMPTY_REPLY.len()];
-    stream.read_exact(&mut reply).await?;
-    Ok(reply)
+impl Driver {
+    pub fn new(options: Options, address: &str, config: &Config) -> Result<Driver, String> {
+        let launch = Arc::new(Launch::new(options, address, config)?);
+        Ok(Driver {
+            connection: Connection::new(launch.clone()),
+            epochs: RefCell::new(Epochs::load(&config.data)),
+            launch,
+            cpu: Cell::default(),
+        })
+    }
+
+    /// Readies the data directory for a start of the server.
+    pub async fn prepare(&self) -> Result<(), String> {
+        self.connection.reset().await;
+        self.epochs.borrow_mut().restart();
+        self.cpu.take();
+        self.launch.off_thread(Launch::prepare).await
+    }
+
+    /// Runs a hook, and returns its output.
+    pub async fn run(&self, kind: Kind, values: &Values) -> Result<Vec<u8>, Cause> {
+        let epoch = values.get("epoch").parse().unwrap_or_default();
+        match kind {
+            Kind::Status => {
+                return Ok(self
+                    .status(&values.get("shards"))
+                    .await?
+                    .to_string()
+                    .into_bytes());
+            }
+            Kind::Lead => {
+                let info = self.replicate(None).await?;
+                self.epochs.borrow_mut().lead(epoch, &info);
+            }
+            Kind::Follow => {
+                let info = self
+                    .replicate(Some(split_address(&values.get("leader"))))
+                    .await?;
+                self.epochs.borrow_mut().follow(epoch, &info);
+            }
+            Kind::Stop => drop(self.replicate(Some(NOWHERE)).await?),
+            // `FLUSHALL` is often disabled, and would keep the offset from which a replica resumes.
+            Kind::Drop if !self.info().await?.is_pristine() => return Err(Cause::WantsOffline),
+            Kind::Offline if values.get("step") == "drop" => {
+                self.launch
+                    .off_thread(Launch::delete_data)
+                    .await
+                    .map_err(Cause::Driver)?;
+                self.epochs.borrow_mut().clear();
+            }
+            Kind::Drop | Kind::Offline | Kind::Ready => {}
+        }
+        Ok(Vec::new())
+    }
+
+    async fn info(&self) -> Result<Info, Refusal> {
+        Ok(Info::parse(&self.connection.send(&[&["INFO"]]).await?))
+    }
+
+    /// Makes the server a replica of `source`, or the primary. Returns its state right after that.
+    async fn replicate(&self, source: Option<(&str, &str)>) -> Result<Info, Refusal> {
+        let before = self.info().await?;
+        self.epochs.borrow_mut().log_end(&before);
+        if before.source() == source {
+            return Ok(before);
+        }
+        let (host, port) = source.unwrap_or(("NO", "ONE"));
+        // Clients look for the primary again only when their connection ends. Some of a demoted one's come straight
+        // back, before its successor is known.
+        let changes_role =
+            source.is_none() || before.source().is_none_or(|source| source == NOWHERE);
+        let commands: [&[&str]; 3] = [
+            &["REPLICAOF", host, port],
+            &["CLIENT", "KILL", "TYPE", "normal"],
+            &["CLIENT", "KILL", "TYPE", "pubsub"],
+        ];
+        self.connection
+            .send(if changes_role && !before.is_loading() {
+                &commands
+            } else {
+                &commands[..1]
+            })
+            .await?;
+        self.info().await
+    }
+
+    /// `names` has one shard per line. There are two while a new shard waits for the drop of the last.
+    async fn status(&self, names: &str) -> Result<Value, Refusal> {
+        let for_each = |shard: Value| -> Map<String, Value> {
+            names
+                .lines()
+                .map(|name| (name.to_owned(), shard.clone()))
+                .collect()
+        };
+        let info = match self.info().await {
+            Ok(info) => info,
+            // It goes on serving the clients that it has.
+            Err(Refusal::LockedOut(problem)) if self.cpu.get().is_some() => {
+                return Ok(
+                    json!({"shards": for_each(json!({"has_data": true, "problem": problem}))}),
+                );
+            }
+            Err(refusal) => {
+                // As Sentinel does. Redis refuses to end a script that has written.
+                if refusal.to_string().contains("BUSY") {
+                    let _ = self
+                        .connection
+                        .send(&[&["SCRIPT", "KILL"], &["FUNCTION", "KILL"]])
+                        .await;
+                }
+                return Err(refusal);
+            }
+        };
+        // Keeps the agent from registering a server that could not lead yet.
+        if info.is_loading() && self.cpu.get().is_none() {
+            return Err(Refusal::Failed("Redis is loading its data".to_owned()));
+        }
+        // A primary that refuses writes for its disk refuses this too.
+        if info.source().is_none() && info.disk_problem().is_some() {
+            self.connection.send(&[&["PING"]]).await?;
+        }
+        let (epoch, position) = self.epochs.borrow_mut().log_end(&info);
+        let millicores = self.millicores(&info);
+        let mut shard = info.shard_status(millicores);
+        shard["epoch"] = epoch.into();
+        shard["position"] = position.into();
+        Ok(json!({
+            "load": {
+                "cpu_percent": 100.0 * millicores / CPU_MILLICORES as f64,
+                "memory_used_bytes": info.number("used_memory_rss"),
+                "bytes_in_per_second": shard["load"]["bytes_in_per_second"],
+                "bytes_out_per_second": shard["load"]["bytes_out_per_second"],
+            },
+            // No memory: every replica has the whole data set, and a watermark would only hold up transfers.
+            "capacity": {"cpu_millicores": CPU_MILLICORES},
+            "shards": for_each(shard),
+        }))
+    }
+
+    fn millicores(&self, info: &Info) -> f64 {
+        let now = clock::now();
+        let seconds = info.cpu_seconds();
+        let reading = match self.cpu.get() {
+            None => (now, seconds, 0.0),
+            Some(last) if now < last.0 + CPU_INTERVAL_MIN => last,
+            Some((time, earlier, _)) => (
+                now,
+                seconds,
+                1_000.0 * (seconds - earlier).max(0.0) / (now - time).as_secs_f64(),
+            ),
+        };
+        self.cpu.set(Some(reading));
+        reading.2
+    }
+}
+
+/// The host, without the brackets of IPv6, and the port.
+fn split_address(address: &str) -> (&str, &str) {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+    (host.trim_matches(['[', ']']), port)
 }

@@ -1,87 +1,187 @@
-//! Reports to the center about one replicated shard: ISR proposals, complete learners, and the end of a recovery.
+//! Sends the core's reports to the center.
 
-use crate::assignment::Assignment;
+use crate::assignment::ShardName;
 use crate::config::CALL_TIMEOUT;
-use crate::isr::{Isr, Proposal};
+use crate::core::{Event, LeaderReport, Proposal, Shard, ShardEvent};
+use crate::lease::TICK;
 use crate::session::Session;
-use crate::slot::{Role, Slot};
-use placement_client::cluster::ShardId;
+use placement_client::cluster::{ShardId, ShardLogEnd, ShardStatus};
 use placement_client::{Code, Error};
-use std::cell::RefCell;
 use std::convert::Infallible;
+use std::time::Duration;
 use tokio::time::sleep;
 
-/// Repeats the reports that are due, until the shard's state shows their effect.
-pub async fn run(session: &Session, slot: &Slot, isr: &RefCell<Isr>) -> Infallible {
+/// Pause between two looks for changes to report.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// The same after a center of an earlier version has refused a report.
+const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Keeps the center informed of every shard's condition.
+pub async fn states(session: &Session) -> Infallible {
+    let mut reporter = session.broker.shard_reporter();
+    let mut last_code = None;
+    loop {
+        let shards = session
+            .core()
+            .shards()
+            .filter_map(|shard| status(session, shard))
+            .collect();
+        let revision = session.core().revision();
+        if session.core().is_asynchronous() {
+            reporter.declare_asynchronous();
+        }
+        let error = reporter.send(revision, shards).await.err();
+        let code = error.as_ref().and_then(Error::code);
+        if error.is_none() || code.is_some() {
+            session
+                .report_error
+                .replace(error.as_ref().map(ToString::to_string));
+        }
+        if let Some(error) = error.filter(|_| code.is_some() && code != last_code) {
+            log::warn!(
+                "the center refuses the report on the shards' states and addresses: {error}"
+            );
+        }
+        last_code = code;
+        let is_unsupported = code == Some(Code::Unimplemented);
+        // Such a center takes shards only from a broker whose lease ends.
+        session
+            .lease
+            .withhold_heartbeats(is_unsupported && session.core().wants_failover());
+        sleep(if is_unsupported {
+            UNSUPPORTED_INTERVAL
+        } else {
+            REPORT_INTERVAL
+        })
+        .await;
+    }
+}
+
+fn status(session: &Session, shard: &Shard) -> Option<ShardStatus> {
+    let (condition, address) = session.describe(shard);
+    let status = session.core().shard_status(shard, condition)?;
+    Some(ShardStatus {
+        address: address.unwrap_or_default(),
+        ..status
+    })
+}
+
+/// Sends the positions that the center waits for, once for every status.
+pub async fn log_ends(session: &Session) -> Infallible {
+    let mut last_sample = None;
+    loop {
+        sleep(2 * TICK).await;
+        let logs = session.log_ends();
+        let sample = session.core().sample().started;
+        if last_sample.replace(sample) != Some(sample) {
+            send_log_ends(session, &logs).await;
+        } else if session.core().is_halted() {
+            send_log_ends(session, &logs).await;
+            sleep(REPORT_INTERVAL).await;
+        }
+    }
+}
+
+/// Acknowledges every change, and that there are no records to hand over. Only for a program that has stopped and is
+/// told nothing more.
+pub async fn acknowledge_all(session: &Session) {
+    let mut view = session.broker.follow();
+    while let Ok(layout) = view.changed().await {
+        session
+            .broker
+            .acted_on(layout.revision, layout.config_version());
+        let handovers = layout
+            .shards
+            .values()
+            .filter(|shard| shard.leader == 0 && !shard.isr.is_empty());
+        let logs: Vec<ShardLogEnd> = handovers
+            .map(|shard| ShardLogEnd {
+                shard: shard.id,
+                leader_epoch: shard.leader_epoch,
+                ..ShardLogEnd::default()
+            })
+            .collect();
+        drop(layout);
+        send_log_ends(session, &logs).await;
+    }
+}
+
+async fn send_log_ends(session: &Session, logs: &[ShardLogEnd]) {
+    if let Err(error) = session.broker.report_log_ends(logs).await {
+        log::warn!("a report of log ends failed: {error}");
+    }
+}
+
+/// Keeps sending the reports that are due from the leader of a replicated shard.
+pub async fn as_leader(session: &Session, name: &ShardName) {
     loop {
         sleep(session.config.timing.status).await;
-        let is_due = |it: &Assignment| {
-            let isr = isr.borrow();
-            it.shard.recovering || isr.proposal().is_some() || !isr.complete_learners().is_empty()
-        };
-        if !slot.assignment.borrow().as_deref().is_some_and(is_due) {
+        if session.core().leader_report(name).is_none() {
             continue;
         }
         let permit = session.calls.acquire().await;
-        let assignment = slot.assignment.borrow().clone();
-        let Some(assignment) =
-            assignment.filter(|it| it.record.is_replicated && slot.id.get() == it.shard.id)
-        else {
+        let Some((id, leader_epoch, report)) = session.core().leader_report(name) else {
             continue;
         };
-        let result = if slot.role.get() == Role::Leader && !slot.blocks_successor() {
-            report_as_leader(session, &assignment, isr).await
-        } else {
-            Ok(())
-        };
+        let result = Box::pin(send(session, name, id, leader_epoch, report)).await;
         drop(permit);
-        if result.is_err() && isr.borrow().proposal().is_some() {
+        let has_proposal = matches!(
+            session.core().leader_report(name),
+            Some((.., LeaderReport::Isr(_)))
+        );
+        if result.is_err() && has_proposal {
             // Retry only when this attempt can no longer take effect, so that the next response settles both.
             sleep(CALL_TIMEOUT).await;
         }
         // `Aborted`: the shard has changed, and the next round sees that.
-        if let Some(error) = result.err().filter(|it| it.code() != Some(Code::Aborted)) {
-            log::warn!("{}: a report to the center failed: {error}", slot.name);
+        if let Some(error) = result
+            .err()
+            .filter(|error| error.code() != Some(Code::Aborted))
+        {
+            log::warn!("{name}: a report to the center failed: {error}");
         }
     }
 }
 
-async fn report_as_leader(
+async fn send(
     session: &Session,
-    assignment: &Assignment,
-    isr: &RefCell<Isr>,
+    name: &ShardName,
+    id: ShardId,
+    leader_epoch: u64,
+    report: LeaderReport,
 ) -> Result<(), Error> {
-    let (id, leader_epoch) = (assignment.record.id(), assignment.shard.leader_epoch);
-    if assignment.shard.recovering {
-        return session.broker.report_recovered(id, leader_epoch).await;
+    match report {
+        LeaderReport::Recovered => session.broker.report_recovered(id, leader_epoch).await,
+        LeaderReport::Isr(proposal) => propose(session, name, id, proposal).await,
+        LeaderReport::CompleteLearners(learners) => {
+            for learner in learners {
+                session
+                    .broker
+                    .report_replica(id, leader_epoch, learner)
+                    .await?;
+            }
+            Ok(())
+        }
     }
-    let proposal = isr.borrow().proposal().cloned();
-    if let Some(proposal) = proposal {
-        return propose(session, id, isr, &proposal).await;
-    }
-    let learners = isr.borrow().complete_learners();
-    for learner in learners {
-        let broker = &session.broker;
-        broker.report_replica(id, leader_epoch, learner).await?;
-    }
-    Ok(())
 }
 
 async fn propose(
     session: &Session,
+    name: &ShardName,
     id: ShardId,
-    isr: &RefCell<Isr>,
-    proposal: &Proposal,
+    proposal: Proposal,
 ) -> Result<(), Error> {
     let members = proposal.members.clone();
-    let broker = &session.broker;
-    let sending = broker.report_isr(id, proposal.leader_epoch, proposal.shard_epoch, members);
+    let sending =
+        session
+            .broker
+            .report_isr(id, proposal.leader_epoch, proposal.shard_epoch, members);
     let Err(error) = sending.await else {
         return Ok(());
     };
     // A leader that has a lease is refused only after the shard epoch has matched, so no earlier attempt was accepted.
-    if error.code() == Some(Code::FailedPrecondition) && session.lease.is_exclusive() {
-        isr.borrow_mut().withdraw(proposal);
+    if error.code() == Some(Code::FailedPrecondition) && session.lease.state().is_exclusive {
+        session.handle(Event::Shard(name.clone(), ShardEvent::Refused(proposal)));
     }
     Err(error)
 }

@@ -1,37 +1,37 @@
-//! One registration, which ends when the program fails: hands the center's assignments to the shards' tasks, and
-//! acknowledges changes.
+//! One registration: feeds the core with the assignments, the status and the time, and carries out its actions.
 
 use crate::assignment::{Assignment, ShardName};
+use crate::clock;
 use crate::config::Config;
+use crate::core::{
+    Action, Condition, Core, Event, Fate, Held, Level, ProgramEvent, Shard, ShardAction,
+    ShardEvent, Task,
+};
 use crate::error::Failure;
 use crate::hook::Kind;
 use crate::lease::{Lease, TICK};
-use crate::load;
-use crate::log_ends;
-use crate::pacing::Pacer;
+use crate::pacing::{Pacer, Turn};
 use crate::program::Program;
-use crate::readiness::{self, Condition};
 use crate::records::Records;
-use crate::shard::{self, Held};
-use crate::slot::{Role, Slot};
+use crate::slot::Slot;
 use crate::status::{self, Sample};
-use futures::future::join_all;
+use crate::{load, reports};
 use placement_client::broker::Broker;
-use placement_client::cluster::Layout;
-use std::cell::{Cell, RefCell};
+use placement_client::cluster::ShardLogEnd;
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::convert::Infallible;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::sync::{Notify, Semaphore, SetOnce};
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
 /// Calls to the center about single shards that are in flight. They share a connection with the heartbeats.
 const CALLS_MAX: usize = 64;
-
-/// The tasks of the shards.
-pub type Tasks = JoinSet<Result<(), Failure>>;
+/// With thousands of shards a pass over them takes long. The pause after one is this many times as long.
+const PAUSE_FACTOR: u32 = 2;
 
 /// What the tasks of one registration share.
 #[derive(Debug)]
@@ -41,143 +41,277 @@ pub struct Session {
     pub broker: Arc<Broker>,
     pub lease: Lease,
     pub program: Rc<Program>,
-    /// The latest output of the status hook, and why there is no newer one.
-    pub status: watch::Sender<Rc<Sample>>,
-    pub status_error: RefCell<Option<String>>,
     /// Why the center has refused the last report on the shards.
     pub report_error: RefCell<Option<String>>,
     /// Makes the status hook run without its pause.
     pub wants_status: Notify,
-    pub slots: RefCell<BTreeMap<ShardName, Rc<Slot>>>,
-    /// The revision of the slots' assignments.
-    pub revision: Cell<u64>,
-    /// Whether the center should compare positions: the program has reported one as a follower.
-    pub is_asynchronous: Cell<bool>,
     pub calls: Semaphore,
+    this: Weak<Session>,
+    core: RefCell<Core>,
+    slots: RefCell<BTreeMap<ShardName, Entry>>,
+    /// `None` once the session is closed.
+    tasks: RefCell<Option<JoinSet<()>>>,
+    end: SetOnce<(Fate, Failure)>,
+    config_version: Cell<u64>,
     pacers: [Pacer; Kind::COUNT],
 }
 
+/// A shard's slot, and the tasks that end with it.
+#[derive(Debug)]
+struct Entry {
+    slot: Rc<Slot>,
+    _reports: Owned,
+    queued: Owned,
+    probe: Owned,
+}
+
+/// Aborts a task when it is dropped.
+#[derive(Debug, Default)]
+struct Owned(Option<AbortHandle>);
+
+impl Drop for Owned {
+    fn drop(&mut self) {
+        self.0.iter().for_each(AbortHandle::abort);
+    }
+}
+
 impl Session {
+    /// `held` are the shards that the program has from earlier registrations. The session has to be
+    /// [closed](Session::close), because its tasks refer to it.
     pub fn start(
         config: Rc<Config>,
         records: Records,
         broker: Broker,
         program: Rc<Program>,
         sample: Sample,
+        held: Vec<Held>,
     ) -> std::io::Result<Rc<Session>> {
-        let (lease, broker) = (Lease::new(broker.lease()), Arc::new(broker));
+        let lease = Lease::new(broker.lease());
+        let broker = Arc::new(broker);
         lease.start_forwarding(&broker)?;
-        Ok(Rc::new(Session {
+        Ok(Rc::new_cyclic(|this| Session {
+            this: this.clone(),
+            core: RefCell::new(Core::new(
+                config.settings(),
+                broker.member(),
+                sample,
+                held,
+                clock::now(),
+            )),
             config,
             records,
             lease,
             broker,
             program,
-            status: watch::Sender::new(Rc::new(sample)),
-            status_error: RefCell::default(),
             report_error: RefCell::default(),
             wants_status: Notify::new(),
-            slots: RefCell::default(),
-            revision: Cell::default(),
-            is_asynchronous: Cell::default(),
             calls: Semaphore::new(CALLS_MAX),
+            slots: RefCell::default(),
+            tasks: RefCell::new(Some(JoinSet::new())),
+            end: SetOnce::new(),
+            config_version: Cell::default(),
             pacers: Default::default(),
         }))
     }
 
-    /// Drives the program until it fails. `held` are the shards that it has from earlier runs.
-    pub async fn serve(self: &Rc<Self>, tasks: &mut Tasks, held: Vec<Held>) -> Failure {
+    /// Drives the program until the registration fails.
+    pub async fn serve(&self) -> (Fate, Failure) {
         tokio::select! {
             biased;
-            failure = self.program.while_online(|| self.program.ended()) => failure,
-            failure = Box::pin(status::watch(self)) => failure,
-            never = Box::pin(readiness::report(self)) => match never {},
-            never = Box::pin(log_ends::report(self)) => match never {},
+            failure = self.program.while_online(|| self.program.ended()) => (Fate::Kill, failure),
+            end = self.end.wait() => end.clone(),
+            failure = self.tick() => (Fate::Kill, failure),
+            never = Box::pin(self.follow_center()) => match never {},
+            never = Box::pin(status::watch(self)) => match never {},
+            never = Box::pin(reports::states(self)) => match never {},
+            never = Box::pin(reports::log_ends(self)) => match never {},
             never = Box::pin(load::report(self)) => match never {},
-            failure = self.follow_center(tasks, held) => failure,
         }
     }
 
-    async fn follow_center(self: &Rc<Self>, tasks: &mut Tasks, mut held: Vec<Held>) -> Failure {
-        let mut view = self.broker.follow();
-        let (mut config_version, mut pause) = (0, Duration::ZERO);
+    /// Ends the tasks, and kills the processes of the shards.
+    pub async fn close(&self) {
+        if let Some(mut tasks) = self.tasks.take() {
+            tasks.shutdown().await;
+        }
+        self.handle(Event::Program(ProgramEvent::GivenUp));
+        self.kill_daemons().await;
+        self.slots.take();
+    }
+
+    /// Returns if a task has panicked.
+    async fn tick(&self) -> Failure {
         loop {
-            // With thousands of shards a layout takes long, and a burst of changes must leave time for their tasks.
-            sleep(std::mem::take(&mut pause)).await;
-            tokio::select! {
-                layout = view.changed() => match layout {
-                    Err(error) => return Failure(error.to_string()),
-                    // A member that lags shows a state from before this registration.
-                    Ok(layout) if layout.revision < self.broker.member().epoch => {}
-                    Ok(layout) => {
-                        let started = Instant::now();
-                        self.assign(&layout, std::mem::take(&mut held), tasks);
-                        (config_version, pause) = (layout.config_version(), 2 * started.elapsed());
-                    }
-                },
-                () = sleep(TICK) => {}
+            let started = Instant::now();
+            if self
+                .program
+                .running()
+                .is_some_and(|program| program.take_lease_notice())
+            {
+                self.handle(Event::Program(ProgramEvent::LeaseEnded));
             }
-            while let Some(ended) = tasks.try_join_next() {
-                match ended {
-                    Ok(Ok(())) => {}
-                    Ok(Err(failure)) => return failure,
-                    Err(error) => return Failure(format!("internal error: {error}")),
+            self.handle(Event::Tick);
+            self.instruct_guard();
+            self.broker
+                .acted_on(self.core().applied_revision(), self.config_version.get());
+            while let Some(ended) = self
+                .tasks
+                .borrow_mut()
+                .as_mut()
+                .and_then(JoinSet::try_join_next)
+            {
+                if let Some(error) = ended.err().filter(|error| error.is_panic()) {
+                    return Failure(format!("internal error: {error}"));
                 }
             }
-            self.bind_program(self.may_lead());
-            self.broker
-                .acted_on(self.applied_revision(), config_version);
+            sleep(TICK.max(PAUSE_FACTOR * started.elapsed())).await;
         }
     }
 
-    /// Gives every shard its assignment, and starts the tasks of new ones and of those in `held`.
-    fn assign(self: &Rc<Self>, layout: &Layout, held: Vec<Held>, tasks: &mut Tasks) {
-        let mut assignments = Assignment::all(layout, self.broker.member());
-        let mut slots = self.slots.borrow_mut();
-        let held = held
-            .into_iter()
-            .map(|it| (it.record.name.clone(), Some(it)));
-        for (name, held) in held.chain(assignments.keys().map(|name| (name.clone(), None))) {
-            slots.entry(name).or_insert_with_key(|name| {
-                let slot = Rc::new(Slot::new(name.clone()));
-                slot.id.set(held.as_ref().map(|it| it.record.id()));
-                let lacks_group = slot
-                    .id
-                    .get()
-                    .is_some_and(|id| !layout.groups.contains_key(&id.group));
-                tasks.spawn_local(shard::run(self.clone(), slot.clone(), held, lacks_group));
-                slot
-            });
-        }
-        let before = self.revision.replace(layout.revision);
-        for (name, slot) in slots.iter() {
-            let assignment = assignments.remove(name);
-            if slot.assignment.borrow().as_deref() != assignment.as_ref() {
-                let earlier = slot.deposed.get().filter(|_| slot.blocks_successor());
-                slot.assignment.send_replace(assignment.map(Rc::new));
-                slot.deposed.set(
-                    slot.blocks_successor()
-                        .then(|| earlier.unwrap_or((before, Instant::now()))),
-                );
+    async fn follow_center(&self) -> Infallible {
+        let mut view = self.broker.follow();
+        let me = self.broker.member();
+        let error = loop {
+            let pause = match view.changed().await {
+                Err(error) => break error,
+                // A member that lags shows a state from before this registration.
+                Ok(layout) if layout.revision < me.epoch => Duration::ZERO,
+                Ok(layout) => {
+                    let started = Instant::now();
+                    self.config_version.set(layout.config_version());
+                    self.handle(Event::Assigned {
+                        revision: layout.revision,
+                        assignments: Assignment::all(&layout, me),
+                        groups: layout.groups.keys().copied().collect(),
+                    });
+                    PAUSE_FACTOR * started.elapsed()
+                }
+            };
+            sleep(pause).await;
+        };
+        self.handle(Event::Program(ProgramEvent::Failed(Failure(
+            error.to_string(),
+        ))));
+        std::future::pending().await
+    }
+
+    pub fn core(&self) -> Ref<'_, Core> {
+        self.core.borrow()
+    }
+
+    /// Passes an event to the core, and starts what follows from it.
+    pub fn handle(&self, event: Event) {
+        self.handle_with(event, None);
+    }
+
+    /// The first task that follows from the event runs in `turn`.
+    fn handle_with(&self, event: Event, mut turn: Option<Turn>) {
+        self.core
+            .borrow_mut()
+            .handle(event, clock::now(), self.lease.state());
+        let actions = self.core.borrow_mut().take_actions();
+        for action in actions {
+            match action {
+                Action::Shard(name, action) => self.act_on_shard(name, action, &mut turn),
+                Action::WantStatus => self.wants_status.notify_one(),
+                Action::Freeze => drop(self.spawn(async |session| session.freeze().await)),
+                Action::Thaw => {
+                    self.instruct_guard();
+                    self.program
+                        .running()
+                        .inspect(|program| program.link.thaw());
+                }
+                Action::Terminate => drop(
+                    self.program
+                        .running()
+                        .inspect(|program| program.link.terminate()),
+                ),
+                Action::End(fate, failure) => drop(self.end.set((fate, failure))),
+                Action::Log(Level::Info, text) => log::info!("{text}"),
+                Action::Log(Level::Warn, text) => log::warn!("{text}"),
+                Action::Log(Level::Error, text) => log::error!("{text}"),
             }
         }
     }
 
-    /// The revision up to which every shard that was taken away has stopped.
-    fn applied_revision(&self) -> u64 {
-        let slots = self.slots.borrow();
-        let pending = slots
-            .values()
-            .filter_map(|slot| slot.deposed.get().filter(|_| slot.blocks_successor()));
-        pending.fold(self.revision.get(), |applied, (before, _)| {
-            applied.min(before)
-        })
+    fn act_on_shard(&self, name: ShardName, action: ShardAction, turn: &mut Option<Turn>) {
+        let mut slots = self.slots.borrow_mut();
+        let entry = slots.entry(name.clone()).or_insert_with_key(|name| {
+            let name = name.clone();
+            Entry {
+                slot: Rc::new(Slot::new(name.clone())),
+                _reports: Owned(
+                    self.spawn(async move |session| reports::as_leader(session, &name).await),
+                ),
+                queued: Owned::default(),
+                probe: Owned::default(),
+            }
+        });
+        let slot = entry.slot.clone();
+        match action {
+            ShardAction::Close => drop(slots.remove(&name)),
+            ShardAction::Queue(kind) => {
+                entry.queued = Owned(self.spawn(async move |session| {
+                    let turn = session.pacer(kind).turn().await;
+                    session.handle_with(Event::Shard(name, ShardEvent::Turn(kind)), Some(turn));
+                }));
+            }
+            ShardAction::Start(task) => {
+                let turn = turn.take().unwrap_or_default();
+                slot.set_cut_off(false);
+                self.spawn(async move |session| {
+                    let starts_process = matches!(task, Task::StartProcess);
+                    let outcome = turn.run(Box::pin(slot.run(session, task))).await;
+                    slot.tell(session, ShardEvent::Done(outcome));
+                    if starts_process {
+                        slot.watch_process(session).await;
+                    }
+                });
+            }
+            ShardAction::CutOff => slot.set_cut_off(true),
+            ShardAction::Probe(true) => {
+                entry.probe = Owned(self.spawn(async move |session| slot.probe(session).await))
+            }
+            ShardAction::Probe(false) => entry.probe = Owned::default(),
+        }
     }
 
-    /// Sets whether the program is killed when the lease ends. One that leads nothing outlives the lease.
-    pub fn bind_program(&self, may_lead: bool) {
+    fn spawn(&self, work: impl AsyncFnOnce(&Session) + 'static) -> Option<AbortHandle> {
+        let session = self.this.upgrade()?;
+        Some(
+            self.tasks
+                .borrow_mut()
+                .as_mut()?
+                .spawn_local(async move { work(&session).await }),
+        )
+    }
+
+    async fn freeze(&self) {
         if let Some(program) = self.program.running() {
-            self.lease.bind(&program.link, may_lead);
+            program.freeze().await;
+        }
+        self.kill_daemons().await;
+        self.handle(Event::Program(ProgramEvent::Frozen));
+    }
+
+    async fn kill_daemons(&self) {
+        let slots: Vec<Rc<Slot>> = self
+            .slots
+            .borrow()
+            .values()
+            .map(|entry| entry.slot.clone())
+            .collect();
+        for slot in slots {
+            slot.kill_daemons().await;
+        }
+    }
+
+    /// Tells the program's guard what to do when the lease ends. A program that leads nothing outlives the lease.
+    pub fn instruct_guard(&self) {
+        if let Some(program) = self.program.running() {
+            let core = self.core();
+            program.link.set_spared(core.is_volatile());
+            self.lease.bind(&program.link, core.may_lead());
         }
     }
 
@@ -186,82 +320,34 @@ impl Session {
     }
 
     pub fn names(&self) -> Vec<String> {
-        self.slots
-            .borrow()
-            .keys()
-            .map(|it| it.to_string())
+        self.core()
+            .shards()
+            .map(|shard| shard.name.to_string())
             .collect()
     }
 
-    pub fn may_lead(&self) -> bool {
-        self.slots
-            .borrow()
-            .values()
-            .any(|slot| slot.may_lead.get().is_some())
+    /// See [`Core::log_ends`].
+    pub fn log_ends(&self) -> Vec<ShardLogEnd> {
+        self.core.borrow_mut().log_ends()
     }
 
-    /// Whether the program has replicas, and no shard depends on it as its leader.
-    pub fn only_follows(&self) -> bool {
+    /// The condition of a shard with its cause or progress, and the address of its own process.
+    pub fn describe(&self, shard: &Shard) -> ((Condition, String), Option<String>) {
         let slots = self.slots.borrow();
-        !slots.is_empty() && !self.may_lead() && !slots.values().any(|it| it.should_lead())
-    }
-
-    /// Whether `holds` is true of another shard.
-    pub fn any_other(&self, slot: &Slot, holds: impl Fn(&Slot) -> bool) -> bool {
-        self.slots
-            .borrow()
-            .values()
-            .any(|it| it.name != slot.name && holds(it))
-    }
-
-    /// Whether killing the program would cost another shard a leader that works.
-    pub fn leads_other_than(&self, slot: &Slot) -> bool {
-        self.lease.allows_leading()
-            && self.any_other(slot, |it| {
-                it.should_lead() && it.condition.get().0 < Condition::Failing
-            })
-    }
-
-    /// Stops the program for one shard's hook, with SIGKILL after `limit`.
-    ///
-    /// # Errors
-    /// The registration cannot go on: other shards have lost their roles, or a replica in the ISR may have lost data.
-    pub async fn go_offline(&self, slot: &Slot, limit: Duration) -> Result<(), Failure> {
-        if self.any_other(slot, |it| {
-            it.role.get() != Role::Stopped || it.may_lead.get().is_some()
-        }) {
-            return Err(Failure(
-                "a hook needs the program stopped, but it has other shards".to_owned(),
-            ));
-        }
-        log::info!("{}: stopping the program", slot.name);
-        match self.program.stop(limit).await || self.config.durable {
-            true => Ok(()),
-            false => Err(Failure(
-                "the program was killed, and may have lost data".to_owned(),
-            )),
-        }
-    }
-
-    /// Stops leading every shard, after the shards' tasks have ended.
-    ///
-    /// # Errors
-    /// The program may still lead one.
-    pub async fn step_down(&self) -> Result<(), Failure> {
-        let slots: Vec<Rc<Slot>> = self.slots.borrow().values().cloned().collect();
-        let led = slots.iter().filter(|slot| slot.may_lead.get().is_some());
-        let stopping =
-            led.map(async |slot| slot.step_down(self).await.map_err(|it| it.of(&slot.name)));
-        join_all(stopping).await.into_iter().collect()
-    }
-
-    /// Acknowledges every change. Only for a program that has stopped and is told nothing more.
-    pub async fn acknowledge_all(&self) {
-        let mut view = self.broker.follow();
-        while let Ok(layout) = view.changed().await {
-            self.broker
-                .acted_on(layout.revision, layout.config_version());
-            log_ends::report_none(self, &layout).await;
+        let slot = slots.get(&shard.name).map(|entry| &entry.slot);
+        let address = slot.and_then(|slot| slot.address());
+        let condition = self
+            .core()
+            .condition(shard, &slot.map(|slot| slot.progress()).unwrap_or_default());
+        match &*self.report_error.borrow() {
+            Some(refusal) if address.is_some() && condition.0 <= Condition::Starting => (
+                (
+                    Condition::Starting,
+                    format!("its address is not published: {refusal}"),
+                ),
+                address,
+            ),
+            _ => (condition, address),
         }
     }
 }

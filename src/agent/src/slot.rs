@@ -1,188 +1,262 @@
-//! The state of one shard that its task shares with the session, and the one way to stop leading it.
+//! The processes and tasks of one shard, and how the core's tasks for it are carried out.
 
-use crate::assignment::{Assignment, ShardName};
-use crate::backoff::Backoff;
-use crate::config::Config;
-use crate::error::Failure;
-use crate::guard::Guarded;
+use crate::assignment::ShardName;
+use crate::clock;
+use crate::core::{Event, Goal, Outcome, ShardEvent, Task};
+use crate::guard::{self, Ending, Guarded};
 use crate::hook::{Call, Kind};
 use crate::ports::Port;
-use crate::readiness::Condition;
+use crate::redis::legacy;
 use crate::session::Session;
+use crate::status;
 use crate::values::Values;
-use placement_client::cluster::ShardId;
-use std::cell::{Cell, RefCell};
-use std::fmt::Display;
+use placement_client::cluster::ShardLogEnd;
+use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-/// One shard name. Shards of a deleted and a recreated group take turns in it, since the program knows only the name.
+/// Once a shard is ready, its hook runs this many times less often than the status hook.
+const READY_FACTOR: u32 = 10;
+
 #[derive(Debug)]
 pub struct Slot {
-    pub name: ShardName,
-    pub assignment: watch::Sender<Option<Rc<Assignment>>>,
-    /// The shard that the program holds under this name.
-    pub id: Cell<Option<ShardId>>,
-    /// What the program was last told successfully.
-    pub role: Cell<Role>,
-    /// The leader epoch that the program was last told; 0 if none in this run.
-    pub epoch: Cell<u64>,
-    /// The group id for which the program may be leading. Set before it is told to, cleared once it has stopped.
-    pub may_lead: Cell<Option<u32>>,
-    /// A `lead` hook was cut off. The program may still act on it, even after a `stop` hook.
-    pub is_in_doubt: Cell<bool>,
+    name: ShardName,
     /// The shard's own process, with `per_shard`.
-    pub process: RefCell<Option<Rc<Guarded>>>,
+    process: RefCell<Option<Rc<Guarded>>>,
     /// The port of that process, if there is a range of them.
-    pub port: RefCell<Option<Port>>,
-    /// The last error, until something succeeds.
-    pub error: RefCell<Option<String>>,
+    port: RefCell<Option<Port>>,
     /// The last line that the running hook has printed.
-    pub progress: RefCell<String>,
+    progress: RefCell<String>,
     /// Processes that its `lead` and `follow` hooks have left running, until it is stopped.
-    pub daemons: RefCell<Vec<Guarded>>,
-    /// Whether its task has brought it to its role, and the leader epoch of that role.
-    pub condition: Cell<(Condition, u64)>,
-    /// Since when the program leads it without interruption.
-    pub leading_since: watch::Sender<Option<Instant>>,
-    /// What the `ready` hook says about that leadership, and why.
-    pub probed: RefCell<(Condition, String)>,
-    /// While it [blocks its successor](Slot::blocks_successor): the last revision before that, and since when.
-    pub deposed: Cell<Option<(u64, Instant)>>,
-}
-
-/// What the program does with a shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Role {
-    Leader,
-    Follower,
-    Stopped,
+    daemons: RefCell<Vec<Guarded>>,
+    is_cut_off: watch::Sender<bool>,
 }
 
 impl Slot {
     pub fn new(name: ShardName) -> Slot {
         Slot {
             name,
-            assignment: watch::Sender::new(None),
-            id: Cell::new(None),
-            role: Cell::new(Role::Stopped),
-            epoch: Cell::new(0),
-            may_lead: Cell::new(None),
-            is_in_doubt: Cell::new(false),
             process: RefCell::default(),
             port: RefCell::default(),
-            error: RefCell::default(),
             progress: RefCell::default(),
             daemons: RefCell::default(),
-            condition: Cell::default(),
-            leading_since: watch::Sender::default(),
-            probed: RefCell::default(),
-            deposed: Cell::default(),
+            is_cut_off: watch::Sender::new(false),
         }
     }
 
-    /// The values of a command about this shard.
-    pub fn values(&self, config: &Config, epoch: u64) -> Values {
-        let values = match &*self.port.borrow() {
-            Some(port) => config
-                .values()
+    pub fn progress(&self) -> String {
+        self.progress.borrow().clone()
+    }
+
+    /// The address of the shard's own process.
+    pub fn address(&self) -> Option<String> {
+        self.port.borrow().as_ref().map(|port| port.address.clone())
+    }
+
+    pub fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.send_replace(is_cut_off);
+    }
+
+    fn epoch(&self, session: &Session) -> u64 {
+        session
+            .core()
+            .shard(&self.name)
+            .map_or(0, |shard| shard.epoch)
+    }
+
+    fn values(&self, session: &Session, goal: &Goal) -> Values {
+        let mut values = session
+            .config
+            .values()
+            .with_shard(&self.name, self.epoch(session));
+        if let Some(port) = &*self.port.borrow() {
+            values = values
                 .with("port", port.number)
-                .with("address", port.address.as_str()),
-            None => config.values(),
+                .with("address", port.address.as_str());
+        }
+        match goal {
+            Goal::Lead {
+                in_sync,
+                may_commit,
+                ..
+            } => values
+                .with("may_commit", *may_commit)
+                .with("in_sync", in_sync.clone()),
+            Goal::Follow { leader, .. } => values.with("leader", leader.as_str()),
+            Goal::Stop => values,
+        }
+    }
+
+    pub fn tell(&self, session: &Session, event: ShardEvent) {
+        session.handle(Event::Shard(self.name.clone(), event));
+    }
+
+    pub async fn run(&self, session: &Session, task: Task) -> Outcome {
+        let config = &session.config;
+        let result = match task {
+            Task::Hook { kind, goal, limit } => {
+                return self
+                    .run_hook(session, kind, &self.values(session, &goal), limit)
+                    .await;
+            }
+            Task::Offline { step, goal } => {
+                let values = self
+                    .values(session, &goal)
+                    .with("step", step.to_string())
+                    .with("leader", goal.leader());
+                return self
+                    .run_hook(
+                        session,
+                        Kind::Offline,
+                        &values,
+                        config.timing.deadline(Kind::Offline),
+                    )
+                    .await;
+            }
+            Task::StopProgram {
+                limit,
+                ends_leadership,
+            } => {
+                let has_exited = session.program.stop(limit).await;
+                if ends_leadership {
+                    self.kill_daemons().await;
+                }
+                has_exited.then_some(()).ok_or_else(String::new)
+            }
+            Task::StartProgram { step } => restart_program(session, step).await,
+            Task::StartProcess => self
+                .start_process(session)
+                .await
+                .map_err(|error| Ending::NotStarted(error).to_string()),
+            Task::StopProcess => {
+                if let Some(process) = self.process.take()
+                    && !process.terminate(config.timing.stop).await
+                {
+                    log::error!(
+                        "{}: killed the program, which did not exit after SIGTERM",
+                        self.name
+                    );
+                }
+                Ok(())
+            }
+            Task::CheckEmpty(position) => {
+                let mark = session.records.empty_mark(position);
+                let is_empty = mark.exists()
+                    || config.max_replicas == Some(1) && legacy::is_empty(&config.data).await;
+                is_empty.then_some(()).ok_or_else(|| {
+                    format!(
+                        ". If it is empty already, create the file {}",
+                        mark.display()
+                    )
+                })
+            }
+            Task::CheckRemoved(record) => {
+                let stray = ShardLogEnd {
+                    shard: Some(record.id()),
+                    leader_epoch: self.epoch(session),
+                    ..ShardLogEnd::default()
+                };
+                let removed = session.broker.removed_replicas(&[stray]).await;
+                removed
+                    .is_ok_and(|removed| !removed.is_empty())
+                    .then_some(())
+                    .ok_or_else(String::new)
+            }
+            Task::Store(record) => session.records.add(&record).await,
+            Task::Forget(record, position) => session.records.remove(&record, position).await,
         };
-        values
-            .with("shard", self.name.to_string())
-            .with("group", self.name.group.as_str())
-            .with("number", self.name.number)
-            .with("epoch", epoch)
+        result.map_or_else(Outcome::Failed, |()| Outcome::Succeeded)
     }
 
-    /// Whether the program may be leading although the center has taken the shard from it.
-    pub fn blocks_successor(&self) -> bool {
-        let assignment = self.assignment.borrow();
-        let led = assignment.as_ref().filter(|it| it.leads);
-        let may_lead = self.may_lead.get();
-        may_lead.is_some() && may_lead != led.map(|it| it.record.group_id)
-    }
-
-    /// Whether the center wants this broker to lead it.
-    pub fn should_lead(&self) -> bool {
-        self.assignment.borrow().as_ref().is_some_and(|it| it.leads)
-    }
-
-    pub fn set_condition(&self, condition: Condition) {
-        self.condition.update(|(_, epoch)| (condition, epoch));
-    }
-
-    /// Records a success, and logs it if the role is new.
-    pub fn set_role(&self, role: Role, description: impl Display) {
-        let had_error = self.error.take().is_some();
-        if self.role.replace(role) != role || had_error || role != Role::Stopped {
-            log::info!("{}: {description}", self.name);
-        }
-    }
-
-    /// Records an error, and logs it unless it repeats the last one.
-    pub fn set_error(&self, error: impl Display) {
-        let text = error.to_string();
-        if self.error.replace(Some(text.clone())).as_ref() != Some(&text) {
-            log::error!("{}: {text}", self.name);
-        }
-    }
-
-    /// Stops the program from leading, within `timing.stop_ms`. It is offline afterwards if the hook has asked for
-    /// that.
-    ///
-    /// # Errors
-    /// The program may still lead, or may have lost data.
-    pub async fn step_down(&self, session: &Session) -> Result<(), Failure> {
-        let (name, config) = (&self.name, &session.config);
-        self.leading_since.send_replace(None);
-        let process = self.process.borrow().clone();
-        if let Some(process) = process {
-            if !process.terminate(config.timing.stop).await {
-                log::error!("{name}: killed the program, which did not exit after SIGTERM");
-            }
-            self.process.take();
-        } else if self.is_in_doubt.get()
-            && config.server_command().is_some()
-            && !session.leads_other_than(self)
-        {
-            return Err(Failure(
-                "the program may still act on a lead hook that did not finish".to_owned(),
-            ));
-        } else {
-            let turn = session.pacer(Kind::Stop).turn().await;
-            turn.run(self.run_stop_hook(session)).await?;
-        }
-        self.kill_daemons().await;
-        self.may_lead.set(None);
-        self.is_in_doubt.set(false);
-        self.set_role(Role::Stopped, "stopped");
-        Ok(())
-    }
-
-    async fn run_stop_hook(&self, session: &Session) -> Result<(), Failure> {
-        let (config, limit) = (&session.config, session.config.timing.stop);
-        let mut call = Call::new(config, Kind::Stop, &self.values(config, self.epoch.get()));
-        let (deadline, mut backoff) = (Instant::now() + limit, Backoff::short());
+    async fn run_hook(
+        &self,
+        session: &Session,
+        kind: Kind,
+        values: &Values,
+        limit: Duration,
+    ) -> Outcome {
+        let mut call = Call::new(&session.config, kind, values);
         call.limit = limit;
-        while let Err(error) = call.run().await {
-            if error.wants_offline() && config.hook(Kind::Offline).is_some() {
-                return session.go_offline(self, limit).await;
+        call.progress = Some(&self.progress);
+        call.daemons = matches!(kind, Kind::Lead | Kind::Follow).then_some(&self.daemons);
+        if kind == Kind::Lead {
+            call.lease = Some(&session.lease);
+            if let Some(program) = session.program.running() {
+                session.lease.bind(&program.link, true);
             }
-            let delay = backoff.next_delay();
-            call.limit = deadline - (Instant::now() + delay);
-            // An attempt with almost no time would hide this error behind a timeout.
-            if call.limit < limit / 4 {
-                return Err(Failure(error.to_string()));
+            // What `follow` has started may be about to lead.
+            for daemon in self.daemons.borrow().iter() {
+                session.lease.bind(&daemon.link, true);
             }
-            self.set_error(error);
-            sleep(delay).await;
         }
+        let mut is_cut_off = self.is_cut_off.subscribe();
+        let result = call
+            .run_until(async { drop(is_cut_off.wait_for(|is_cut_off| *is_cut_off).await) })
+            .await;
+        self.progress.take();
+        if kind == Kind::Stop && result.is_ok() {
+            self.kill_daemons().await;
+        }
+        result.map_or_else(Outcome::HookFailed, |_| Outcome::Succeeded)
+    }
+
+    async fn start_process(&self, session: &Session) -> Result<(), String> {
+        let config = &session.config;
+        self.process.take();
+        if let Some(ports) = &config.ports {
+            let port = ports.take(&config.cluster, &self.name, self.port.take())?;
+            self.port.replace(Some(port));
+        }
+        let values = self.values(session, &Goal::Stop);
+        let guard = guard::command(
+            config,
+            config.shard_command().unwrap_or_default(),
+            &values,
+            None,
+        );
+        let process = Guarded::start(guard, Some(&session.lease))
+            .await
+            .map_err(|error| error.to_string())?;
+        self.process.replace(Some(Rc::new(process)));
         Ok(())
+    }
+
+    /// Tells the core if the shard's own process ends without having been stopped.
+    pub async fn watch_process(&self, session: &Session) {
+        let Some(process) = self.process.borrow().clone() else {
+            return;
+        };
+        let ending = process.ended().await;
+        let current = self
+            .process
+            .borrow_mut()
+            .take_if(|current| Rc::ptr_eq(current, &process));
+        if current.is_some() {
+            self.tell(session, ShardEvent::ProcessEnded(ending.to_string()));
+        }
+    }
+
+    /// Keeps running the `ready` hook.
+    pub async fn probe(&self, session: &Session) {
+        loop {
+            let turn = session.pacer(Kind::Ready).turn().await;
+            let started = clock::now();
+            let call = Call::new(
+                &session.config,
+                Kind::Ready,
+                &self.values(session, &Goal::Stop),
+            );
+            let result = turn
+                .run(call.run())
+                .await
+                .map(drop)
+                .map_err(|error| (started, error.to_string()));
+            let factor = if result.is_ok() { READY_FACTOR } else { 1 };
+            self.tell(session, ShardEvent::Probed(result));
+            sleep(session.config.timing.status * factor).await;
+        }
     }
 
     /// Returns when they are gone.
@@ -191,4 +265,17 @@ impl Slot {
             daemon.kill().await;
         }
     }
+}
+
+async fn restart_program(session: &Session, step: Option<Kind>) -> Result<(), String> {
+    let lease = session.core().may_lead().then_some(&session.lease);
+    let result = match session.program.start(&session.config, step, lease).await {
+        Err(error) => Err(format!("the program could not be started: {error}")),
+        Ok(()) => tokio::select! {
+            result = status::after_restart(session) => result,
+            failure = session.program.ended() => Err(failure.0),
+        },
+    };
+    session.program.is_offline.send_replace(false);
+    result
 }

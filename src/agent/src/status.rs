@@ -2,17 +2,17 @@
 
 use crate::assignment::ShardName;
 use crate::backoff::Backoff;
+use crate::clock::{self, Time};
 use crate::config::Config;
-use crate::error::Failure;
+use crate::core::Event;
 use crate::hook::{Call, Cause, Excerpt, HookError, Kind};
-use crate::lease::TICK;
 use crate::load::{Amounts, BrokerLoad, Figures};
 use crate::session::Session;
 use serde::Deserialize;
 use std::collections::HashMap;
-use std::rc::Rc;
+use std::convert::Infallible;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Names per run of the hook, and their size. Linux limits an environment variable or an argument to 128 KiB.
 const NAMES_MAX: usize = 1_000;
@@ -27,7 +27,7 @@ pub struct Status {
     pub load: Option<Figures<BrokerLoad>>,
     pub capacity: Option<Figures<Amounts>>,
     /// By `GROUP/NUMBER`.
-    shards: HashMap<String, ShardStatus>,
+    pub shards: HashMap<String, ShardStatus>,
 }
 
 /// The program's replica of one shard.
@@ -35,6 +35,10 @@ pub struct Status {
 #[serde(deny_unknown_fields, default)]
 pub struct ShardStatus {
     pub leading: Option<bool>,
+    /// On a follower: whether it is connected to its leader, and replicates or copies.
+    pub following: Option<bool>,
+    /// A fault that needs an administrator, and that another leader would not cure.
+    pub problem: Option<String>,
     /// Whether it has any data; by default, whether `position` is above 0.
     pub has_data: Option<bool>,
     /// The end of its log.
@@ -50,10 +54,17 @@ pub struct ShardStatus {
 #[derive(Debug)]
 pub struct Sample {
     /// When the hook started. It reflects what other hooks had done by then.
-    pub started: Instant,
+    pub started: Time,
     /// The time of its longest run.
     pub took: Duration,
     pub status: Status,
+}
+
+impl ShardStatus {
+    /// `None` if it says nothing about data.
+    pub fn claims_data(&self) -> Option<bool> {
+        self.has_data.or(self.position.map(|position| position > 0))
+    }
 }
 
 impl Status {
@@ -84,7 +95,7 @@ pub async fn sample(
 ) -> Result<Sample, HookError> {
     let kind = Kind::Status;
     let mut sample = Sample {
-        started: Instant::now(),
+        started: clock::now(),
         took: Duration::ZERO,
         status: Status::default(),
     };
@@ -116,67 +127,68 @@ pub async fn sample(
     }
 }
 
-/// Keeps the session's status current, until the hook has failed for too long or shows that the program has restarted.
-pub async fn watch(session: &Session) -> Failure {
+/// Keeps running the hook, and tells the core each result.
+pub async fn watch(session: &Session) -> Infallible {
+    let timing = &session.config.timing;
     if session.config.hook(Kind::Status).is_none() {
         return std::future::pending().await;
     }
+    let mut backoff = Backoff::short();
+    let mut retry = None;
     loop {
-        let _ = timeout(
-            session.config.timing.status,
-            session.wants_status.notified(),
-        )
-        .await;
-        let sample = match session
-            .program
-            .while_online(|| sample_with_retries(session))
-            .await
-        {
-            Ok(sample) => sample,
-            Err(failure) => return failure,
+        match retry.take() {
+            Some(pause) => sleep(pause).await,
+            None => drop(timeout(timing.status, session.wants_status.notified()).await),
+        }
+        if session.core().is_halted() {
+            continue;
+        }
+        let limit = timing.status_deadline(session.core().sample().took);
+        let attempt = async || {
+            (
+                clock::now(),
+                sample(&session.config, session.names(), limit).await,
+            )
         };
-        if sample.status.instance != session.status.borrow().status.instance {
-            return Failure("the status hook reports another instance of the program".into());
+        match session.program.while_online(attempt).await {
+            (_, Ok(sample)) => {
+                backoff = Backoff::short();
+                if let Some(Figures(Ok(load))) = sample.status.load {
+                    session.broker.busy(load.into());
+                }
+                session.handle(Event::Status(sample));
+            }
+            (started, Err(error)) => {
+                retry = Some(backoff.next_delay().min(timing.status));
+                session.handle(Event::NoStatus { started, error });
+            }
         }
-        if let Some(Figures(Ok(load))) = sample.status.load {
-            session.broker.busy(load.into());
-        }
-        session.status_error.take();
-        session.status.send_replace(Rc::new(sample));
     }
 }
 
-async fn sample_with_retries(session: &Session) -> Result<Sample, Failure> {
-    let (timing, started) = (&session.config.timing, Instant::now());
-    let limit = timing.status_deadline(session.status.borrow().took);
-    let error = match sample(&session.config, session.names(), limit).await {
-        Ok(sample) => return Ok(sample),
-        Err(error) => error,
-    };
-    log::error!("{error}");
-    session.status_error.replace(Some(error.to_string()));
-    let given_up = async {
-        sleep_until(started + timing.failure).await;
-        // A follower may be too busy to respond while it catches up, and a restart would make it begin again.
-        while session.only_follows() && started.elapsed() < timing.restart_after {
-            sleep(TICK).await;
-        }
-    };
-    tokio::select! {
-        sample = next_sample(session, limit) => Ok(sample),
-        () = given_up => Err(Failure(format!("no status for {} ms: {error}", started.elapsed().as_millis()))),
-    }
-}
-
-/// Runs the hook until it succeeds.
-pub async fn next_sample(session: &Session, limit: Duration) -> Sample {
+/// Runs the hook until it succeeds, for at most `start_ms`.
+pub async fn after_restart(session: &Session) -> Result<(), String> {
+    let timing = &session.config.timing;
+    let deadline = clock::now() + timing.start;
     let mut backoff = Backoff::short();
     loop {
         sleep(backoff.next_delay()).await;
-        match sample(&session.config, session.names(), limit).await {
-            Ok(sample) => return sample,
-            Err(error) => session.status_error.replace(Some(error.to_string())),
-        };
+        match sample(
+            &session.config,
+            session.names(),
+            timing.deadline(Kind::Status).min(timing.start),
+        )
+        .await
+        {
+            Ok(sample) => {
+                session.handle(Event::Status(sample));
+                return Ok(());
+            }
+            Err(error) if clock::now() >= deadline => {
+                return Err(format!("no status after a restart: {error}"));
+            }
+            Err(_) => {}
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The values that a hook or program gets: as environment variables, as whole arguments, or as JSON. They never become
 //! part of a longer string, so a shell never parses them.
 
+use crate::assignment::ShardName;
 use serde_json::{Map, Value};
 
 /// What every command gets.
@@ -16,6 +17,18 @@ impl Values {
     pub fn with(mut self, name: &str, value: impl Into<Value>) -> Values {
         self.0.insert(name.to_owned(), value.into());
         self
+    }
+
+    pub fn with_shard(self, name: &ShardName, epoch: u64) -> Values {
+        self.with("shard", name.to_string())
+            .with("group", name.group.as_str())
+            .with("number", name.number)
+            .with("epoch", epoch)
+    }
+
+    /// A value as a command gets it; empty if there is none.
+    pub fn get(&self, name: &str) -> String {
+        self.0.get(name).map(text).unwrap_or_default()
     }
 
     pub fn json(&self) -> String {

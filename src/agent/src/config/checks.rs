@@ -107,6 +107,11 @@ impl Config {
     /// What `--check-config` also rejects. Version 0.2.0 has started with these, so a start only warns.
     pub fn mistakes(&self) -> Vec<String> {
         let mut mistakes = Vec::from_iter(self.address_mistake());
+        mistakes.extend(
+            self.driver()
+                .into_iter()
+                .flat_map(|driver| driver.launch.mistakes()),
+        );
         if self.cluster.contains(char::is_control)
             || self.cluster.split(':').any(|it| it.trim() != it)
         {
@@ -151,7 +156,12 @@ impl Config {
                 &["step"]
             };
             (
-                "program.command".to_owned(),
+                if self.driver().is_some() {
+                    "redis.server"
+                } else {
+                    "program.command"
+                }
+                .to_owned(),
                 &it.command,
                 [values::BROKER, own, port].concat(),
             )
@@ -168,7 +178,7 @@ impl Config {
                     ]
                     .concat(),
                 )),
-                Hook::Http(_) => None,
+                Hook::Http(_) | Hook::Redis(_) => None,
             }
         }))
     }

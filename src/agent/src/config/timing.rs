@@ -8,7 +8,7 @@ use std::time::Duration;
 const HOOK_DEFAULT: Duration = Duration::from_secs(60);
 
 /// The section `timing`.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Timing {
     /// Deadline of a hook that has none of its own.

@@ -1,18 +1,24 @@
 //! The guard's own process. It logs nothing, because a write to standard error can block.
 
-use super::{ALL_GONE, Ending, TERMINATE, monotonic_ns};
+use super::freezer::Freezer;
+use super::{
+    ALL_GONE, EXPIRED, Ending, FREEZE, FROZEN, SPARE, SPARE_NOT, TERMINATE, THAW, monotonic_ns,
+    nanoseconds,
+};
 use crate::process::{self, KILL_INTERVAL};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
 };
+use std::fs::{File, TryLockError};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream as BlockingStream;
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -20,6 +26,11 @@ use tokio::time::{sleep, timeout};
 /// These get no SIGTERM, and exit with their child. `su` and `runuser` would kill it after two seconds, and `timeout`
 /// would send it a second SIGTERM, which many programs take as the order to skip their cleanup.
 const WRAPPERS: [&str; 3] = ["su", "runuser", "timeout"];
+
+/// A frozen process that could not be traced is stopped again within this time after a SIGCONT.
+const REFREEZE_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a spared program that leads nothing may take to save its data after the agent has died.
+const ORPHAN_TIME: Duration = Duration::from_mins(10);
 
 /// The guard's arguments.
 #[derive(clap::Args)]
@@ -32,6 +43,9 @@ pub struct Options {
     /// If the command succeeds, the processes that have left its process group stay, under this guard.
     #[arg(long)]
     pub keep_daemons: bool,
+    /// Locked until all processes are gone, so that a run never overlaps with one that has outlived its agent.
+    #[arg(long)]
+    lock: Option<PathBuf>,
     #[arg(last = true, required = true)]
     command: Vec<String>,
 }
@@ -46,6 +60,11 @@ struct Guard {
     /// Whether the other processes may outlive the first.
     waits_for_all: bool,
     stop_signal: Option<Signal>,
+    is_spared: bool,
+    /// The agent has exited.
+    is_orphaned: bool,
+    freezer: Freezer,
+    _lock: Option<File>,
 }
 
 /// Runs the command, and returns when all of its processes are gone.
@@ -91,8 +110,17 @@ async fn guard(options: &Options) -> io::Result<()> {
             }
         }
     }
-    let _ = (&socket).write_all(ALL_GONE);
+    let _ = (&socket).write_all(&[ALL_GONE]);
     Ok(())
+}
+
+fn lock(path: &Path) -> io::Result<File> {
+    let file = File::open(path)?;
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => Err(io::Error::other("its last run is still exiting")),
+        // Some network file systems cannot lock a directory.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
+    }
 }
 
 impl Guard {
@@ -101,11 +129,14 @@ impl Guard {
         socket.set_nonblocking(true)?;
         let mut agent = UnixStream::from_std(socket.try_clone()?)?;
         let exits = signal(SignalKind::child())?;
+        let lock = options.lock.as_deref().map(lock).transpose()?;
         let mut deadline = agent.read_u64().await?;
+        let mut is_spared = false;
         // A guard that has taken long to start finds the renewals behind the first deadline.
         while deadline <= monotonic_ns() {
             let next = timeout(KILL_INTERVAL, agent.read_u64()).await;
             deadline = next.map_err(|_| io::Error::other("the lease had ended"))??;
+            is_spared |= deadline == SPARE;
         }
         let mut command = process::tied_to_parent(options.user.as_deref(), &options.command);
         let first = Pid::from_child(&command.stdin(Stdio::null()).process_group(0).spawn()?);
@@ -116,6 +147,10 @@ impl Guard {
             first,
             status: None,
             waits_for_all: false,
+            is_spared,
+            is_orphaned: false,
+            freezer: Freezer::default(),
+            _lock: lock,
             stop_signal: options.stop_signal.and_then(Signal::from_named_raw),
         })
     }
@@ -130,17 +165,52 @@ impl Guard {
                 (_, None) => {}
             }
             let left = Duration::from_nanos(self.deadline.saturating_sub(monotonic_ns()));
+            let is_frozen = self.freezer.is_frozen;
             tokio::select! {
                 biased;
-                order = self.agent.read_u64() => match order {
-                    Ok(TERMINATE) => self.terminate(),
-                    Ok(deadline) => self.deadline = deadline,
+                order = self.agent.read_u64(), if !self.is_orphaned => match order {
+                    Ok(order) => self.obey(order).await,
                     Err(_) if self.deadline <= monotonic_ns() => return Ending::LeaseEnded,
+                    Err(_) if self.is_spared && !is_frozen => self.outlive_agent(),
                     Err(_) => return Ending::Killed,
                 },
-                () = sleep(left) => return Ending::LeaseEnded,
-                _ = self.exits.recv(), if !left.is_zero() => {}
+                () = sleep(left), if !is_frozen => {
+                    if !self.is_spared || self.is_orphaned {
+                        return Ending::LeaseEnded;
+                    }
+                    self.freeze(EXPIRED).await;
+                }
+                _ = self.exits.recv(), if is_frozen || !left.is_zero() => {}
+                () = sleep(REFREEZE_INTERVAL), if is_frozen => {}
             }
+            if self.freezer.is_frozen {
+                self.freezer.freeze().await;
+            }
+        }
+    }
+
+    async fn obey(&mut self, order: u64) {
+        match order {
+            TERMINATE => self.terminate(),
+            FREEZE => self.freeze(FROZEN).await,
+            THAW if self.deadline <= monotonic_ns() => self.freeze(EXPIRED).await,
+            THAW => self.freezer.thaw(),
+            SPARE | SPARE_NOT => self.is_spared = order == SPARE,
+            deadline => self.deadline = deadline,
+        }
+    }
+
+    async fn freeze(&mut self, notice: u8) {
+        self.freezer.freeze().await;
+        let _ = self.agent.write_u8(notice).await;
+    }
+
+    /// Lets the program save its data. A leader has the rest of the lease for that.
+    fn outlive_agent(&mut self) {
+        self.is_orphaned = true;
+        self.deadline = self.deadline.min(monotonic_ns() + nanoseconds(ORPHAN_TIME));
+        if !self.waits_for_all {
+            self.terminate();
         }
     }
 
@@ -148,7 +218,7 @@ impl Guard {
     fn reap(&mut self) -> bool {
         loop {
             match wait(WaitOptions::NOHANG) {
-                Ok(Some((pid, status))) if pid == self.first => {
+                Ok(Some((pid, status))) if pid == self.first && !status.stopped() => {
                     self.status = self.status.or(Some(status.as_raw()))
                 }
                 Ok(Some(_)) => {}

@@ -73,6 +73,11 @@ impl<'a> Call<'a> {
                 result = Box::pin(post(url, &self.values)) => result,
                 cause = cut_off => Err(cause),
             },
+            Some(Hook::Redis(driver)) => tokio::select! {
+                biased;
+                result = Box::pin(driver.run(self.kind, &self.values)) => result,
+                cause = cut_off => Err(cause),
+            },
             None => Ok(Vec::new()),
         };
         result.map_err(|cause| HookError {
@@ -86,7 +91,12 @@ impl<'a> Call<'a> {
         command: &[String],
         cut_off: impl Future<Output = Cause>,
     ) -> Result<Vec<u8>, Cause> {
-        let mut guard = guard::command(self.config, command, &self.values, self.daemons.is_some());
+        let mut guard = guard::command(
+            self.config,
+            command,
+            &self.values,
+            self.daemons.map(|_| "--keep-daemons"),
+        );
         let kept = if self.kind == Kind::Status {
             OUTPUT_BYTES_MAX
         } else {

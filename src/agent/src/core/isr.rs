@@ -9,11 +9,11 @@
 //! A follower leaves in the opposite order: it stays required until the center has removed it.
 
 use crate::assignment::Assignment;
+use crate::clock::Time;
 use crate::status::ShardStatus;
 use placement_client::cluster::IsrMember;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The state of one leader epoch.
 #[derive(Debug)]
@@ -40,9 +40,9 @@ struct Follower {
     epoch: u64,
     /// The leader's position that it has to reach next, and when the leader was there.
     target: u64,
-    target_time: Instant,
+    target_time: Time,
     /// The latest time whose records it is known to have, or when tracking began.
-    caught_up_at: Instant,
+    caught_up_at: Time,
     phase: Phase,
 }
 
@@ -89,6 +89,22 @@ impl Isr {
         });
     }
 
+    /// Notes that there was no status to observe until `now`. A follower that has reached its target meanwhile must not
+    /// count as having taken all that time.
+    pub fn resume(&mut self, now: Time) {
+        for follower in self.followers.values_mut() {
+            follower.target_time = now;
+        }
+    }
+
+    /// Notes that the program leads from `now` on. If it has paused within the epoch, no follower could keep up.
+    pub fn begin(&mut self, now: Time) {
+        self.resume(now);
+        for follower in self.followers.values_mut() {
+            follower.caught_up_at = now;
+        }
+    }
+
     /// The followers that must have a record before it is committed.
     pub fn required(&self, assignment: &Assignment) -> BTreeSet<u32> {
         let proposed = self.proposal.iter().flat_map(|it| &it.members);
@@ -106,7 +122,7 @@ impl Isr {
         assignment: &Assignment,
         status: &ShardStatus,
         awaited: &BTreeSet<u32>,
-        now: Instant,
+        now: Time,
     ) {
         let Some(end) = status.position else { return };
         let shard = &assignment.shard;
@@ -122,7 +138,9 @@ impl Isr {
             let has_advanced = position.is_some_and(|it| follower.advance(it, end, now));
             let may_join = !shard.isr.contains(node) && !peer.is_stopping && !shard.recovering;
             follower.phase = match follower.phase {
-                _ if !may_join || now - follower.caught_up_at > self.lag_max => Phase::Idle,
+                _ if !may_join || now.saturating_sub(follower.caught_up_at) > self.lag_max => {
+                    Phase::Idle
+                }
                 Phase::Idle | Phase::CompleteLearner if !has_advanced => Phase::Idle,
                 _ if shard.learners.contains(node) => Phase::CompleteLearner,
                 Phase::Idle | Phase::CompleteLearner => Phase::Announced,
@@ -138,10 +156,10 @@ impl Isr {
         }
     }
 
-    fn propose(&self, assignment: &Assignment, now: Instant) -> Option<Proposal> {
+    fn propose(&self, assignment: &Assignment, now: Time) -> Option<Proposal> {
         let shard = &assignment.shard;
         let belongs = |(node, follower): &(&u32, &Follower)| match shard.isr.contains(node) {
-            true => now - follower.caught_up_at <= self.lag_max,
+            true => now.saturating_sub(follower.caught_up_at) <= self.lag_max,
             false => follower.phase == Phase::Ready,
         };
         let followers = self.followers.iter().filter(belongs);
@@ -184,7 +202,7 @@ fn member((node, follower): (&u32, &Follower)) -> IsrMember {
 impl Follower {
     /// Records its position, and returns whether it has reached its target. Under steady writes a follower is never at
     /// the leader's `end`, so it is measured against an earlier one.
-    fn advance(&mut self, position: u64, end: u64, now: Instant) -> bool {
+    fn advance(&mut self, position: u64, end: u64, now: Time) -> bool {
         if position < self.target {
             return false;
         }

@@ -9,7 +9,7 @@ struct Leader {
     assignment: Assignment,
     /// What the `lead` hook was last told.
     awaited: BTreeSet<u32>,
-    start: Instant,
+    start: Time,
 }
 
 impl Leader {
@@ -38,6 +38,7 @@ impl Leader {
                 ..Shard::default()
             },
             min_isr: 2,
+            replicas_wanted: 3,
             leads: true,
             peers: [2, 3].map(|node| (node, peer(node))).into(),
         };
@@ -45,7 +46,7 @@ impl Leader {
             isr: Isr::new(IsrMember { node: 1, epoch: 1 }, Duration::from_secs(10)),
             assignment,
             awaited: BTreeSet::new(),
-            start: Instant::now(),
+            start: Time::ZERO,
         };
         leader.run_hook();
         leader

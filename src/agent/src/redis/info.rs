@@ -1,0 +1,145 @@
+//! The reply to `INFO`, and the status that follows from it.
+
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+/// A replica acknowledges every second. Redis lists one that is cut off as online for another minute.
+const SILENT_SECONDS_MAX: u64 = 2;
+const KILOBYTE: f64 = 1024.0;
+
+#[derive(Debug)]
+pub(super) struct Info(BTreeMap<String, String>);
+
+impl Info {
+    pub(super) fn parse(reply: &str) -> Info {
+        let fields = reply.lines().filter_map(|line| line.split_once(':'));
+        Info(
+            fields
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+        )
+    }
+
+    fn text(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    pub(super) fn number(&self, name: &str) -> u64 {
+        self.text(name).parse().unwrap_or_default()
+    }
+
+    fn fraction(&self, name: &str) -> f64 {
+        self.text(name).parse().unwrap_or_default()
+    }
+
+    /// The values of the fields `PREFIX0`, `PREFIX1` and so on.
+    fn numbered(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
+        let is_numbered = move |name: &str| {
+            name.strip_prefix(prefix)
+                .is_some_and(|rest| rest.parse::<u32>().is_ok())
+        };
+        self.0
+            .iter()
+            .filter(move |(name, _)| is_numbered(name))
+            .map(|(_, value)| value.as_str())
+    }
+
+    /// The host and port of its primary; `None` if it is one.
+    pub(super) fn source(&self) -> Option<(&str, &str)> {
+        (self.text("role") != "master")
+            .then(|| (self.text("master_host"), self.text("master_port")))
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        self.text("master_link_status") == "up"
+    }
+
+    pub(super) fn offset(&self) -> u64 {
+        self.number("master_repl_offset")
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        self.number("loading") > 0
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        self.is_loading() || self.numbered("db").next().is_some()
+    }
+
+    /// Whether it has no keys, and no history from which it could resume.
+    pub(super) fn is_pristine(&self) -> bool {
+        !self.has_data() && self.offset() == 0
+    }
+
+    pub(super) fn cpu_seconds(&self) -> f64 {
+        self.fraction("used_cpu_sys") + self.fraction("used_cpu_user")
+    }
+
+    pub(super) fn disk_problem(&self) -> Option<String> {
+        let failed = ["aof_last_write_status", "rdb_last_bgsave_status"]
+            .into_iter()
+            .find(|name| self.text(name) == "err")?;
+        Some(format!(
+            "Redis cannot write to its disk ({failed}:err); see its log"
+        ))
+    }
+
+    /// The offset that each connected replica has acknowledged, by address.
+    fn followers(&self) -> Map<String, Value> {
+        let followers = self.numbered("slave").filter_map(|line| {
+            let fields: BTreeMap<&str, &str> = line
+                .split(',')
+                .filter_map(|field| field.split_once('='))
+                .collect();
+            let number = |name| fields.get(name)?.parse::<u64>().ok();
+            let host = fields.get("ip")?;
+            let port = number("port")?;
+            let address = if host.contains(':') {
+                format!("[{host}]:{port}")
+            } else {
+                format!("{host}:{port}")
+            };
+            (*fields.get("state")? == "online" && number("lag")? <= SILENT_SECONDS_MAX)
+                .then_some((address, number("offset")?.into()))
+        });
+        followers.collect()
+    }
+
+    /// Without `epoch` and `position`.
+    pub(super) fn shard_status(&self, millicores: f64) -> Value {
+        json!({
+            "leading": self.source().is_none(),
+            "following": self.is_linked() || self.number("master_sync_in_progress") > 0 || self.is_loading(),
+            "has_data": self.has_data(),
+            "followers": self.followers(),
+            "problem": self.disk_problem(),
+            "load": {
+                "cpu_millicores": millicores,
+                "memory_bytes": self.number("used_memory"),
+                "requests_per_second": self.number("instantaneous_ops_per_sec"),
+                "bytes_in_per_second": KILOBYTE * self.fraction("instantaneous_input_kbps"),
+                "bytes_out_per_second": KILOBYTE * self.fraction("instantaneous_output_kbps"),
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_replicas_that_acknowledge_are_followers() {
+        let info = Info::parse(
+            "role:master\r\nslave_expires_tracked_keys:0\r\n\
+             slave0:ip=fd00::2,port=1,state=online,offset=7,lag=0\r\n\
+             slave1:ip=cache-3,port=1,state=online,offset=8,lag=1,type=replica\r\n\
+             slave2:ip=10.0.0.4,port=1,state=wait_bgsave,offset=0,lag=0\r\n\
+             slave3:ip=10.0.0.5,port=1,state=online,offset=8,lag=30\r\n",
+        );
+        assert_eq!(
+            Value::from(info.followers()),
+            json!({"[fd00::2]:1": 7, "cache-3:1": 8})
+        );
+    }
+}

@@ -1,0 +1,101 @@
+//! A program whose data a kill would delete.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use harness::process::Signal;
+use harness::wait;
+
+use super::fleet::{DEADLINE, Fleet, HOOKS, outlast, parent};
+
+/// A hook fails on broker N while the file `fail.HOOKN` exists, and its status is the file `statusN`.
+const SCRIPT: &str = r#"
+[[ $PLACEMENT_HOOK ]] || { echo $$ >pid$PLACEMENT_NODE; trap 'sleep 1; echo saved >exit; exit' TERM; await never; exit; }
+[[ ! -e fail.$PLACEMENT_HOOK$PLACEMENT_NODE ]] || { echo out of memory; exit 1; }
+[[ $PLACEMENT_HOOK != status || ! -e status$PLACEMENT_NODE ]] || cat status$PLACEMENT_NODE"#;
+
+/// Returns the leader of `logs/0`, and the pid of its program.
+fn start(replicas: u32) -> Result<(Fleet, u32, u32)> {
+    let hooks = HOOKS.replace(r#""sleep", "1800""#, r#""./run.sh""#);
+    let fleet = Fleet::with_script(replicas, &format!("{hooks}timing.lag_ms = 2000"), SCRIPT)?;
+    fleet.ctl("cluster balance manual")?;
+    fleet.ctl(&format!(
+        "group create logs --shards 1 --replicas {replicas}"
+    ))?;
+    let leader = fleet.wait_for_state("logs/0", "ready", "")?;
+    let program = fleet.pid(&format!("pid{leader}"))?;
+    Ok((fleet, leader, program))
+}
+
+fn is_frozen(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat"))
+        .is_ok_and(|stat| stat.to_lowercase().contains(") t "))
+}
+
+#[test]
+fn it_is_frozen_without_a_lease_and_goes_on_when_it_is_chosen_again() -> Result<()> {
+    let (mut fleet, leader, program) = start(1)?;
+    fleet.process(leader).signal(Signal::Pause)?;
+    fleet.wait_for("shards/logs/0", |shard| shard["leader"].is_null())?;
+    ensure!(parent(program).is_some(), "it was killed");
+    wait::until("the freeze", DEADLINE, || is_frozen(program).then_some(()))?;
+    fleet.process(leader).signal(Signal::Resume)?;
+    fleet.wait_for_state("logs/0", "ready", "")?;
+    wait::until("the thaw", DEADLINE, || (!is_frozen(program)).then_some(()))?;
+
+    fleet.process(leader).kill()?;
+    fleet.wait_for_text("exit", "saved")
+}
+
+#[test]
+fn it_is_killed_only_after_a_successor_has_led() -> Result<()> {
+    let (fleet, leader, program) = start(3)?;
+    for hook in ["stop", "status"] {
+        fleet.touch(&format!("fail.{hook}{leader}"))?;
+    }
+    fleet.wait_for("shards/logs/0", |shard| {
+        shard["leader"].is_u64() && shard["leader"] != leader && shard["isr"][2].is_null()
+    })?;
+    ensure!(is_frozen(program), "{}", fleet.logs());
+    wait::until("the kill", DEADLINE, || {
+        parent(program).is_none().then_some(())
+    })
+}
+
+#[test]
+fn status_that_fails_on_every_replica_moves_nothing() -> Result<()> {
+    let (fleet, leader, program) = start(2)?;
+    for node in [3 - leader, leader] {
+        fleet.touch(&format!("fail.status{node}"))?;
+    }
+    outlast(8);
+    ensure!(parent(program).is_some(), "it was killed");
+    ensure!(fleet.wait_for_state("logs/0", "failing", "out of memory")? == leader);
+    ensure!(!fleet.logs().contains("stopped"), "{}", fleet.logs());
+    Ok(())
+}
+
+#[test]
+fn leader_outlasts_a_repeated_lead_hook_that_fails() -> Result<()> {
+    let (mut fleet, leader, program) = start(3)?;
+    fleet.touch(&format!("fail.lead{leader}"))?;
+    fleet.process(leader % 3 + 1).signal(Signal::Terminate)?;
+    outlast(8);
+    ensure!(parent(program).is_some(), "it was killed");
+    ensure!(fleet.wait_for_state("logs/0", "failing", "out of memory")? == leader);
+    fs::remove_file(fleet.path(format!("fail.lead{leader}")))?;
+    ensure!(fleet.wait_for_state("logs/0", "ready", "")? == leader);
+    Ok(())
+}
+
+#[test]
+fn nothing_is_adopted_from_a_program_that_reports_no_data() -> Result<()> {
+    let fleet = Fleet::with_script(2, HOOKS, SCRIPT)?;
+    let status = |has_data| format!(r#"{{"shards": {{"logs/0": {{"has_data": {has_data}}}}}}}"#);
+    fs::write(fleet.path("status1"), status(false))?;
+    fleet.ctl("group create logs --shards 1 --replicas 2 --adopt-from 1")?;
+    fleet.wait_for_state("logs/0", "failing", "its program reports none")?;
+    ensure!(!fleet.logs().contains("leading"));
+    fs::write(fleet.path("status1"), status(true))?;
+    fleet.wait_for_text("node1.out", "logs/0: leading")
+}
