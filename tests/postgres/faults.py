@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from rig import Agents, Writer, isolated, run, send_signal, until
@@ -29,12 +30,19 @@ class Postgres(Agents):
         super().__init__(directory)
         for node in range(1, 5):
             self.add_host(node)
-        self.create_database(directory / "host2")
-        for node in range(1, 5):
-            self.start(node, f"rack{node}")
-        until("the brokers", lambda: [it["state"] for it in self.request("nodes")["nodes"]] == ["serving"] * 4)
-        self.ctl("group", "create", "db", "--shards", "1", "--adopt-from", "2")
+        self.set_up()
+
+    def set_up(self) -> None:
+        self.create_database(self.directory / "host2")
+        self.adopt(range(1, 5))
         self.settle()
+
+    def adopt(self, nodes: Sequence[int]) -> None:
+        for node in nodes:
+            self.start(node, f"rack{node}")
+        serving = ["serving"] * len(nodes)
+        until("the brokers", lambda: [it["state"] for it in self.request("nodes")["nodes"]] == serving)
+        self.ctl("group", "create", "db", "--shards", "1", "--adopt-from", "2")
 
     @staticmethod
     def create_database(home: Path) -> None:
