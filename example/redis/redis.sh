@@ -114,6 +114,7 @@ status() {
                 }
                 printf "\"%s\": {\"leading\": %s, ", shards[at], info["role"] == "master" ? "true" : "false"
                 is_following = info["master_link_status"] == "up" || info["master_sync_in_progress"] || info["loading"]
+                if (info["master_port"]) printf "\"leader\": \"%s:%s\", ", info["master_host"], info["master_port"]
                 printf "\"following\": %s, ", is_following ? "true" : "false"
                 printf "\"has_data\": %s, ", has_data ? "true" : "false"
                 printf "\"position\": %s, \"epoch\": %s, ", info["master_repl_offset"], epoch == "" ? 0 : epoch

@@ -306,6 +306,24 @@ def replicas_that_cannot_connect_are_never_healthy_nor_elected(directory: Path) 
 
 
 @test
+def replica_of_a_foreign_server_is_not_elected(directory: Path) -> None:
+    rig = filled(directory)
+    rig.spawn("foreign", [SERVER, "--bind", BRIDGE, "--protected-mode", "no", "--repl-diskless-sync-delay", "0"])
+    foreign = client.connect(f"{BRIDGE}:6379")
+    until("the foreign server", foreign.ping)
+    old = rig.primary()
+    stray = old % 3 + 1
+    # Gives it the higher offset before its agent can notice.
+    rig.processes[stray].send_signal(signal.SIGSTOP)
+    rig.local(stray).replicaof(BRIDGE, 6379)
+    until("the foreign data", lambda: foreign.set("foreign", bytes(100_000)) and foreign.wait(1, 100))
+    send_signal(rig.server_pids(old), signal.SIGKILL)
+    rig.processes[stray].send_signal(signal.SIGCONT)
+    assert until("a successor", lambda: {rig.primary()} - {old}) != {stray}
+    check_keys(rig)
+
+
+@test
 def unusable_configurations_are_named(directory: Path) -> None:
     (directory / "agent.toml").write_text(
         f'center = "127.0.0.1:1"\ncluster = "a:b"\nredis = {{ conf = "redis.conf", server = "{SERVER}" }}'

@@ -37,6 +37,8 @@ pub struct ShardStatus {
     pub leading: Option<bool>,
     /// On a follower: whether it is connected to its leader, and replicates or copies.
     pub following: Option<bool>,
+    /// On a follower: the address that it replicates from.
+    pub leader: Option<String>,
     /// A fault that needs an administrator, and that another leader would not cure.
     pub problem: Option<String>,
     /// Whether it has any data; by default, whether `position` is above 0.

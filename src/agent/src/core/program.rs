@@ -25,7 +25,7 @@ pub(super) struct Program {
     online_since: Time,
     pub(super) silence: Option<Silence>,
     /// Why the registration ends as soon as no shard is led.
-    retiring: Option<String>,
+    pub(super) retiring: Option<String>,
     /// Why it is to be killed as soon as others have its data.
     condemned: Option<String>,
     /// Since when other brokers have led all of its shards, while it is condemned.

@@ -213,6 +213,10 @@ impl Core {
     pub fn log_ends(&mut self) -> Vec<ShardLogEnd> {
         let is_frozen = self.program.is_frozen();
         let mut logs = Vec::new();
+        // Its data may be foreign, with any position.
+        if self.program.retiring.is_some() && !is_frozen {
+            return logs;
+        }
         for shard in self.shards.values_mut() {
             let earlier = shard.position_wanted.take();
             // Data that is not this shard's must not win an election.

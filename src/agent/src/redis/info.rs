@@ -1,5 +1,6 @@
 //! The reply to `INFO`, and the status that follows from it.
 
+use super::{NOWHERE, join_address};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -92,13 +93,7 @@ impl Info {
                 .filter_map(|field| field.split_once('='))
                 .collect();
             let number = |name| fields.get(name)?.parse::<u64>().ok();
-            let host = fields.get("ip")?;
-            let port = number("port")?;
-            let address = if host.contains(':') {
-                format!("[{host}]:{port}")
-            } else {
-                format!("{host}:{port}")
-            };
+            let address = join_address(fields.get("ip")?, fields.get("port")?);
             (*fields.get("state")? == "online" && number("lag")? <= SILENT_SECONDS_MAX)
                 .then_some((address, number("offset")?.into()))
         });
@@ -107,9 +102,11 @@ impl Info {
 
     /// Without `epoch` and `position`.
     pub(super) fn shard_status(&self, millicores: f64) -> Value {
+        let leader = self.source().filter(|source| *source != NOWHERE);
         json!({
             "leading": self.source().is_none(),
             "following": self.is_linked() || self.number("master_sync_in_progress") > 0 || self.is_loading(),
+            "leader": leader.map(|(host, port)| join_address(host, port)),
             "has_data": self.has_data(),
             "followers": self.followers(),
             "problem": self.disk_problem(),

@@ -1,7 +1,7 @@
 //! How the server is started: with the user's `redis.conf`, followed by a file with what the agent has to set.
 
 use super::conf::{Conf, quote};
-use super::{NOWHERE, sentinel, split_address};
+use super::{NOWHERE, join_address, sentinel, split_address};
 use crate::config::{Config, FILE_BYTES_MAX, lenient};
 use crate::{process, records};
 use serde::Deserialize;
@@ -68,6 +68,10 @@ impl Launch {
             directory: config.directory.clone(),
             owner: config.user.clone(),
         };
+        let (host, port) = split_address(address);
+        if join_address(host, port.trim_start_matches(['+', '0'])) != address {
+            return Err("`address` must be HOST:PORT, with an IPv6 address in brackets".to_owned());
+        }
         let conf = launch.conf()?;
         launch.check(&conf)?;
         launch.login(&conf)?;
@@ -251,6 +255,12 @@ impl Launch {
     pub(super) fn prepare(&self) -> Result<(), String> {
         let conf = self.conf()?;
         self.check(&conf)?;
+        if let Some(log) = conf.get("logfile") {
+            log::info!(
+                "starting Redis, which logs to {}",
+                self.data.join(log).display()
+            );
+        }
         let text = self.overrides(&conf)?;
         let overrides = self.data.join(OVERRIDES);
         // On a full disk, the server can still start with the file that it had.

@@ -56,6 +56,10 @@ impl Step<'_> {
             .shard(&self.shard.name)
             .map(|status| (status.has_data, status.position))
         {
+            Some((Some(true), _)) if self.core.settings.has_driver => {
+                let remedy = ": stop its agent, and move its snapshot and append-only files away";
+                self.admit(assignment, Err(remedy.to_owned()));
+            }
             Some((Some(true), _)) => self.admit(assignment, Err(String::new())),
             Some((None, Some(position @ 1..))) => self.start(
                 Phase::CheckingEmpty(assignment.clone()),

@@ -34,6 +34,12 @@ impl Step<'_> {
                     .isr
                     .observe(assignment, status, awaited, sample.started);
             }
+            (Some(Goal::Follow { leader, .. }), _, Some((_, status)))
+                if let Some(other) = &status.leader
+                    && other != leader =>
+            {
+                self.changed_role(&format!("the program follows {other}, and must not"));
+            }
             (Some(Goal::Follow { .. }), _, Some((assignment, status))) => {
                 self.core.is_asynchronous |=
                     status.position.is_some() && !self.core.settings.is_synchronous;

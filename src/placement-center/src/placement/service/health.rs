@@ -165,12 +165,9 @@ impl Health<'_> {
                 IntentState::Progressing | IntentState::Blocked
             )
         });
-        let has_unreachable = placement.read(|state| {
-            state
-                .suspects(cluster)
-                .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable)
+        let mut problems = placement.read(|state| {
+            problems::find(&counts, &readiness, &outages, &intents, (state, cluster))
         });
-        let mut problems = problems::find(&counts, &readiness, &outages, &intents, has_unreachable);
         let summary = self.load.summary(cluster, HOTTEST_MAX).await?;
         placement.read(|state| {
             problems.extend(problems::of_suspects(state, cluster));

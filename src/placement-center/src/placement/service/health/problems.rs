@@ -19,13 +19,22 @@ pub(super) fn find(
     readiness: &Readiness,
     outages: &Outages,
     intents: &[Intent],
-    has_unreachable: bool,
+    (state, cluster): (&State, ClusterId),
 ) -> Vec<Problem> {
     use Severity::{Critical, Warning};
     let shards = |count: u64, what: &str| {
         (count > 0).then(|| format!("{count} of {} shards {what}", counts.total()))
     };
     let unready = readiness.unready.iter().filter(|it| it.leads).count() as u64;
+    let has_unreachable = state
+        .suspects(cluster)
+        .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable);
+    let below_min_isr = match state.nodes(cluster).any(|broker| broker.is_asynchronous) {
+        true => {
+            "refuse writes, or take them with too few copies: fewer than min ISR replicas are in sync"
+        }
+        false => "refuse writes: fewer than min ISR replicas are in sync",
+    };
     let found = [
         (
             (Critical, "unavailable"),
@@ -41,10 +50,7 @@ pub(super) fn find(
         ),
         (
             (Critical, "under_min_isr"),
-            shards(
-                counts.under_min_isr,
-                "refuse writes: fewer than min ISR replicas are in sync",
-            ),
+            shards(counts.under_min_isr, below_min_isr),
             if outages.not_serving.is_empty() {
                 "every broker runs, so followers lag or cannot reach their leader: fix any suspect broker, and see \
                  `placement-ctl shard list --only under-min-isr`"
