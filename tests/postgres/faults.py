@@ -96,6 +96,8 @@ class Postgres(Agents):
         if fault == "drain":
             until("the drop", lambda: not (self.directory / f"host{old}/pgdata").exists())
             self.ctl("node", "undrain", str(old))
+        # So many faults put a broker on an ever longer probation.
+        self.ctl("broker", "uncordon", str(old))
         self.settle()
 
 
