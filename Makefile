@@ -199,8 +199,10 @@ redis-test: ## test Redis under the agent's driver and under the example's hooks
 redis-test: needs-redis needs-lint test-programs
 	@cp -r tests/redis/ioredis "$(TARGET_DIR)"
 	@npm install --prefix "$(TARGET_DIR)/ioredis" --ignore-scripts --no-audit --no-fund --loglevel=error
-	@IOREDIS="$(TARGET_DIR)/ioredis" $(EXAMPLE_TESTS) tests/redis/driver.py $(ARGS)
-	@$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS)
+	@status=0; no_tests=5; \
+	IOREDIS="$(TARGET_DIR)/ioredis" $(EXAMPLE_TESTS) tests/redis/driver.py $(ARGS) || status=$$?; \
+	((status == 0 || status == no_tests)); \
+	$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS) || (($$? == no_tests && status == 0))
 	@$(if $(ARGS),,tests/redis/demo.sh "$(TEST_BINARIES)")
 
 postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL

@@ -6,7 +6,7 @@ use harness::{ports, wait};
 use super::rig::{DEADLINE, GROUP, Rig};
 
 #[test]
-fn shards_leave_a_broker_whose_address_nobody_reaches() -> Result<()> {
+fn shards_leave_a_broker_whose_address_is_unreachable() -> Result<()> {
     let mut rig = Rig::start(1, 3, 3, &[])?;
     rig.ctl("cluster balance manual")?;
     let [closed] = ports::several()?;

@@ -30,6 +30,8 @@ BRIDGE = "10.77.0.254"
 PORT = 6379
 NODES = (1, 2, 3)
 DEADLINE_S = 60
+# As in unittest and pytest.
+EXIT_NO_TESTS = 5
 FAILURES = (OSError, RedisError, client.UnconfirmedError)
 
 T = TypeVar("T")
@@ -63,7 +65,7 @@ def run_tests(names: list[str], run_inside: Callable[[str, Path], None]) -> int:
     with ThreadPoolExecutor(4) as pool:
         results = list(pool.map(passes, selected))
     print(f"{script}: {sum(results)} passed, {results.count(False)} failed, {len(names) - len(selected)} not selected")
-    return 0 if all(results) else 1
+    return int(not all(results)) if results else EXIT_NO_TESTS
 
 
 def run(*command: str) -> str:

@@ -1,7 +1,7 @@
 //! The decisions of one registration, without I/O or a clock: [`Event`]s go in, and [`Action`]s come out.
 //!
 //! `shard` brings each shard to the role that the center wants. `program` decides what a fault costs the program as a
-//! whole. `reports` is what the center and the clients are told.
+//! whole. `reports` builds the reports for the center and the clients.
 
 mod isr;
 mod messages;

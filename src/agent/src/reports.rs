@@ -82,8 +82,8 @@ pub async fn log_ends(session: &Session) -> Infallible {
     }
 }
 
-/// Acknowledges every change, and that there are no records to hand over. Only for a program that has stopped and is
-/// told nothing more.
+/// Acknowledges every change, and that there are no records to hand over. Only for a program that has stopped and
+/// gets no more hooks.
 pub async fn acknowledge_all(session: &Session) {
     let mut view = session.broker.follow();
     while let Ok(layout) = view.changed().await {

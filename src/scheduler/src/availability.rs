@@ -84,7 +84,7 @@ impl DownNodes {
         self.nodes.contains(&node)
     }
 
-    /// The shard's leader, if nobody can reach it. A follower in sync shows that it is reachable again.
+    /// The shard's leader, if it is unreachable. A follower in sync shows that it is reachable again.
     pub(crate) fn unreachable_leader(&self, shard: &Shard) -> Option<NodeId> {
         Some(shard.leader?.node)
             .filter(|leader| self.unreachable.contains(leader) && shard.isr().count() == 1)

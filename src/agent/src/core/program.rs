@@ -9,8 +9,8 @@ use crate::error::Failure;
 use crate::hook::{Cause, HookError};
 use std::time::Duration;
 
-/// A durable leader that nobody takes over from is restarted after this many times `failure_ms` without a status.
-const DURABLE_PATIENCE: u32 = 10;
+/// A durable leader without a successor is restarted after this many times `failure_ms` without a status.
+const DURABLE_TIMEOUT_FACTOR: u32 = 10;
 /// A leader that has lasted this many leases was not already dead when it was elected.
 const SUCCESSOR_LEASES: u32 = 2;
 /// A working leader takes a frozen replica out of the ISR within this many times `lag_ms`.
@@ -249,7 +249,7 @@ impl Core {
         if only_follows || self.is_volatile() {
             timing.restart_after.max(timing.failure)
         } else if self.keeps_data() {
-            timing.failure * DURABLE_PATIENCE
+            timing.failure * DURABLE_TIMEOUT_FACTOR
         } else {
             timing.failure
         }
@@ -302,7 +302,7 @@ impl Core {
     }
 
     fn supervise_volatile(&mut self) {
-        // Frozen with a shard that nobody takes over, it could neither go on nor be killed.
+        // Frozen with a shard that has no successor, it could neither go on nor be killed.
         let is_needed = || {
             self.lease.allows_leading
                 && !self.program.is_given_up

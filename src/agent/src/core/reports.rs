@@ -1,4 +1,4 @@
-//! What the center and the clients are told about the shards.
+//! The reports on the shards, for the center and the clients.
 
 use super::*;
 use placement_client::cluster::{ShardId, ShardLogEnd, ShardState, ShardStatus};

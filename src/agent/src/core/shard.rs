@@ -21,9 +21,9 @@ use std::fmt::Display;
 pub struct Shard {
     pub name: ShardName,
     pub assignment: Option<Rc<Assignment>>,
-    /// What the program was last told successfully.
+    /// The role from the last hook that has succeeded.
     pub role: Role,
-    /// The leader epoch that the program was last told; 0 if none in this registration.
+    /// The leader epoch that the last hook got; 0 if none in this registration.
     pub epoch: u64,
     /// The last error, until something succeeds.
     pub error: Option<String>,
@@ -31,11 +31,11 @@ pub struct Shard {
     pub(super) record: Option<Record>,
     /// The record's group was gone when this registration began.
     pub(super) lacks_group: bool,
-    /// The group id for which the program may be leading. Set before it is told to, cleared once it has stopped.
+    /// The group id for which the program may be leading. Set before `lead` starts, cleared once it has stopped.
     pub(super) may_lead: Option<u32>,
     /// While it [blocks its successor](Shard::blocks_successor): the last revision before that, and since when.
     pub(super) deposed: Option<(u64, Time)>,
-    /// The program has led without being told to, and no status has shown yet that it has stopped.
+    /// The program has led without a `lead` hook, and no status has shown yet that it has stopped.
     pub(super) has_usurped: bool,
     pub(super) stuck: Option<Stuck>,
     pub(super) condition: Condition,

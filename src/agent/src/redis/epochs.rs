@@ -24,7 +24,7 @@ pub(super) struct Epochs {
     stored: Stored,
     /// `None` until this run of the server has led or replicated.
     current: Option<u64>,
-    /// The epoch of the primary from which it has had nothing yet, and its offset when it was told to follow.
+    /// The epoch of the primary from which it has had nothing yet, and its offset at the `follow` hook.
     awaited: Option<(u64, u64)>,
     /// Counts the changes, and the newest of them that is on disk.
     version: u64,

@@ -185,7 +185,7 @@ impl Edit<'_> {
             cluster: group.cluster,
             node: to,
         };
-        // Whoever names a suspect has a reason, but no follower could replicate from an unreachable one.
+        // An administrator may choose a suspect, but no follower could replicate from an unreachable one.
         let is_reachable =
             self.state.node(key).and_then(Node::symptom) != Some(Symptom::Unreachable);
         let constraint = self.state.leader_constraint(id.group, shard, key);

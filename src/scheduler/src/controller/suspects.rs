@@ -215,17 +215,17 @@ impl Suspects {
             .collect();
         let mut counts = live.keys().map(|node| state.node_load(key(*node)));
         let has_gaps = counts.any(|count| count.in_sync < count.replicas);
-        let is_settled = |node, patience| {
-            live.contains_key(&node) && self.brokers[&key(node)].is_settled(patience, now)
+        let is_settled = |node, timeout| {
+            live.contains_key(&node) && self.brokers[&key(node)].is_settled(timeout, now)
         };
         let should_replicate = |id, leader, slot: &Slot| {
-            let patience = if slot.sync == InSync::Yes {
+            let timeout = if slot.sync == InSync::Yes {
                 0
             } else {
                 CATCH_UP_MS
             };
             live.contains_key(&leader)
-                && is_settled(slot.node, patience)
+                && is_settled(slot.node, timeout)
                 && !evidence.is_starting(id, leader)
                 && !evidence.is_starting(id, slot.node)
         };

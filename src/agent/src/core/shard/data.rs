@@ -8,7 +8,7 @@ use std::time::Duration;
 const STRAY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Step<'_> {
-    /// Records a shard before the program hears of it. Returns whether the program may be told its role.
+    /// Records a shard before the program hears of it. Returns whether its hooks may run.
     pub(super) fn hold(&mut self, assignment: &Rc<Assignment>) -> bool {
         self.shard.lacks_group = false;
         if let Some(own) = &self.shard.record {

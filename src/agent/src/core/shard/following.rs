@@ -19,7 +19,7 @@ pub(super) struct Following {
     position: Option<u64>,
     progressed_at: Time,
     /// When the last `follow` hook ended.
-    told_at: Time,
+    hook_ended_at: Time,
     was_in_sync: bool,
     /// Since it was last in sync.
     repairs: u32,
@@ -54,12 +54,12 @@ impl Step<'_> {
             began: now,
             position: status.and_then(|status| status.position),
             progressed_at: now,
-            told_at: now,
+            hook_ended_at: now,
             was_in_sync: false,
             repairs: 0,
             wants_offline: false,
         });
-        following.told_at = now;
+        following.hook_ended_at = now;
     }
 
     pub(super) fn judge_following(&mut self, assignment: &Assignment, status: &ShardStatus) {
@@ -92,11 +92,11 @@ impl Step<'_> {
             return;
         }
         let leader = following.goal.leader();
-        let patience = timing.lag + timing.failure;
+        let stall_timeout = timing.lag + timing.failure;
         let stalled = core.since(following.progressed_at);
         let is_slow = core.since(following.began) >= timing.start
             && !assignment.shard.learners.contains(&core.me.node);
-        following.verdict = Some(if stalled >= patience {
+        following.verdict = Some(if stalled >= stall_timeout {
             (
                 Condition::Failing,
                 format!("it makes no progress in following {leader}"),
@@ -107,8 +107,8 @@ impl Step<'_> {
             (Condition::Starting, format!("catching up with {leader}"))
         });
         let is_eligible = assignment.shard.elr.contains(&core.me.node);
-        if stalled.min(core.since(following.told_at))
-            >= patience * (1 << DOUBLINGS_MAX.min(following.repairs / 2))
+        if stalled.min(core.since(following.hook_ended_at))
+            >= stall_timeout * (1 << DOUBLINGS_MAX.min(following.repairs / 2))
         {
             following.repairs += 1;
             // Redis copies everything by itself when it has to.

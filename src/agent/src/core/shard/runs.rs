@@ -9,7 +9,7 @@ const PROBATION_MIN: Duration = Duration::from_secs(1);
 const CRASHES_MAX: u32 = 3;
 const LONG_RUN: Duration = Duration::from_secs(30);
 
-/// The program has been told to lead, and has done so without interruption.
+/// The program has been made the leader, and has led without interruption.
 #[derive(Debug)]
 pub struct Leadership {
     /// What the `ready` hook says, and why.

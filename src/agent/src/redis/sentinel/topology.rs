@@ -1,4 +1,4 @@
-//! What Sentinel clients are told, taken from the layout. Pure.
+//! The primaries, replicas and sentinels that clients see, taken from the layout. Pure.
 
 use crate::redis::split_address;
 use placement_client::cluster::{Layout, Node, NodeState};

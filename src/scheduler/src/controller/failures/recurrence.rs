@@ -20,7 +20,7 @@ struct Recurrence {
     /// Since when it has failed in every pass.
     since: Millis,
     /// How long that must last before a failover.
-    patience: Millis,
+    backoff: Millis,
 }
 
 impl Recurrences {
@@ -32,13 +32,13 @@ impl Recurrences {
 
     /// Notes that a shard fails on its leader in this pass. Returns whether a failover is due.
     pub(super) fn note(&mut self, id: ShardId, leader: NodeId, detail: &str, now: Millis) -> bool {
-        let (since, patience) = match self.shards.get(&id) {
+        let (since, backoff) = match self.shards.get(&id) {
             Some(known) if known.leader == leader && known.last.0 + 1 == self.pass => {
-                (known.since, known.patience)
+                (known.since, known.backoff)
             }
-            Some(known) if known.leader == leader => (now, known.patience),
+            Some(known) if known.leader == leader => (now, known.backoff),
             Some(known) if is_alike(&known.detail, detail) => {
-                (now, (2 * known.patience).clamp(BACKOFF_MS.0, BACKOFF_MS.1))
+                (now, (2 * known.backoff).clamp(BACKOFF_MS.0, BACKOFF_MS.1))
             }
             _ => (now, 0),
         };
@@ -49,10 +49,10 @@ impl Recurrences {
                 detail: detail.to_owned(),
                 last: (self.pass, now),
                 since,
-                patience,
+                backoff,
             },
         );
-        now >= since + patience
+        now >= since + backoff
     }
 }
 

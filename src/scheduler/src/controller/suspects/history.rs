@@ -128,10 +128,10 @@ impl History {
         self.catch_up = self.catch_up.filter(stands).or(Some(current));
     }
 
-    /// Whether it has caught up since it began to serve, or has made no progress for `patience`.
-    pub(super) fn is_settled(&self, patience: Millis, now: Millis) -> bool {
+    /// Whether it has caught up since it began to serve, or has made no progress for `timeout`.
+    pub(super) fn is_settled(&self, timeout: Millis, now: Millis) -> bool {
         self.catch_up
-            .is_some_and(|progress| progress.is_complete || now >= progress.since + patience)
+            .is_some_and(|progress| progress.is_complete || now >= progress.since + timeout)
     }
 
     /// Whether it has accepted the last connection from the center; `None` without a recent probe.
