@@ -51,7 +51,8 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
-	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda
+	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
+	demo-workers demo-workers-stop bench-agent
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -105,6 +106,12 @@ demo: build examples ## start three members and six example brokers in three rac
 
 demo-stop: ## stop the demo
 	@bin/demo.sh stop
+
+demo-workers: needs-python build ## start three members and four workers, and balance twelve jobs by their CPU load
+	@example/workers/demo.sh start
+
+demo-workers-stop: ## stop the demo of the workers
+	@example/workers/demo.sh stop
 
 demo-redis: ## start three members and three Redis servers under the agent, and show a failover; installs Redis
 demo-redis: needs-redis build
@@ -214,8 +221,8 @@ lookup-test: ## find leaders with dig, redis-cli, HAProxy and Mosquitto's client
 lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs
 	@$(EXAMPLE_TESTS) tests/lookup/clients.py $(ARGS)
 
-agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas and on a busy machine
-	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ARGS),agent::long::)
+agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas, on a busy machine and in pools
+	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ARGS),agent::long:: client::pool::)
 
 workflow-test: ## check the hosted workflows; installs actionlint from conda-forge
 	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
@@ -255,6 +262,9 @@ bench-control: setup ## benchmark placement: failover, heartbeats, planner, load
 	@$(CARGO) bench --profile release --locked --workspace --bench control -- $(ARGS)
 	@$(CARGO) bench --profile release --locked --workspace --bench planner -- --large --rounds 1
 	@$(CARGO) bench --profile release --locked --workspace --bench load
+
+bench-agent: build ## measure what it costs the agent to measure 300 shards
+	@PLACEMENT_BINARIES="$(TARGET_DIR)/release" $(CARGO) bench --profile release --locked --workspace --bench agent
 
 bench-redis: ## run Redis under the agent and under Sentinel through random faults; ARGS=1-100 are the seeds
 bench-redis: needs-redis test-programs

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Shared by the demos that run an example under placement-agent. Source it in the root of the repository, with the
-# example's name as the argument. The demo defines `address N`, `start`, and its usage line.
+# example's name as the argument. The demo defines `start`, its usage line, and `address N` or its own `start_agent`.
 set -euo pipefail
 
 name=$1
@@ -26,15 +26,23 @@ runs() {
     [[ -s $demo/$name$1.pid && $(cat "/proc/$(<"$demo/$name$1.pid")/comm" 2>/dev/null) == placement-agent ]]
 }
 
+# The second argument of start_agent, for each agent that the demo starts with.
+fleet=(a b c)
+
 start_agent() {
-    local node=$1 rack=$2
+    run_agent "$1" "in rack $2: $(address "$1")" --conf "example/$name/agent.toml" --node "$1" --rack "$2" \
+        --address "$(address "$1")" --data "$demo/$name$1"
+}
+
+# Usage: run_agent N DESCRIPTION FLAG...
+run_agent() {
+    local node=$1 description=$2
     ! runs "$node" || fail "instance $node is already running"
-    nohup "$agent" --conf "example/$name/agent.toml" --node "$node" --rack "$rack" \
-        --address "$(address "$node")" --data "$demo/$name$node" >>"$demo/$name$node.out" 2>&1 </dev/null &
+    nohup "$agent" "${@:3}" >>"$demo/$name$node.out" 2>&1 </dev/null &
     echo $! >"$demo/$name$node.pid"
     # Or the shell would report its kill.
     disown
-    echo "instance $node in rack $rack: $(address "$node"), agent's pid $!, output in $demo/$name$node.out"
+    echo "instance $node $description, agent's pid $!, output in $demo/$name$node.out"
 }
 
 # Repeats a command until it succeeds, for half a minute.
@@ -48,22 +56,22 @@ retry() {
 }
 
 all_serve() {
-    [[ $("$ctl" broker list | grep -c ' serving ') == 3 ]]
+    [[ $("$ctl" broker list | grep -c ' serving ') == "${#fleet[@]}" ]]
 }
 
-# Starts the center and three agents with empty data.
+# Starts the center and the agents with empty data.
 start_fleet() {
     [[ -x $agent ]] || fail "$agent not found; make demo-$name builds it"
-    local file
+    local file index
     for file in "$demo/$name"*.pid "$demo"/node*/placement-center.pid; do
         [[ ! -e $file ]] || fail "$file exists: a demo is running; make demo-$name-stop stops it"
     done
     rm -rf "$demo"
     mkdir -p "$demo"
     bin/cluster.sh start >"$demo/cluster.out" || fail "$(<"$demo/cluster.out")"
-    start_agent 1 a
-    start_agent 2 b
-    start_agent 3 c
+    for index in "${!fleet[@]}"; do
+        start_agent $((index + 1)) "${fleet[index]}"
+    done
     retry all_serve
 }
 

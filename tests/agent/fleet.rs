@@ -75,11 +75,7 @@ impl Fleet {
     /// Starts agents with a configuration that may name `./run.sh`, a Bash script with this text.
     pub fn with_script(agents: u32, configuration: &str, script: &str) -> Result<Fleet> {
         let mut fleet = Fleet::new()?;
-        fs::write(
-            fleet.path("run.sh"),
-            format!("#!/bin/bash\n{PRELUDE}\n{script}"),
-        )?;
-        fs::set_permissions(fleet.path("run.sh"), PermissionsExt::from_mode(0o755))?;
+        fleet.write_script(script)?;
         fleet.configure(configuration)?;
         for node in 1..=agents {
             let [port] = harness::ports::several()?;
@@ -99,6 +95,18 @@ impl<C: Center> Fleet<C> {
             center,
             dir: TempDir::new_in(binary::scratch()?)?,
         })
+    }
+
+    /// Writes `run.sh`.
+    pub fn write_script(&self, script: &str) -> Result<()> {
+        fs::write(
+            self.path("run.sh"),
+            format!("#!/bin/bash\n{PRELUDE}\n{script}"),
+        )?;
+        Ok(fs::set_permissions(
+            self.path("run.sh"),
+            PermissionsExt::from_mode(0o755),
+        )?)
     }
 
     pub fn touch(&self, name: &str) -> Result<()> {
@@ -167,6 +175,37 @@ impl<C: Center> Fleet<C> {
         self.start(node, agent)
     }
 
+    /// Starts an agent without an id, for `run.sh`. `number` only names its process and its output.
+    pub fn start_worker(&mut self, number: u32, flags: &[&str]) -> Result<()> {
+        let members: Vec<String> = self
+            .center
+            .members()
+            .iter()
+            .map(|member| member.endpoint())
+            .collect();
+        let mut agent = Command::new(binary::placement_agent()?);
+        agent
+            .env("TMPDIR", self.dir.path())
+            .args(["--center", &members.join(","), "--cluster", "worker:main"])
+            .args(flags)
+            .args(["--", "./run.sh"]);
+        self.start(number, agent)
+    }
+
+    /// Waits until the center has this many brokers, all serving, and returns their ids.
+    pub fn wait_for_exactly(&self, count: usize) -> Result<Vec<u64>> {
+        let listed = self.wait_for("nodes", |listed| {
+            items(&listed["nodes"]).len() == count
+                && items(&listed["nodes"])
+                    .iter()
+                    .all(|broker| broker["state"] == "serving")
+        })?;
+        Ok(items(&listed["nodes"])
+            .iter()
+            .filter_map(|broker| broker["id"].as_u64())
+            .collect())
+    }
+
     pub fn start(&mut self, node: u32, mut command: Command) -> Result<()> {
         command.current_dir(self.dir.path());
         let output = self.path(format!("node{node}.out"));
@@ -179,12 +218,18 @@ impl<C: Center> Fleet<C> {
         self.processes.get_mut(&node).expect("it was started")
     }
 
-    /// Runs `placement-ctl` until it succeeds. The arguments are separated by spaces.
-    pub fn ctl(&self, arguments: &str) -> Result<String> {
+    /// `placement-ctl` with arguments that are separated by spaces.
+    pub fn ctl_command(&self, arguments: &str) -> Result<Command> {
         let mut ctl = Command::new(binary::placement_ctl()?);
         ctl.args(["--endpoint", &self.center.members()[0].endpoint()])
             .args(["--http-endpoint", &self.center.members()[0].http_endpoint()])
             .args(arguments.split(' '));
+        Ok(ctl)
+    }
+
+    /// Runs that until it succeeds.
+    pub fn ctl(&self, arguments: &str) -> Result<String> {
+        let mut ctl = self.ctl_command(arguments)?;
         let mut last = None;
         let output = wait::until(arguments, DEADLINE, || {
             last = ctl.output().ok();
@@ -278,6 +323,10 @@ impl<C: Center> Fleet<C> {
         }
         Ok(())
     }
+}
+
+pub fn items(array: &serde_json::Value) -> &[serde_json::Value] {
+    array.as_array().map_or(&[], Vec::as_slice)
 }
 
 pub fn get_json(url: &str) -> Option<serde_json::Value> {

@@ -1,5 +1,7 @@
 //! The default timeouts under many elections, and large numbers of shards. These need the machine for themselves.
 
+mod pools;
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 

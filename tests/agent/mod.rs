@@ -3,6 +3,7 @@
 
 mod access;
 mod center;
+mod commands;
 mod data;
 mod fleet;
 mod guarantees;
@@ -12,5 +13,6 @@ mod last_copy;
 mod linking;
 mod long;
 mod lookup;
+mod pool;
 mod readiness;
 mod workers;

@@ -7,6 +7,7 @@ mod fleet;
 mod health;
 mod keys;
 mod locks;
+mod pool;
 mod scheduling;
 mod watches;
 

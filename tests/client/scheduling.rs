@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use harness::{Server, wait};
 use placement_client::Client;
-use placement_client::broker::{Assignment, Broker, LoadReport, OwnedShard};
+use placement_client::broker::{Assignment, Broker, LoadReport, OwnedShard, Registration};
 use placement_client::cluster::{
     LoadSettings, NewGroup, NodeState, Policy, Resource, Resources, Rules, ShardId,
     is_assignment_group,
@@ -24,14 +24,18 @@ fn on_rack(node: u32) -> Rules {
 }
 
 /// A serving broker whose assignments are read in the background.
-struct Worker {
-    broker: Broker,
+pub struct Worker {
+    pub broker: Broker,
     events: mpsc::Receiver<Assignment>,
 }
 
 impl Worker {
     async fn start(client: &Client, node: u32) -> Result<Worker> {
-        let broker = client.register(&registration(node)?, |_| {}).await?;
+        Worker::of(client, &registration(node)?).await
+    }
+
+    pub async fn of(client: &Client, registration: &Registration) -> Result<Worker> {
+        let broker = client.register(registration, |_| {}).await?;
         let (mut assignments, (sender, events)) = (broker.assignments()?, mpsc::channel(8));
         tokio::spawn(async move {
             while let Ok(assignment) = assignments.next().await
@@ -49,7 +53,7 @@ impl Worker {
             .context("the stream has ended")
     }
 
-    async fn started(&mut self) -> Result<OwnedShard> {
+    pub async fn started(&mut self) -> Result<OwnedShard> {
         match self.next().await? {
             Assignment::Start(shard) => Ok(shard),
             Assignment::Stop(shard) => bail!("shard {} stops instead", shard.number()),

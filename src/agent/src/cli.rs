@@ -1,17 +1,19 @@
 //! The command line, including the two hidden commands through which the agent starts processes.
 
-use crate::config::{Config, Overrides};
+use crate::config::{Config, Overrides, WITHOUT_FILE};
 use crate::error::Error;
 use crate::guard::supervise;
 use crate::{lifecycle, logger, process};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
 /// Exit code for an invalid configuration, as for invalid arguments.
 const EXIT_USAGE: u8 = 2;
+
+const DEFAULT_FILE: &str = "placement-agent.toml";
 
 /// Runs an unmodified program as a broker of the placement center.
 #[derive(Parser)]
@@ -19,14 +21,15 @@ const EXIT_USAGE: u8 = 2;
     name = "placement-agent",
     args_conflicts_with_subcommands = true,
     disable_help_subcommand = true,
-    override_usage = "placement-agent [OPTIONS]",
+    override_usage = "placement-agent [OPTIONS] [-- COMMAND...]",
     after_help = "The flags override the keys of the same name, so that one file serves a whole fleet.\n\n\
-                  Example:\n  placement-agent --conf agent.toml --node 1 --data /var/lib/worker"
+                  Examples:\n  placement-agent --center HOST --cluster worker:main -- ./worker.sh\n  \
+                  placement-agent --conf agent.toml --node 1 --data /var/lib/worker"
 )]
 struct Arguments {
-    /// The configuration file
-    #[arg(long, value_name = "FILE", default_value = "placement-agent.toml")]
-    conf: PathBuf,
+    /// The configuration file [default: placement-agent.toml, or none with COMMAND]
+    #[arg(long, value_name = "FILE")]
+    conf: Option<PathBuf>,
     /// Check the configuration and exit
     #[arg(long)]
     check_config: bool,
@@ -79,19 +82,29 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
         }
         None => {}
     }
-    let loaded = Config::load(&arguments.conf, arguments.overrides)
-        .and_then(|config| Ok((config.client()?, config)));
+    let (source, loaded) = match arguments.conf.as_deref() {
+        None if arguments.overrides.has_command() => (
+            Path::new(WITHOUT_FILE),
+            Config::without_file(arguments.overrides),
+        ),
+        None if !Path::new(DEFAULT_FILE).exists() => {
+            let message = "no such file: name another with --conf, or a worker's command after --";
+            return fail(&Error::file(Path::new(DEFAULT_FILE), message), EXIT_USAGE);
+        }
+        given => {
+            let path = given.unwrap_or(Path::new(DEFAULT_FILE));
+            (path, Config::load(path, arguments.overrides))
+        }
+    };
+    let loaded = loaded.and_then(|config| Ok((config.client()?, config)));
     match loaded {
         Err(error) => fail(&error, EXIT_USAGE),
         Ok((_, config)) if arguments.check_config => {
             let mistakes = config.mistakes();
             if !mistakes.is_empty() {
-                return fail(
-                    &Error::file(&arguments.conf, mistakes.join("\n  ")),
-                    EXIT_USAGE,
-                );
+                return fail(&Error::file(source, mistakes.join("\n  ")), EXIT_USAGE);
             }
-            println!("{} is valid", arguments.conf.display());
+            println!("{} is valid", source.display());
             0
         }
         Ok((client, config)) => serve(config, client).map_or_else(|error| fail(&error, 1), |()| 0),

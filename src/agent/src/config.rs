@@ -2,6 +2,7 @@
 
 mod checks;
 pub mod lenient;
+mod overrides;
 mod timing;
 
 use crate::core::{Settings, Supervision};
@@ -11,11 +12,13 @@ use crate::ports::Ports;
 use crate::redis;
 use crate::values::Values;
 use input::{encoding, spelling};
+pub use overrides::Overrides;
 use placement_client::broker::Registration;
-use placement_client::cluster::{Caps, ClusterName, Labels, cluster};
+use placement_client::cluster::{Caps, ClusterName, IsrMember, Labels, cluster};
 use placement_client::{Client, Options, Tls};
 use rustix::process::Signal;
 use serde::Deserialize;
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -29,15 +32,25 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Of the configuration, certificates and passwords.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// Stands for the file in messages, if there is none.
+pub const WITHOUT_FILE: &str = "the command line";
+
+/// The file in the data directory with the values of `placement-ctl broker config`.
+const CONFIG_FILE: &str = "placement-config.json";
+
 /// The file. `config/placement-agent.toml` documents every key.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    #[serde(deserialize_with = "lenient::list")]
+    #[serde(default, deserialize_with = "lenient::list")]
     center: Vec<String>,
+    #[serde(default)]
     pub cluster: String,
     #[serde(default, deserialize_with = "lenient::number")]
     pub node: u32,
+    /// The id and the epoch of the last registration.
+    #[serde(skip)]
+    pub registered: Cell<Option<IsrMember>>,
     #[serde(default)]
     pub data: PathBuf,
     address: Option<String>,
@@ -58,6 +71,13 @@ pub struct Config {
     weight: Option<u32>,
     #[serde(default, deserialize_with = "lenient::number")]
     pub max_replicas: Option<u32>,
+    #[serde(default, deserialize_with = "lenient::switch")]
+    measure_load: Option<bool>,
+    /// In millicores.
+    #[serde(default, deserialize_with = "lenient::cpu")]
+    pub cpu: Option<u64>,
+    #[serde(default, deserialize_with = "lenient::memory")]
+    pub memory: Option<u64>,
     #[serde(default, deserialize_with = "lenient::switch")]
     pub durable: bool,
     #[serde(default, deserialize_with = "lenient::switch")]
@@ -106,63 +126,36 @@ struct Login {
     password_file: PathBuf,
 }
 
-/// The keys that differ between the brokers of a fleet.
-#[derive(Debug, Default, clap::Args)]
-pub struct Overrides {
-    /// Members of the center, separated by commas
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
-    center: Option<Vec<String>>,
-    /// Broker id, from 1; stays with the data directory
-    #[arg(long, value_name = "ID")]
-    node: Option<u32>,
-    /// Data directory
-    #[arg(long, value_name = "DIR")]
-    data: Option<PathBuf>,
-    /// Where clients and other brokers reach the program; HOST:FIRST-LAST gives each shard a port
-    #[arg(long, value_name = "HOST:PORT")]
-    address: Option<String>,
-    /// Rack (failure domain)
-    #[arg(long)]
-    rack: Option<String>,
-    /// Loopback address on which to serve the assignments as JSON
-    #[arg(long, value_name = "IP:PORT")]
-    listen: Option<SocketAddr>,
-    /// Address on which to serve health checks and metrics
-    #[arg(long, value_name = "IP:PORT")]
-    health_listen: Option<SocketAddr>,
-    /// Address on which to answer Redis Sentinel clients
-    #[arg(long, value_name = "IP:PORT")]
-    sentinel_listen: Option<SocketAddr>,
-}
-
 impl Config {
     /// Reads and validates the file.
     pub fn load(path: &Path, overrides: Overrides) -> Result<Config, Error> {
-        let absolute = |path: &Path| std::path::absolute(path).map_err(|it| Error::file(path, it));
         let path = &spelling::expanded(path);
-        let text = read(path)?;
-        let mut config: Config = toml::from_str(&text).map_err(|error| {
+        Config::parse(path, &read(path)?, overrides)
+    }
+
+    /// Validates the flags alone. Relative paths start at the current directory.
+    pub fn without_file(overrides: Overrides) -> Result<Config, Error> {
+        Config::parse(Path::new(WITHOUT_FILE), "", overrides)
+    }
+
+    fn parse(path: &Path, text: &str, overrides: Overrides) -> Result<Config, Error> {
+        let mut config: Config = toml::from_str(text).map_err(|error| {
             Error::file(
                 path,
-                error.to_string().trim_end().to_owned() + &encoding::lookalike_hint(&text),
+                error.to_string().trim_end().to_owned() + &encoding::lookalike_hint(text),
             )
         })?;
-        config.directory = absolute(path)?;
+        config.directory = std::path::absolute(path).map_err(|error| Error::file(path, error))?;
         config.directory.pop();
-        config.center = overrides.center.unwrap_or(config.center);
-        config.node = overrides.node.unwrap_or(config.node);
-        config.address = overrides.address.or(config.address);
-        config.rack = overrides.rack.unwrap_or(config.rack);
-        config.listen = overrides.listen.or(config.listen);
-        config.health_listen = overrides.health_listen.or(config.health_listen);
+        let sentinel_listen = overrides.sentinel_listen;
+        config = overrides
+            .apply_to(config)
+            .map_err(|error| Error::file(path, error))?;
         config.ports = config.address.as_deref().and_then(Ports::parse);
-        if let Some(data) = overrides.data {
-            config.data = absolute(&spelling::expanded(&data))?;
-        }
         config
             .check_broker()
             .and_then(|()| config.resolve_paths())
-            .and_then(|()| config.install_driver(&text, overrides.sentinel_listen))
+            .and_then(|()| config.install_driver(text, sentinel_listen))
             .and_then(|()| config.check_commands())
             .map_err(|message| Error::file(path, message))?;
         Ok(config)
@@ -170,7 +163,7 @@ impl Config {
 
     /// Makes the paths absolute, and expands `~` in them and in the names of commands.
     fn resolve_paths(&mut self) -> Result<(), String> {
-        let mut paths = vec![&mut self.data];
+        let mut paths = Vec::from_iter((!self.is_ephemeral()).then_some(&mut self.data));
         paths.extend(self.login.iter_mut().map(|it| &mut it.password_file));
         paths.extend(self.redis.iter_mut().flat_map(redis::Options::paths));
         if let Some(tls) = &mut self.tls {
@@ -207,9 +200,9 @@ impl Config {
                 Err("--sentinel-listen needs the section `redis`".to_owned())
             });
         };
-        if self.program.is_some() || self.hooks.keys().any(|kind| *kind != Kind::Ready) {
+        if self.program.is_some() || self.hooks.keys().any(|kind| !kind.is_auxiliary()) {
             return Err(
-                "`redis` takes the place of `program` and of every hook but `ready`".to_owned(),
+                "`redis` takes the place of `program` and of every hook but `ready`, `config` and `broadcast`".to_owned(),
             );
         }
         if self.durable || self.synchronous || *self.max_replicas.get_or_insert(1) != 1 {
@@ -254,6 +247,21 @@ impl Config {
             self.timing.lag = redis::LAG_DEFAULT;
         }
         Ok(())
+    }
+
+    /// Whether it is a worker without data, whose id the center chooses.
+    pub fn is_ephemeral(&self) -> bool {
+        self.node == 0
+    }
+
+    /// Whether the agent measures the shards' processes.
+    pub fn measures_load(&self) -> bool {
+        self.measure_load
+            .unwrap_or(self.cpu.or(self.memory).is_some())
+    }
+
+    pub fn config_file(&self) -> PathBuf {
+        self.data.join(CONFIG_FILE)
     }
 
     pub fn driver(&self) -> Option<&redis::Driver> {
@@ -305,7 +313,13 @@ impl Config {
     pub fn values(&self) -> Values {
         Values::default()
             .with("cluster", self.cluster.as_str())
-            .with("node", self.node)
+            .with(
+                "node",
+                self.registered
+                    .get()
+                    .map_or(self.node, |member| member.node),
+            )
+            .with("config_file", self.config_file().to_string_lossy())
             .with("address", self.address.as_deref().unwrap_or_default())
             .with("data", self.data.to_string_lossy())
     }
@@ -317,7 +331,14 @@ impl Config {
 
     /// A registration with a new incarnation.
     pub fn registration(&self) -> Result<Registration, Error> {
-        let mut registration = Registration::new(self.cluster_name(), self.node)?
+        let registration = if self.is_ephemeral() {
+            Registration::ephemeral(self.cluster_name())?
+                .alias(rustix::system::uname().nodename().to_string_lossy())
+                .clean_shutdown_of(self.registered.get().map_or(0, |member| member.epoch))
+        } else {
+            Registration::new(self.cluster_name(), self.node)?
+        };
+        let mut registration = registration
             .labels(Labels {
                 rack: self.rack.clone(),
                 zone: self.zone.clone(),

@@ -95,7 +95,7 @@ impl Published {
         };
         json!({
             "cluster": self.cluster,
-            "node": self.node,
+            "node": session.as_ref().map_or(self.node, |session| session.broker.member().node),
             "registered": session.is_some(),
             "lease": {"valid": !remaining.is_zero(), "remaining_ms": remaining.as_millis()},
             "keeping_roles": self.allows_leading() && remaining.is_zero(),

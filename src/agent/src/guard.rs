@@ -5,7 +5,7 @@
 //! agent exits.
 //!
 //! The guard's standard input is a socket. The agent sends orders of 8 bytes: one of the constants below, or a deadline
-//! in nanoseconds of `CLOCK_MONOTONIC`, which stays correct however late it is read. The first one starts the command,
+//! in nanoseconds of `CLOCK_BOOTTIME`, which stays correct however late it is read. The first one starts the command,
 //! and the end of the stream ends it. The guard sends notices of one byte, an [`Ending`] as a line of JSON, and
 //! [`ALL_GONE`] before it exits.
 
@@ -80,7 +80,7 @@ pub struct Guarded {
 #[derive(Debug)]
 pub struct Link {
     socket: BlockingStream,
-    guard: Pid,
+    pub guard: Pid,
     is_spared: AtomicBool,
 }
 
@@ -216,7 +216,7 @@ impl Link {
     /// Sets when the processes are killed or frozen; `None`: never.
     pub fn set_deadline(&self, deadline: Option<Instant>) {
         // Read first, so that a pause between the two readings of the clock makes the deadline earlier.
-        let now = monotonic_ns();
+        let now = boottime_ns();
         self.send(deadline.map_or(NEVER, |it| {
             now.saturating_add(nanoseconds(it - Instant::now()))
         }));
@@ -272,8 +272,8 @@ impl Link {
     }
 }
 
-fn monotonic_ns() -> u64 {
-    nanoseconds(Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default())
+fn boottime_ns() -> u64 {
+    nanoseconds(Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default())
 }
 
 fn nanoseconds(time: Duration) -> u64 {

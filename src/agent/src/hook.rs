@@ -30,11 +30,18 @@ pub enum Kind {
     Drop,
     Offline,
     Ready,
+    Config,
+    Broadcast,
     Status,
 }
 
 impl Kind {
     pub const COUNT: usize = Kind::Status as usize + 1;
+
+    /// Whether it can be used beside a driver or a process per shard, which both do the rest themselves.
+    pub fn is_auxiliary(self) -> bool {
+        matches!(self, Kind::Ready | Kind::Config | Kind::Broadcast)
+    }
 
     /// The names of its values, apart from those of the broker.
     pub fn values(self) -> Vec<&'static str> {
@@ -44,6 +51,8 @@ impl Kind {
             Kind::Stop | Kind::Drop | Kind::Ready => (values::SHARD, &[]),
             Kind::Offline => (values::SHARD, &["step", "leader"]),
             Kind::Status => (&[], &["shards"]),
+            Kind::Config => (&[], &[]),
+            Kind::Broadcast => (&[], &["subject", "payload"]),
         };
         [&["hook"], shard, own].concat()
     }
@@ -58,6 +67,8 @@ impl fmt::Display for Kind {
             Kind::Drop => "drop",
             Kind::Offline => "offline",
             Kind::Ready => "ready",
+            Kind::Config => "config",
+            Kind::Broadcast => "broadcast",
             Kind::Status => "status",
         })
     }

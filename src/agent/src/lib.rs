@@ -19,6 +19,7 @@ mod config;
 
 mod lifecycle;
 mod session;
+mod signals;
 
 mod assignment;
 mod core;
@@ -26,9 +27,11 @@ mod reports;
 mod slot;
 
 mod endpoint;
+mod fleet;
 mod health;
 mod lease;
 mod load;
+mod meter;
 mod ports;
 mod program;
 mod records;

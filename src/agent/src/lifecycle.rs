@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::core::{Event, Fate, Held, ProgramEvent};
 use crate::endpoint::{self, Published};
 use crate::error::{Error, Failure};
+use crate::fleet;
 use crate::health;
 use crate::hook::{Call, HookError, Kind};
 use crate::lease::TICK;
@@ -18,12 +19,15 @@ use crate::records::Records;
 use crate::redis::sentinel;
 use crate::reports;
 use crate::session::Session;
+use crate::signals::Signals;
 use crate::status::{self, Sample};
 use futures::future::join_all;
 use placement_client::Client;
 use placement_client::broker::{Broker, DataDirectory, ShutdownEnd};
 use std::convert::Infallible;
+use std::fs::Permissions;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -40,33 +44,43 @@ const STARTUP_GRACE: Duration = Duration::from_secs(1);
 struct Agent {
     config: Rc<Config>,
     client: Client,
-    directory: DataDirectory,
+    /// `None` for an ephemeral worker.
+    directory: Option<DataDirectory>,
     records: Records,
     published: Rc<Published>,
     signals: Signals,
     may_have_last_copy: bool,
 }
 
-/// SIGTERM and SIGINT.
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    /// Whether one has arrived.
-    is_stopping: bool,
-}
-
 /// Why a registration has ended.
 enum End {
     Shutdown,
+    /// As a shutdown, but the agent starts over.
+    Restart,
     Failed(Fate, Failure),
 }
 
 /// Runs the agent until a signal stops it.
-pub async fn run(config: Config, client: Client) -> Result<(), Error> {
+pub async fn run(mut config: Config, client: Client) -> Result<(), Error> {
+    let scratch = config.is_ephemeral().then(|| {
+        tempfile::Builder::new()
+            .prefix("placement-agent-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()
+    });
+    let scratch = scratch
+        .transpose()
+        .map_err(Error::system("create a directory in TMPDIR"))?;
+    if let Some(scratch) = &scratch {
+        config.data = scratch.path().to_owned();
+    }
     let records = Records::open(&config.data, config.user.as_deref())?;
     let reaping = process::become_reaper().map_err(Error::system("track child processes"))?;
     let agent = Agent {
-        directory: DataDirectory::open(&config.data)?,
+        directory: scratch
+            .is_none()
+            .then(|| DataDirectory::open(&config.data))
+            .transpose()?,
         records,
         client,
         published: Rc::new(Published::new(&config)),
@@ -74,6 +88,7 @@ pub async fn run(config: Config, client: Client) -> Result<(), Error> {
         may_have_last_copy: false,
         config: Rc::new(config),
     };
+    fleet::create_config_file(&agent.config).await;
     if agent.config.program.is_none() {
         log::warn!("there is no `program` to kill: only the stop hook prevents a second leader");
     }
@@ -118,8 +133,21 @@ impl Agent {
         let mut program = Rc::new(Program::default());
         loop {
             let started = Instant::now();
-            let End::Failed(fate, failure) = self.run_program(&program).await? else {
-                break;
+            let (fate, failure) = match self.run_program(&program).await? {
+                End::Shutdown => break,
+                End::Failed(fate, failure) => (fate, failure),
+                End::Restart if self.may_have_last_copy => {
+                    log::error!(
+                        "the program was not restarted, because the other copies were lost during the handover"
+                    );
+                    (Fate::Keep, Failure("registering again".to_owned()))
+                }
+                End::Restart => {
+                    self.signals
+                        .unless_repeated(program.stop(self.config.timing.shutdown))
+                        .await?;
+                    (Fate::Kill, Failure("restarting".to_owned()))
+                }
             };
             if fate == Fate::Kill {
                 program = Rc::default();
@@ -170,7 +198,7 @@ impl Agent {
             let broker = register(
                 &config,
                 &self.client,
-                &self.directory,
+                self.directory.as_ref(),
                 &held,
                 &self.published,
             )
@@ -206,7 +234,10 @@ impl Agent {
         let mut fatal = None;
         let leaving = async {
             fatal = tokio::select! {
-                reason = session.broker.ended() => Some(Error::Unregistered(reason)),
+                reason = session.broker.ended() => {
+                    log::warn!("the center does not know this registration: {reason}");
+                    (!self.config.is_ephemeral()).then_some(Error::Unregistered(reason))
+                }
                 result = shut_down(session, &mut self.signals) => result.err(),
             };
             // Without a program to end, only the stop hooks are left.
@@ -214,10 +245,15 @@ impl Agent {
                 let result = self.signals.unless_repeated(stop_leading(session)).await;
                 fatal = result.err().or(fatal.take());
             }
+            if self.signals.is_stopping {
+                End::Shutdown
+            } else {
+                End::Restart
+            }
         };
         let end = tokio::select! {
             (fate, failure) = Box::pin(session.serve()) => End::Failed(fate, failure),
-            () = Box::pin(leaving) => End::Shutdown,
+            end = Box::pin(leaving) => end,
         };
         self.may_have_last_copy = session.core().may_be_last_copy();
         session.close().await;
@@ -317,12 +353,15 @@ async fn stop_all(config: &Config, held: &mut [Held]) -> Result<(), HookError> {
 async fn register(
     config: &Config,
     client: &Client,
-    directory: &DataDirectory,
+    directory: Option<&DataDirectory>,
     held: &[Held],
     published: &Published,
 ) -> Result<Broker, Error> {
     let has_replicas = held.iter().any(|it| it.record.is_replicated);
-    let mut registration = config.registration()?.directory(directory, has_replicas);
+    let mut registration = config.registration()?;
+    if let Some(directory) = directory {
+        registration = registration.directory(directory, has_replicas);
+    }
     if let Some(ports) = &config.ports {
         registration = registration.caps(ports.caps(config.max_replicas));
     }
@@ -333,6 +372,7 @@ async fn register(
     let registered = client.register(&registration, waiting).await;
     let broker = registered.map_err(Error::registration)?;
     let (cluster, me) = (&config.cluster, broker.member());
+    config.registered.set(Some(me));
     log::info!(
         "registered as broker {} of {cluster}, epoch {}",
         me.node,
@@ -341,10 +381,12 @@ async fn register(
     Ok(broker)
 }
 
-/// Waits for a signal, then for other brokers to take over.
+/// Waits for a signal or its turn in a rolling restart, then for other brokers to take over.
 async fn shut_down(session: &Session, signals: &mut Signals) -> Result<(), Error> {
-    signals.next().await;
-    log::info!("handing over; a second signal stops the agent immediately");
+    tokio::select! {
+        () = signals.next() => log::info!("handing over; a second signal stops the agent immediately"),
+        () = session.wants_restart.notified() => log::info!("handing over for a rolling restart"),
+    }
     session.handle(Event::Program(ProgramEvent::Exiting));
     // A broker that is shutting down is not chosen again.
     signals
@@ -394,40 +436,5 @@ async fn hand_over(session: &Session) {
     tokio::select! {
         _ = session.broker.shut_down_within(HANDOVER_TIME, drop) => {}
         () = reports::acknowledge_all(session) => {}
-    }
-}
-
-impl Signals {
-    fn listen() -> std::io::Result<Signals> {
-        // Sent when a terminal closes, and by log rotation. The handler stays installed.
-        drop(signal(SignalKind::hangup())?);
-        Ok(Signals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            is_stopping: false,
-        })
-    }
-
-    /// Runs `work`, unless a second signal arrives.
-    async fn unless_repeated<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Error> {
-        let repeated = async {
-            if !self.is_stopping {
-                self.next().await;
-            }
-            self.next().await;
-        };
-        tokio::select! {
-            result = work => Ok(result),
-            () = repeated => Err(Error::Interrupted),
-        }
-    }
-
-    /// Cancel safe.
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-        }
-        self.is_stopping = true;
     }
 }

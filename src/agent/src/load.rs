@@ -1,6 +1,7 @@
-//! Passes the load from the status hook on to the center.
+//! Passes the load from the status hook and the meter on to the center.
 
 use crate::core::Core;
+use crate::meter::{Measurement, Meter, Usage};
 use crate::session::Session;
 use placement_client::broker::LoadReport;
 use placement_client::cluster::{Load, Resource};
@@ -79,17 +80,21 @@ impl TryFrom<BTreeMap<String, u64>> for Amounts {
     }
 }
 
-/// Reports the latest status as often as the center asks, if it has a capacity.
+/// Reports as often as the center asks, if the agent measures or the status has a capacity.
 pub async fn report(session: &Session) -> Infallible {
     let mut reporter = session.broker.load_reporter();
     let mut last_error = None;
+    let mut meter = Meter::new(session.config.cpu, session.config.memory);
     loop {
         sleep(reporter.interval()).await;
         // The figures of a program that does not respond are unknown.
         if session.core().status_error().is_some() {
             continue;
         }
-        let report = report_of(&session.core());
+        let report = measure(session, &mut meter).await.and_then(|measured| {
+            report_of(&session.core(), measured.as_ref())
+                .map_err(|problem| format!("the status has invalid figures: {problem}"))
+        });
         let error = match report {
             Ok(None) => continue,
             Ok(Some(report)) => reporter
@@ -97,7 +102,7 @@ pub async fn report(session: &Session) -> Infallible {
                 .await
                 .err()
                 .map(|error| error.to_string()),
-            Err(problem) => Some(format!("the status has invalid figures: {problem}")),
+            Err(problem) => Some(problem),
         };
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
             log::warn!("the load was not fully reported: {error}");
@@ -106,14 +111,43 @@ pub async fn report(session: &Session) -> Infallible {
     }
 }
 
-fn report_of(core: &Core) -> Result<Option<LoadReport>, String> {
+async fn measure(session: &Session, meter: &mut Meter) -> Result<Option<Measurement>, String> {
+    if !session.config.measures_load() {
+        return Ok(None);
+    }
+    let guards = session.guards();
+    let mut next = meter.clone();
+    let measuring = tokio::task::spawn_blocking(move || (next.measure(guards), next));
+    let (measured, next) = measuring.await.map_err(|error| error.to_string())?;
+    *meter = next;
+    measured
+        .map(Some)
+        .map_err(|error| format!("cannot measure the processes: {error}"))
+}
+
+/// For a resource whose capacity the status states, its figures take the place of the measured ones.
+fn report_of(core: &Core, measured: Option<&Measurement>) -> Result<Option<LoadReport>, String> {
     let status = &core.sample().status;
     let whole = or_zero(status.load.as_ref())?;
-    let Some(capacity) = &status.capacity else {
+    if status.capacity.is_none() && measured.is_none() {
         return Ok(None);
+    }
+    let stated = or_zero(status.capacity.as_ref())?;
+    let is_measured = |resource: Resource| stated.0[resource as usize] == 0;
+    let combined = |mut amounts: Amounts, usage: Option<&Usage>| {
+        let figures = usage.into_iter().flat_map(|usage| {
+            [
+                (Resource::Cpu, usage.millicores),
+                (Resource::Memory, usage.memory_bytes),
+            ]
+        });
+        for (resource, amount) in figures.filter(|(resource, _)| is_measured(*resource)) {
+            amounts.0[resource as usize] = amount;
+        }
+        amounts
     };
     let mut report = LoadReport::default();
-    for (resource, amount) in capacity.0.clone()?.each() {
+    for (resource, amount) in combined(stated, measured.map(|measured| &measured.capacity)).each() {
         report.set_capacity(resource, amount);
     }
     let mut totals = Amounts::default().0;
@@ -121,7 +155,8 @@ fn report_of(core: &Core) -> Result<Option<LoadReport>, String> {
         let load = status
             .shard(&held.name)
             .and_then(|shard| shard.load.as_ref());
-        for (resource, amount) in or_zero(load)?.each() {
+        let usage = measured.and_then(|measured| measured.shards.get(&held.name));
+        for (resource, amount) in combined(or_zero(load)?, usage).each() {
             totals[resource as usize] = totals[resource as usize].saturating_add(amount);
             if let Some(id) = held.id() {
                 report.set_load(id, resource, amount);
@@ -137,7 +172,10 @@ fn report_of(core: &Core) -> Result<Option<LoadReport>, String> {
         }
     };
     report.disk_used_bytes = used(Resource::Disk, whole.disk_used_bytes);
-    report.memory_used_bytes = used(Resource::Memory, whole.memory_used_bytes);
+    let memory = measured
+        .and_then(|measured| measured.memory_used_bytes)
+        .filter(|_| is_measured(Resource::Memory));
+    report.memory_used_bytes = used(Resource::Memory, memory.unwrap_or(whole.memory_used_bytes));
     Ok(Some(report))
 }
 

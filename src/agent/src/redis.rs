@@ -92,7 +92,7 @@ impl Driver {
                     .map_err(Cause::Driver)?;
                 self.epochs.borrow_mut().clear();
             }
-            Kind::Drop | Kind::Offline | Kind::Ready => {}
+            Kind::Drop | Kind::Offline | Kind::Ready | Kind::Config | Kind::Broadcast => {}
         }
         Ok(Vec::new())
     }

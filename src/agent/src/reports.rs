@@ -89,7 +89,7 @@ pub async fn acknowledge_all(session: &Session) {
     while let Ok(layout) = view.changed().await {
         session
             .broker
-            .acted_on(layout.revision, layout.config_version());
+            .acted_on(layout.revision, session.broker_config.applied());
         let handovers = layout
             .shards
             .values()

@@ -8,6 +8,7 @@ use crate::core::{
     ShardEvent, Task,
 };
 use crate::error::Failure;
+use crate::fleet::{self, BrokerConfig};
 use crate::hook::Kind;
 use crate::lease::{Lease, TICK};
 use crate::pacing::{Pacer, Turn};
@@ -18,7 +19,8 @@ use crate::status::{self, Sample};
 use crate::{load, reports};
 use placement_client::broker::Broker;
 use placement_client::cluster::ShardLogEnd;
-use std::cell::{Cell, Ref, RefCell};
+use rustix::process::Pid;
+use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::{Rc, Weak};
@@ -45,6 +47,8 @@ pub struct Session {
     pub report_error: RefCell<Option<String>>,
     /// Makes the status hook run without its pause.
     pub wants_status: Notify,
+    pub wants_restart: Notify,
+    pub broker_config: BrokerConfig,
     pub calls: Semaphore,
     this: Weak<Session>,
     core: RefCell<Core>,
@@ -52,7 +56,6 @@ pub struct Session {
     /// `None` once the session is closed.
     tasks: RefCell<Option<JoinSet<()>>>,
     end: SetOnce<(Fate, Failure)>,
-    config_version: Cell<u64>,
     pacers: [Pacer; Kind::COUNT],
 }
 
@@ -109,7 +112,8 @@ impl Session {
             slots: RefCell::default(),
             tasks: RefCell::new(Some(JoinSet::new())),
             end: SetOnce::new(),
-            config_version: Cell::default(),
+            wants_restart: Notify::new(),
+            broker_config: BrokerConfig::default(),
             pacers: Default::default(),
         }))
     }
@@ -126,6 +130,8 @@ impl Session {
             never = Box::pin(reports::states(self)) => match never {},
             never = Box::pin(reports::log_ends(self)) => match never {},
             never = Box::pin(load::report(self)) => match never {},
+            never = Box::pin(fleet::apply_config(self)) => match never {},
+            never = Box::pin(fleet::obey(self)) => match never {},
         }
     }
 
@@ -153,7 +159,7 @@ impl Session {
             self.handle(Event::Tick);
             self.instruct_guard();
             self.broker
-                .acted_on(self.core().applied_revision(), self.config_version.get());
+                .acted_on(self.core().applied_revision(), self.broker_config.applied());
             while let Some(ended) = self
                 .tasks
                 .borrow_mut()
@@ -178,7 +184,7 @@ impl Session {
                 Ok(layout) if layout.revision < me.epoch => Duration::ZERO,
                 Ok(layout) => {
                     let started = Instant::now();
-                    self.config_version.set(layout.config_version());
+                    self.broker_config.update(&layout, me.node);
                     self.handle(Event::Assigned {
                         revision: layout.revision,
                         assignments: Assignment::all(&layout, me),
@@ -276,7 +282,7 @@ impl Session {
         }
     }
 
-    fn spawn(&self, work: impl AsyncFnOnce(&Session) + 'static) -> Option<AbortHandle> {
+    pub fn spawn(&self, work: impl AsyncFnOnce(&Session) + 'static) -> Option<AbortHandle> {
         let session = self.this.upgrade()?;
         Some(
             self.tasks
@@ -323,6 +329,15 @@ impl Session {
         self.core()
             .shards()
             .map(|shard| shard.name.to_string())
+            .collect()
+    }
+
+    /// The guard of each shard's own process.
+    pub fn guards(&self) -> Vec<(ShardName, Pid)> {
+        let slots = self.slots.borrow();
+        slots
+            .iter()
+            .filter_map(|(name, entry)| Some((name.clone(), entry.slot.guard()?)))
             .collect()
     }
 

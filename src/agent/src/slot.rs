@@ -11,6 +11,7 @@ use crate::session::Session;
 use crate::status;
 use crate::values::Values;
 use placement_client::cluster::ShardLogEnd;
+use rustix::process::Pid;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -53,6 +54,10 @@ impl Slot {
     /// The address of the shard's own process.
     pub fn address(&self) -> Option<String> {
         self.port.borrow().as_ref().map(|port| port.address.clone())
+    }
+
+    pub fn guard(&self) -> Option<Pid> {
+        Some(self.process.borrow().as_ref()?.link.guard)
     }
 
     pub fn set_cut_off(&self, is_cut_off: bool) {
@@ -205,6 +210,7 @@ impl Slot {
     async fn start_process(&self, session: &Session) -> Result<(), String> {
         let config = &session.config;
         self.process.take();
+        session.broker_config.first_write().await;
         if let Some(ports) = &config.ports {
             let port = ports.take(&config.cluster, &self.name, self.port.take())?;
             self.port.replace(Some(port));

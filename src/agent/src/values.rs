@@ -5,7 +5,7 @@ use crate::assignment::ShardName;
 use serde_json::{Map, Value};
 
 /// What every command gets.
-pub const BROKER: &[&str] = &["cluster", "node", "address", "data"];
+pub const BROKER: &[&str] = &["cluster", "node", "address", "data", "config_file"];
 /// What a command about one shard also gets.
 pub const SHARD: &[&str] = &["shard", "group", "number", "epoch"];
 

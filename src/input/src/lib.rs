@@ -1,5 +1,6 @@
-//! Reads what people type, in the same way for every program.
+//! Reads what people type and the limits that they set, in the same way for every program.
 
+pub mod cgroup;
 pub mod encoding;
 pub mod quantity;
 pub mod spelling;

@@ -125,6 +125,15 @@ pub enum Command {
         /// See [`crate::entity::Restart::is_forced`].
         is_forced: bool,
     },
+    /// Like `Proceed`, after the current broker was forgotten and another worker has taken its place. Data format 3.
+    ProceedReplaced {
+        /// The cluster.
+        cluster: ClusterId,
+        /// The restart id.
+        restart: u64,
+        /// The broker that was replaced.
+        node: NodeId,
+    },
 }
 
 /// A request to acquire a claim.
@@ -207,6 +216,7 @@ impl Command {
             | Command::StartRestart { cluster, .. }
             | Command::QueueRestart { cluster, .. }
             | Command::Proceed { cluster, .. }
+            | Command::ProceedReplaced { cluster, .. }
             | Command::StopRestart { cluster, .. } => *cluster,
             Command::Expire => ClusterId(0),
         }

@@ -49,6 +49,9 @@ pub struct BrokerView {
     pub intents: Vec<IntentView>,
     /// An observer: it reads and watches, but never serves.
     pub hidden: bool,
+    /// A worker without data, whose id the center has chosen.
+    #[serde(default)]
+    pub ephemeral: bool,
     pub addresses: Vec<String>,
     #[serde(deserialize_with = "known_fields")]
     pub labels: Labels,

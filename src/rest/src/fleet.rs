@@ -20,6 +20,17 @@ pub struct BroadcastView {
     /// Brokers that have not responded.
     pub pending: Vec<u32>,
     pub failed: Vec<FailureView>,
+    /// The answers of those brokers in `applied` that have sent one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub results: Vec<ResultView>,
+}
+
+/// A broker's answer to the broadcast.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = BroadcastResult)]
+pub struct ResultView {
+    pub node: u32,
+    pub result: String,
 }
 
 /// A broker that failed to apply the broadcast.

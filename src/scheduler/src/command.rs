@@ -38,7 +38,7 @@ pub enum Command {
         /// Even if it has replicas, which then count as lost.
         force: bool,
     },
-    /// Purges a removed broker after its last replica has been replaced.
+    /// Purges a removed broker or a fenced ephemeral worker, after its last replica has been replaced.
     Forget(Session),
     /// Cordons or uncordons a broker. Uncordoning also lifts a suspicion.
     Cordon {
@@ -227,6 +227,10 @@ pub enum Command {
     MarkAsynchronous(Session),
     /// Elects at most [`BATCH_MAX`] leaders that the Raft leader has chosen. Outdated choices are skipped.
     ChooseLeaders(Vec<LeaderChoice>),
+    /// Sets [`Cluster::enforces_caps`].
+    EnforceCaps(ClusterId),
+    /// Takes an assignment shard from its owner, if it has this shard epoch. It then waits for a broker with room.
+    Preempt(ShardId, u64),
 }
 
 /// A live replica with every committed record that is to lead, whatever its caps and the group's rules.
@@ -443,6 +447,8 @@ pub struct Registration {
     pub run: Run,
     /// Its data directory and its user, if it presents them.
     pub identity: Option<Box<IdentityClaim>>,
+    /// See [`Node::is_ephemeral`]. The id in `node` is then ignored.
+    pub is_ephemeral: bool,
 }
 
 /// A leader's proposal of a new ISR.

@@ -26,15 +26,37 @@ impl State {
                 self.group(id.group)
                     .is_some_and(|group| group.cluster == cluster)
                     && (!is_forced || self.shard(id).is_some_and(catches_up))
+                    && !self.lacks_room(id)
             };
             !down.contains(returned) && !self.unhealthy_shards().any(is_awaited)
         });
+        // A worker that is leaving would never return, and loses its turn once it is fenced.
+        let is_next_leaving = next
+            .and_then(|node| self.node(NodeKey { cluster, node }))
+            .is_some_and(|broker| {
+                broker.is_ephemeral && (broker.stopping || down.contains(broker.id))
+            });
         has_recovered
+            && !is_next_leaving
             && (is_forced
                 || next.is_none_or(|node| {
                     self.restart_blocker(NodeKey { cluster, node }, down)
                         .is_none()
                 }))
+    }
+
+    /// Whether a shard waits, and no broker can take it.
+    fn lacks_room(&self, id: ShardId) -> bool {
+        self.shard(id)
+            .is_some_and(|shard| shard.is_waiting() && self.after_elr_election(id, shard).is_none())
+    }
+
+    /// Whether a broker is forgotten, and an ephemeral worker has begun to serve `since` some time, presumably in its place.
+    pub fn is_replaced(&self, key: NodeKey, since: Millis) -> bool {
+        let mut brokers = self.nodes(key.cluster);
+        self.node(key).is_none()
+            && brokers
+                .any(|broker| broker.is_ephemeral && broker.may_follow() && broker.since > since)
     }
 
     /// Why a rolling restart must not stop a broker now, and the remedy.

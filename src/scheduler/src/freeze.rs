@@ -18,9 +18,9 @@ impl Freeze {
     /// For each broker above the rate that has replicas, how long after its fence its `replace_after` begins.
     pub(crate) fn delays(self, state: &State, cluster: ClusterId) -> BTreeMap<NodeKey, Millis> {
         let brokers = || {
-            state
-                .node_entries(cluster)
-                .filter(|entry| !entry.node.stopping && !entry.node.run.hidden)
+            state.node_entries(cluster).filter(|entry| {
+                !entry.node.stopping && !entry.node.run.hidden && !entry.node.is_ephemeral
+            })
         };
         let mut fenced: Vec<_> = brokers()
             .filter(|entry| entry.node.liveness == Liveness::Fenced)

@@ -250,7 +250,7 @@ impl IntentContext<'_> {
             };
             let members = shard.slots().len() - shard.adding().count();
             let off = members.abs_diff(group.policy.replicas.into());
-            if off > 0 {
+            if off > 0 && !shard.is_waiting() {
                 let (remaining, shards) = groups.entry(id.group).or_default();
                 *remaining += off;
                 shards.push(id);

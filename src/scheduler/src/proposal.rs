@@ -1,7 +1,7 @@
 //! Adapts between the placement state and the planner, which knows only numbers: builds its input, and converts its
 //! moves into a plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::constraints::{Candidate, Duty, FailureDomain, Obstacle, Spare, Targets};
@@ -93,7 +93,7 @@ impl PlannerInput {
     fn restrict(&mut self, state: &State, brokers: &[&Node], options: &GroupOptions) {
         let cluster = self.cluster;
         let has_preferred = brokers.iter().any(|broker| {
-            let candidate = Candidate::new(broker, &options.rules);
+            let candidate = Candidate::for_group(broker, options);
             candidate.passes(Duty::Replica) && candidate.is_preferred()
         });
         let included = planner::loads(&self.problem);
@@ -150,6 +150,19 @@ impl PlannerInput {
         }
     }
 
+    /// Gives some brokers no further leaderships, so that the others are balanced without them.
+    pub(crate) fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
+        let loads = planner::loads(&self.problem);
+        let rows = self.problem.nodes.iter_mut().zip(loads).zip(&self.nodes);
+        for ((row, load), _) in rows.filter(|(_, id)| brokers.contains(id)) {
+            row.leaders_max = row.leaders_max.min(load.leaders);
+            if self.mode == GroupMode::Assignment {
+                row.replicas_max = row.replicas_max.min(load.replicas);
+                row.accepts = false;
+            }
+        }
+    }
+
     fn add(&mut self, state: &State, group: &Group, is_planned: bool) {
         let number = self.problem.groups.len() as u32;
         self.problem.groups.push(planner::Group {
@@ -169,7 +182,11 @@ impl PlannerInput {
             });
             let replicas: Vec<Replica> = known.collect();
             let moves = shard.slots().iter().any(|slot| slot.role != Role::Member);
-            let busy = moves || shard.recovering || !is_planned || state.operator_of(id).is_some();
+            let busy = moves
+                || shard.is_waiting()
+                || shard.recovering
+                || !is_planned
+                || state.operator_of(id).is_some();
             self.problem.shards.push(planner::Shard {
                 replicas: &replicas,
                 leader: shard.leader.and_then(|leader| position(leader.node)),
@@ -310,6 +327,7 @@ pub(crate) fn mask(
     let is_outside_zones = has_preferred && !candidate.is_preferred();
     row.accepts &= candidate.passes(Duty::Replica);
     row.leaves |= !options.rules.allows(&candidate.broker.labels)
+        || candidate.needs_storage && candidate.broker.is_ephemeral
         || is_outside_zones && options.is_assignment();
     if is_outside_zones || !candidate.if_need_be().passes(Duty::Leader) {
         row.leaders_max = 0;

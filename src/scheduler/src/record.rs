@@ -92,6 +92,8 @@ pub struct Counters {
     pub operators: u64,
     /// Plans created so far.
     pub plans: u64,
+    /// The id of the newest ephemeral worker; 0 if there never was one.
+    pub last_worker: u32,
 }
 
 impl Record {

@@ -330,4 +330,7 @@ pub enum Constraint {
     /// It is suspect, so it gets only what no other broker can take.
     #[error("is suspect")]
     Suspect,
+    /// It stores no replicas.
+    #[error("is a worker without data")]
+    Ephemeral,
 }

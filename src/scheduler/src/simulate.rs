@@ -64,6 +64,7 @@ pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
         run: Run::default(),
         suspicion: None,
         is_asynchronous: false,
+        is_ephemeral: false,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Decides when a cluster may be rebalanced automatically: only while no replica is moving, no broker is expected back,
 //! and the brokers have been stable for a while. Brokers added in quick succession are thus planned for together, and a
-//! restarting broker keeps its replicas.
+//! restarting broker keeps its replicas. Owners move without a copy, so they wait for that only for a limited time.
 
 use crate::checkers::{Observations, moves};
 use crate::command::NewPlan;
@@ -14,6 +14,9 @@ use std::collections::BTreeSet;
 
 /// How long the brokers must be stable before a rebalance.
 const STABLE_PERIOD: Millis = 10_000;
+/// How long unstable brokers can delay the balancing of assignment groups among the others.
+pub(crate) const OWNERS_WAIT_MAX: Millis = 2 * STABLE_PERIOD;
+
 /// Percentage of a broker's replicas that must be in sync before it counts as recovered.
 const RECOVERED_PERCENT: u64 = 99;
 
@@ -22,15 +25,17 @@ const RECOVERED_PERCENT: u64 = 99;
 pub struct LoadFingerprint {
     layout: u64,
     loads: Vec<NodeLoad>,
+    left_out: BTreeSet<NodeId>,
 }
 
 impl State {
     /// Returns the cluster's fingerprint if it may be rebalanced now. `None` if moves are running or pending, a broker
-    /// is not stable, balancing is manual, or the cluster is balanced by load.
+    /// is not stable and not `left_out`, balancing is manual, or the cluster is balanced by load.
     pub fn stable_fingerprint(
         &self,
         id: ClusterId,
         figures: &Figures,
+        left_out: &BTreeSet<NodeId>,
         now: Millis,
     ) -> Option<LoadFingerprint> {
         let cluster = self.cluster(id)?;
@@ -42,7 +47,7 @@ impl State {
             && !self.is_balanced_by_load(id)
             && self.active_plan(id).is_none()
             && !self.running().any(here)
-            && self.node_entries(id).all(|at| at.is_stable(cluster, now));
+            && self.unstable(id, now).is_subset(left_out);
         if !is_idle {
             return None;
         }
@@ -51,8 +56,21 @@ impl State {
         moves::propose(self, cluster, &observed, &mut targets, now, &mut moves);
         moves.is_empty().then(|| LoadFingerprint {
             layout: cluster.layout,
+            left_out: left_out.clone(),
             loads: self.node_entries(id).map(|at| at.node_load).collect(),
         })
+    }
+
+    /// The brokers that have just arrived or are expected back.
+    pub(crate) fn unstable(&self, id: ClusterId, now: Millis) -> BTreeSet<NodeId> {
+        let is_unstable = |entry: &&NodeEntry| {
+            self.cluster(id)
+                .is_some_and(|cluster| !entry.is_stable(cluster, now))
+        };
+        self.node_entries(id)
+            .filter(is_unstable)
+            .map(|entry| entry.node.id)
+            .collect()
     }
 
     /// The combinations of options and failure domain among the groups of a cluster. Each is planned by itself.
@@ -65,7 +83,20 @@ impl State {
 
     /// The planner's inputs for a cluster, one for each class of its groups.
     pub fn planner_inputs(&self, id: ClusterId, now: Millis) -> Vec<PlannerInput> {
-        let inputs = self.classes(id).into_iter();
+        self.planner_inputs_of(id, None, now)
+    }
+
+    /// The same for `only` the groups of one mode.
+    pub(crate) fn planner_inputs_of(
+        &self,
+        id: ClusterId,
+        only: Option<GroupMode>,
+        now: Millis,
+    ) -> Vec<PlannerInput> {
+        let inputs = self
+            .classes(id)
+            .into_iter()
+            .filter(|(options, _)| only.is_none_or(|mode| options.mode == mode));
         inputs
             .filter_map(|(options, domain)| {
                 PlannerInput::with_options(self, id, domain, options, now)

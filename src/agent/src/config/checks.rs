@@ -25,10 +25,23 @@ impl Config {
             }) && !address.contains(char::is_whitespace)
         };
         let ClusterName { kind, name } = self.cluster_name();
-        let problem = if self.node == 0 {
-            "set `node` or --node to the broker's id, from 1"
-        } else if self.data.as_os_str().is_empty() {
-            "set `data` or --data to the broker's data directory"
+        let has_directory = !self.data.as_os_str().is_empty();
+        let has_data_hooks = [Kind::Follow, Kind::Drop, Kind::Offline]
+            .iter()
+            .any(|kind| self.hooks.contains_key(kind));
+        let problem = if self.center.is_empty() {
+            "set `center` or --center to the members of the center"
+        } else if self.cluster.is_empty() {
+            "set `cluster` or --cluster to KIND:NAME, such as worker:main"
+        } else if self.is_ephemeral() && has_directory {
+            "set `node` or --node to the broker's id, from 1; a worker without data needs neither `node` nor `data`"
+        } else if !self.is_ephemeral() && !has_directory {
+            "set `data` or --data to the broker's data directory; a worker without data needs neither `node` nor `data`"
+        } else if self.is_ephemeral() && (self.program.is_none() || self.durable || has_data_hooks)
+        {
+            "set --node and --data, which only a `program` that has no replicas can do without"
+        } else if self.measures_load() && self.shard_command().is_none() {
+            "`measure_load`, `cpu` and `memory` need a `program` with `per_shard = true`; others report load in `status`"
         } else if kind.is_empty() || name.is_empty() {
             "`cluster` must be KIND:NAME, such as \"redis:cache\""
         } else if !self.address.iter().all(has_port) {
@@ -62,10 +75,10 @@ impl Config {
             && self
                 .hooks
                 .keys()
-                .any(|it| !matches!(it, Kind::Status | Kind::Ready))
+                .any(|kind| *kind != Kind::Status && !kind.is_auxiliary())
         {
             return Err(
-                "with `program.per_shard`, the only hooks are `status` and `ready`".to_owned(),
+                "with `program.per_shard`, the only hooks are `status`, `ready`, `config` and `broadcast`".to_owned(),
             );
         }
         if !(is_per_shard || has(Kind::Lead) && has(Kind::Stop)) {

@@ -80,6 +80,7 @@ impl Timing {
             Kind::Drop => self.drop.unwrap_or(hook),
             Kind::Stop => self.stop.max(hook),
             Kind::Offline => self.offline,
+            Kind::Config | Kind::Broadcast => hook,
             Kind::Ready => self.ready.unwrap_or(self.failure),
             Kind::Status => self.status_timeout.unwrap_or(hook.min(HOOK_DEFAULT)),
         }

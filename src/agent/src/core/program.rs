@@ -118,6 +118,17 @@ impl Core {
         self.is_volatile() && !self.all_replicas(Assignment::has_other_copy)
     }
 
+    /// Why the agent must not take its turn in a rolling restart.
+    pub fn restart_obstacle(&self) -> Option<&'static str> {
+        if self.settings.supervision == Supervision::External {
+            Some("the agent does not start the program")
+        } else if !self.settings.is_durable && !self.all_replicas(Assignment::has_other_copy) {
+            Some("the program is not `durable`, and has the last copy of a shard")
+        } else {
+            None
+        }
+    }
+
     /// Whether `holds` is true of every replica that is still needed.
     fn all_replicas(&self, holds: impl Fn(&Assignment) -> bool) -> bool {
         let mut replicas = self.shards().filter(|shard| shard.is_replicated());

@@ -2,7 +2,7 @@
 
 use super::freezer::Freezer;
 use super::{
-    ALL_GONE, EXPIRED, Ending, FREEZE, FROZEN, SPARE, SPARE_NOT, TERMINATE, THAW, monotonic_ns,
+    ALL_GONE, EXPIRED, Ending, FREEZE, FROZEN, SPARE, SPARE_NOT, TERMINATE, THAW, boottime_ns,
     nanoseconds,
 };
 use crate::process::{self, KILL_INTERVAL};
@@ -133,7 +133,7 @@ impl Guard {
         let mut deadline = agent.read_u64().await?;
         let mut is_spared = false;
         // A guard that has taken long to start finds the renewals behind the first deadline.
-        while deadline <= monotonic_ns() {
+        while deadline <= boottime_ns() {
             let next = timeout(KILL_INTERVAL, agent.read_u64()).await;
             deadline = next.map_err(|_| io::Error::other("the lease had ended"))??;
             is_spared |= deadline == SPARE;
@@ -164,13 +164,13 @@ impl Guard {
                 (_, Some(status)) => return Ending::Exited(status),
                 (_, None) => {}
             }
-            let left = Duration::from_nanos(self.deadline.saturating_sub(monotonic_ns()));
+            let left = Duration::from_nanos(self.deadline.saturating_sub(boottime_ns()));
             let is_frozen = self.freezer.is_frozen;
             tokio::select! {
                 biased;
                 order = self.agent.read_u64(), if !self.is_orphaned => match order {
                     Ok(order) => self.obey(order).await,
-                    Err(_) if self.deadline <= monotonic_ns() => return Ending::LeaseEnded,
+                    Err(_) if self.deadline <= boottime_ns() => return Ending::LeaseEnded,
                     Err(_) if self.is_spared && !is_frozen => self.outlive_agent(),
                     Err(_) => return Ending::Killed,
                 },
@@ -193,7 +193,7 @@ impl Guard {
         match order {
             TERMINATE => self.terminate(),
             FREEZE => self.freeze(FROZEN).await,
-            THAW if self.deadline <= monotonic_ns() => self.freeze(EXPIRED).await,
+            THAW if self.deadline <= boottime_ns() => self.freeze(EXPIRED).await,
             THAW => self.freezer.thaw(),
             SPARE | SPARE_NOT => self.is_spared = order == SPARE,
             deadline => self.deadline = deadline,
@@ -208,7 +208,7 @@ impl Guard {
     /// Lets the program save its data. A leader has the rest of the lease for that.
     fn outlive_agent(&mut self) {
         self.is_orphaned = true;
-        self.deadline = self.deadline.min(monotonic_ns() + nanoseconds(ORPHAN_TIME));
+        self.deadline = self.deadline.min(boottime_ns() + nanoseconds(ORPHAN_TIME));
         if !self.waits_for_all {
             self.terminate();
         }

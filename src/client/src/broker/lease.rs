@@ -7,12 +7,71 @@ use std::time::{Duration, Instant};
 /// Tolerated clock drift between center and broker: one part in `DRIFT`. Quartz clocks are a hundred times better.
 const DRIFT: u32 = 100;
 
+/// A smaller difference between the clocks is left to the allowance for drift, until more adds to it.
+const SUSPEND_MIN_MS: i64 = 10;
+
 /// A broker's right to lead, renewed by each acknowledged heartbeat. Clones share the lease.
 ///
-/// Check it right before every response to a client, because the process may have been paused. The clock stops while
-/// the machine is suspended, so a machine that can suspend must not lead.
+/// Check it right before every response to a client, because the process may have been paused. On Linux the lease
+/// also runs out while the machine is suspended. Elsewhere, a machine that can suspend must not lead.
 #[derive(Clone, Debug, Default)]
-pub struct LeadershipLease(Arc<Mutex<Option<Ends>>>);
+pub struct LeadershipLease(Arc<Mutex<Grant>>);
+
+#[derive(Debug)]
+struct Grant {
+    ends: Option<Ends>,
+    /// The [`suspended_ms`] that `ends` reflects.
+    suspended_ms: i64,
+    /// When the last suspend was noticed.
+    resumed: Option<Instant>,
+}
+
+impl Default for Grant {
+    fn default() -> Grant {
+        Grant {
+            ends: None,
+            // Of two readings, at most one is likely to be interrupted.
+            suspended_ms: suspended_ms().max(suspended_ms()),
+            resumed: None,
+        }
+    }
+}
+
+impl Grant {
+    /// Shortens the lease by the time that the machine was suspended, which an [`Instant`] does not count.
+    fn deduct_suspend(&mut self, suspended_ms: i64) {
+        let added_ms = suspended_ms - self.suspended_ms;
+        if added_ms < SUSPEND_MIN_MS {
+            return;
+        }
+        let lost = Duration::from_millis(added_ms.unsigned_abs());
+        self.suspended_ms = suspended_ms;
+        self.resumed = Some(tokio::time::Instant::now().into_std());
+        self.ends = self.ends.and_then(|ends| {
+            Some(Ends {
+                granted: ends.granted.checked_sub(lost)?,
+                effective: ends.effective.checked_sub(lost)?,
+            })
+        });
+    }
+}
+
+/// How far `CLOCK_BOOTTIME` is ahead of `CLOCK_MONOTONIC`. A pause between the readings never makes it larger.
+#[cfg(target_os = "linux")]
+fn suspended_ms() -> i64 {
+    use rustix::time::{ClockId, clock_gettime};
+    let [with, without] = [ClockId::Boottime, ClockId::Monotonic].map(|clock| {
+        Duration::try_from(clock_gettime(clock))
+            .unwrap_or_default()
+            .as_millis() as i64
+    });
+    with - without
+}
+
+#[cfg(not(target_os = "linux"))]
+fn suspended_ms() -> i64 {
+    0
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Ends {
@@ -62,7 +121,12 @@ impl LeadershipLease {
     /// center counts from the later arrival time. For brokers that send their own heartbeats.
     pub fn renew(&self, sent: Instant, length: Duration) {
         let end = sent + (length - length / DRIFT);
-        let mut ends = self.ends();
+        let mut grant = self.grant();
+        // The heartbeat is older than `sent` suggests.
+        if grant.resumed.is_some_and(|resumed| sent <= resumed) {
+            return;
+        }
+        let ends = &mut grant.ends;
         // Responses may arrive out of order.
         let granted = ends.map_or(end, |it| it.granted.max(end));
         let effective = ends.map_or(end, |it| it.effective.max(end));
@@ -71,26 +135,49 @@ impl LeadershipLease {
 
     /// Ends the lease immediately.
     pub fn end(&self) {
-        *self.ends() = None;
+        self.grant().ends = None;
     }
 
     /// Extends the lease without the center, unless the center has ended it.
     pub(super) fn keep(&self, length: Duration) {
-        if let Some(ends) = &mut *self.ends() {
+        if let Some(ends) = &mut self.grant().ends {
             ends.effective = ends
                 .granted
                 .max(tokio::time::Instant::now().into_std() + length);
         }
     }
 
-    fn ends(&self) -> MutexGuard<'_, Option<Ends>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn ends(&self) -> Option<Ends> {
+        self.grant().ends
+    }
+
+    fn grant(&self) -> MutexGuard<'_, Grant> {
+        let mut grant = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        grant.deduct_suspend(suspended_ms());
+        grant
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_suspend_ends_the_lease_and_voids_heartbeats_from_before_it() {
+        const HOUR: Duration = Duration::from_hours(1);
+        let now = || tokio::time::Instant::now().into_std();
+        let lease = LeadershipLease::default();
+
+        let sent = now();
+        lease.renew(sent, HOUR);
+        assert!(lease.holds());
+        lease.grant().suspended_ms -= HOUR.as_millis() as i64;
+        assert!(!lease.holds());
+        lease.renew(sent, HOUR);
+        assert!(!lease.holds());
+        lease.renew(now() + Duration::from_millis(1), HOUR);
+        assert!(lease.holds());
+    }
 
     #[test]
     fn expires_before_the_center_expires_it() {

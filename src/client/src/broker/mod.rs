@@ -28,6 +28,7 @@
 //! ```
 
 mod assignments;
+mod commands;
 mod directory;
 mod heartbeat;
 mod lease;
@@ -39,6 +40,7 @@ mod reports;
 mod shutdown;
 
 pub use assignments::{Assignment, Assignments, OwnedShard, Stopping};
+pub use commands::{BroadcastRequest, FleetCommand, FleetCommands};
 pub use directory::DataDirectory;
 pub use lease::LeadershipLease;
 pub use load::LoadReporter;
@@ -49,16 +51,20 @@ pub use shutdown::{Shutdown, ShutdownEnd};
 
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client};
-use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState, placement};
+use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState};
 use crate::{Code, Error};
 use heartbeat::{Heartbeater, Report};
-use protocol::placement::v1::{RegisterNodeResponse, Session};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
+use wire::placement_service_client::PlacementServiceClient;
+use wire::{RegisterNodeResponse, Session};
 
 /// Initial and maximum backoff between requests for the cluster's UUID.
 const UUID_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// How a center before version 0.4.0 refuses an ephemeral worker.
+const ID_REQUIRED: &str = "node ids start at 1";
 
 /// A registered broker. Sends heartbeats in the background until dropped.
 #[derive(Debug)]
@@ -121,9 +127,20 @@ impl Client {
         let pending = self.call(
             CallOptions::IDEMPOTENT,
             request,
-            |channel, request| async move { placement(channel).register_node(request).await },
+            |channel, request| async move {
+                PlacementServiceClient::new(channel)
+                    .register_node(request)
+                    .await
+            },
         );
-        let response = pending.await?;
+        let response = pending.await.map_err(|error| match error {
+            Error::Refused { code, message } if message.ends_with(ID_REQUIRED) => Error::Refused {
+                code,
+                message: "a worker without an id needs a center of version 0.4.0 or later"
+                    .to_owned(),
+            },
+            error => error,
+        })?;
         if !presented.is_empty() && presented != response.cluster_uuid {
             return Err(Error::Refused {
                 code: Code::InvalidArgument,
@@ -160,7 +177,7 @@ impl Client {
     }
 
     fn begin(&self, run: &Registration, response: &RegisterNodeResponse) -> Broker {
-        let (session, state) = (run.session(response.epoch), response.state());
+        let (session, state) = (run.session(response), response.state());
         let interval = Duration::from_millis(response.heartbeat_ms.into());
         let cluster_uuid = response.cluster_uuid.clone();
         let uuid = self
@@ -243,6 +260,13 @@ impl Broker {
         });
     }
 
+    /// Reports only that the broker has applied configuration `version`, for one that does not call [`Broker::acted_on`].
+    pub fn config_applied(&self, version: u64) {
+        self.report.send_if_modified(|report| {
+            std::mem::replace(&mut report.config_version, version) != version
+        });
+    }
+
     /// Reports the broker's load with the next heartbeat.
     pub fn busy(&self, load: Load) {
         self.report.send_if_modified(|report| {
@@ -261,7 +285,7 @@ impl Broker {
     }
 
     /// Returns when the center no longer knows this registration: another incarnation has the id, or the broker was
-    /// removed. The process must then exit.
+    /// removed. The process must then exit, unless it is [ephemeral](Registration::ephemeral).
     pub async fn ended(&self) -> Error {
         ended(self.end.clone()).await
     }

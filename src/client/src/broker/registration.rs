@@ -4,7 +4,7 @@ use super::DataDirectory;
 use crate::cluster::{Caps, ClusterName, Labels};
 use crate::identity::identity;
 use crate::{Error, random};
-use protocol::placement::v1::{RegisterNodeRequest, Session};
+use wire::{RegisterNodeRequest, RegisterNodeResponse, Session};
 
 /// One incarnation of a broker. Create it once at process start and keep it: it identifies this incarnation.
 #[derive(Clone, Debug)]
@@ -24,12 +24,27 @@ impl Registration {
         if node == 0 {
             return Err(Error::Invalid("brokers are numbered from 1".to_owned()));
         }
+        Registration::of(cluster, node)
+    }
+
+    /// A registration for a worker without data. The center chooses its id, gives it only shards of assignment groups, and
+    /// forgets it soon after it has stopped or was fenced. Once it [has ended](super::Broker::ended), the process may
+    /// register again. Needs a center of version 0.4.0.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the system's random number generator fails.
+    pub fn ephemeral(cluster: ClusterName) -> Result<Registration, Error> {
+        Registration::of(cluster, 0)
+    }
+
+    fn of(cluster: ClusterName, node: u32) -> Result<Registration, Error> {
         let mut incarnation = [0; 16];
         random::fill(&mut incarnation)?;
         let process = identity();
         let request = RegisterNodeRequest {
             cluster: Some(cluster),
             node,
+            ephemeral: node == 0,
             incarnation: incarnation.to_vec().into(),
             process_id: process.process_id,
             started_ms: process.started_ms,
@@ -118,7 +133,7 @@ impl Registration {
     }
 
     /// The epoch that the broker recorded at its last clean shutdown. Without it, its replicas count as possibly
-    /// incomplete.
+    /// incomplete. An ephemeral worker passes the epoch of its previous registration, to keep its id if possible.
     pub fn clean_shutdown_of(mut self, epoch: u64) -> Registration {
         self.request.clean_shutdown_of = epoch;
         self
@@ -136,11 +151,15 @@ impl Registration {
         self.request.directory.is_some() && self.directory.is_none()
     }
 
-    pub(super) fn session(&self, epoch: u64) -> Session {
+    pub(super) fn session(&self, response: &RegisterNodeResponse) -> Session {
         Session {
             cluster: self.request.cluster.clone(),
-            node: self.request.node,
-            epoch,
+            node: if self.request.ephemeral {
+                response.node
+            } else {
+                self.request.node
+            },
+            epoch: response.epoch,
         }
     }
 }

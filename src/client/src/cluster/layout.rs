@@ -2,7 +2,7 @@
 
 use protocol::placement::v1::change::Change;
 use protocol::placement::v1::{Config, Group, Node, Shard, ShardId, WatchClusterResponse};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A cluster's brokers, groups and shards.
@@ -35,6 +35,14 @@ impl Layout {
             number: shard_of(key, group.shards)?,
         };
         self.shards.get(&id)
+    }
+
+    /// The configuration of a broker: the cluster's values, overridden by its own.
+    pub fn config_of(&self, node: u32) -> BTreeMap<String, String> {
+        let scopes = [0, node]
+            .into_iter()
+            .filter_map(|scope| self.configs.get(&scope));
+        scopes.flat_map(|config| config.values.clone()).collect()
     }
 
     /// The highest configuration version, which a broker confirms once it has applied it.

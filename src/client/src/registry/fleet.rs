@@ -8,7 +8,9 @@ use protocol::placement::v1::{
     AcknowledgeRequest, AddCounterRequest, Kind, PublishRequest, Session, StartRestartRequest,
     StopRestartRequest,
 };
+use std::collections::BTreeMap;
 use std::time::Duration;
+use wire::coordination_service_client::CoordinationServiceClient;
 
 impl Registry {
     /// Adds to a counter and returns the new value. Counters start at 0.
@@ -77,6 +79,37 @@ impl Registry {
             Some(entry::Entry::Broadcast(broadcast)) => Some(broadcast),
             _ => None,
         }))
+    }
+
+    /// The results with which brokers have [answered](crate::broker::BroadcastRequest::answer) a broadcast, by broker id.
+    ///
+    /// # Errors
+    /// As [`Registry::list`].
+    pub async fn broadcast_results(&self, id: u64) -> Result<BTreeMap<u32, String>, Error> {
+        let message = wire::ListRegistryRequest {
+            cluster: self.name(),
+            filter: Some(by_id(Kind::Broadcast, id)),
+            ..Default::default()
+        };
+        let pending = self.client.call(
+            CallOptions::IDEMPOTENT,
+            message,
+            |channel, request| async move {
+                CoordinationServiceClient::new(channel)
+                    .list_registry(request)
+                    .await
+            },
+        );
+        let receipts = match pending.await?.entries.pop().and_then(|found| found.entry) {
+            Some(wire::entry::Entry::Broadcast(broadcast)) => broadcast.receipts,
+            _ => Vec::new(),
+        };
+        let answered = receipts
+            .into_iter()
+            .filter(|receipt| !receipt.result.is_empty());
+        Ok(answered
+            .map(|receipt| (receipt.node, receipt.result))
+            .collect())
     }
 
     /// Acknowledges a broadcast for a broker, with success or an error message.
@@ -189,11 +222,14 @@ impl Registry {
     }
 
     async fn find_by_id(&self, kind: Kind, id: u64) -> Result<Option<Entry>, Error> {
-        let filter = Filter {
-            kinds: vec![kind.into()],
-            name: id.to_string(),
-            ..Filter::default()
-        };
-        Ok(self.list(filter).await?.into_iter().next())
+        Ok(self.list(by_id(kind, id)).await?.into_iter().next())
+    }
+}
+
+fn by_id(kind: Kind, id: u64) -> Filter {
+    Filter {
+        kinds: vec![kind.into()],
+        name: id.to_string(),
+        ..Filter::default()
     }
 }

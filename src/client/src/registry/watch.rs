@@ -1,15 +1,21 @@
 //! Registry watches. They fail over between members without skipping or repeating changes.
 
-use super::{Entry, EntryId, Filter, Registry, coordination};
+use super::{Entry, EntryId, EntryKind, Filter, Registry};
 use crate::Error;
 use crate::backoff::Backoff;
-use crate::client::CallOptions;
+use crate::client::{CallOptions, RESPONSE_BYTES_MAX};
 use crate::members::MemberCursor;
+use protocol::codec::Contiguous;
+use protocol::placement::v1::WatchRegistryResponse;
 use protocol::placement::v1::registry_event::Event as Wire;
-use protocol::placement::v1::{WatchRegistryRequest, WatchRegistryResponse};
 use std::collections::VecDeque;
 use tokio::time::sleep;
-use tonic::Streaming;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status, Streaming};
+use wire::WatchRegistryRequest;
+
+const WATCH_PATH: &str = "/placement.v1.CoordinationService/WatchRegistry";
 
 /// An update from a registry watch.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,6 +57,8 @@ pub enum Event {
 pub struct RegistryWatcher {
     registry: Registry,
     filter: Filter,
+    /// See [`Registry::watch_due`].
+    only_due: bool,
     stream: Option<(MemberCursor, Streaming<WatchRegistryResponse>)>,
     assembler: Assembler,
     backoff: Backoff,
@@ -77,11 +85,42 @@ impl Registry {
         RegistryWatcher {
             registry: self.clone(),
             filter,
+            only_due: false,
             stream: None,
             assembler: Assembler::default(),
             backoff: Backoff::new(self.client.members()),
         }
     }
+
+    /// Watches the broadcasts and restarts that begin to wait for a broker.
+    pub(crate) fn watch_due(&self, node: u32) -> RegistryWatcher {
+        let kinds = vec![EntryKind::Broadcast.into(), EntryKind::Restart.into()];
+        RegistryWatcher {
+            only_due: true,
+            ..self.watch(Filter {
+                kinds,
+                node,
+                ..Filter::default()
+            })
+        }
+    }
+}
+
+/// No generated client sends the current request and decodes the responses into the public types.
+async fn open_stream(
+    channel: Channel,
+    request: Request<WatchRegistryRequest>,
+) -> Result<Response<Streaming<WatchRegistryResponse>>, Status> {
+    let mut grpc = tonic::client::Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+    grpc.ready()
+        .await
+        .map_err(|error| Status::unavailable(error.to_string()))?;
+    grpc.server_streaming(
+        request,
+        PathAndQuery::from_static(WATCH_PATH),
+        Contiguous::default(),
+    )
+    .await
 }
 
 impl RegistryWatcher {
@@ -100,7 +139,12 @@ impl RegistryWatcher {
                 self.stream = self.open().await?;
                 continue;
             };
-            match stream.message().await {
+            let received = tokio::select! {
+                received = stream.message() => received,
+                // Heartbeats notice a member that hangs seconds before the connection's keep-alive does.
+                () = self.registry.client.rotation().passed_over(*cursor), if self.only_due => Ok(None),
+            };
+            match received {
                 Ok(Some(message)) => {
                     self.backoff.reset();
                     self.assembler.push(message);
@@ -122,13 +166,10 @@ impl RegistryWatcher {
             cluster: self.registry.name(),
             filter: Some(self.filter.clone()),
             after_revision: self.assembler.revision,
+            only_due: self.only_due,
         };
         let client = &self.registry.client;
-        let pending = client.call_member(
-            CallOptions::STREAM,
-            message,
-            |channel, request| async move { coordination(channel).watch_registry(request).await },
-        );
+        let pending = client.call_member(CallOptions::STREAM, message, open_stream);
         match pending.await {
             Ok(stream) => Ok(Some(stream)),
             Err(error) if error.may_retry() => Ok(None),

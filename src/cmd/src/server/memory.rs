@@ -2,17 +2,14 @@
 //! process's cgroup, turns off huge pages, and makes the allocator return memory promptly where that is short.
 
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
+use input::cgroup::Cgroups;
 use placement_center::config::Config;
 use placement_center::config::settings::{Effective, Origin};
 
 const MIB: usize = 1 << 20;
-
-/// Cgroup v1 reports "no limit" as a number near 2^63.
-const LIMIT_MAX: usize = usize::MAX / 4;
 
 /// Up to this limit, what the allocator keeps for reuse could get the process killed.
 const SMALL_LIMIT_MAX: usize = 1024 * MIB;
@@ -72,40 +69,7 @@ pub fn physical() -> Option<usize> {
 
 /// The memory limit of this process, if it has one.
 pub fn cgroup_limit() -> Option<usize> {
-    let memberships = fs::read_to_string("/proc/self/cgroup").ok()?;
-    lowest_limit(Path::new("/sys/fs/cgroup"), &memberships)
-}
-
-/// The lowest limit among the cgroups in `memberships` and their ancestors. A container sees its own cgroup as `root`.
-fn lowest_limit(root: &Path, memberships: &str) -> Option<usize> {
-    let limit_in = |line: &str| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        // Above `memory.high` the process is throttled. `memory.stat` has the limits of ancestors that are not visible.
-        let (mount, files) = match controllers {
-            "" => (root.to_owned(), ["memory.max", "memory.high"]),
-            _ if controllers.split(',').any(|name| name == "memory") => (
-                root.join(controllers),
-                ["memory.limit_in_bytes", "memory.stat"],
-            ),
-            _ => return None,
-        };
-        let read = |group: &Path| {
-            let limits = files.iter().filter_map(|file| {
-                let text = fs::read_to_string(mount.join(group).join(file)).ok()?;
-                let mut lines = text.lines();
-                lines.find_map(|line| {
-                    line.trim_start_matches("hierarchical_memory_limit ")
-                        .parse::<usize>()
-                        .ok()
-                })
-            });
-            limits.min()
-        };
-        let groups = Path::new(path.trim_start_matches('/')).ancestors();
-        groups.filter_map(read).min()
-    };
-    let lowest = memberships.lines().filter_map(limit_in).min();
-    lowest.filter(|limit| *limit < LIMIT_MAX)
+    Cgroups::own().memory()?.limit.try_into().ok()
 }
 
 fn budget(config: &Config, limit: Option<usize>) -> Option<usize> {
@@ -234,32 +198,6 @@ mod tests {
             sizes(&["--storage-block-cache-mib=64"], Some(256)),
             [64, 4, 12, 12]
         );
-    }
-
-    #[test]
-    fn lowest_limit_of_either_cgroup_version_counts() {
-        let root = tempfile::tempdir().unwrap();
-        for (file, text) in [
-            ("slice/memory.max", "1000\n"),
-            ("slice/unit/memory.max", "max\n"),
-            ("slice/throttled/memory.high", "500\n"),
-            (
-                "memory/child/memory.stat",
-                "rss 7\nhierarchical_memory_limit 3000\n",
-            ),
-            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
-            ("memory/pod/memory.limit_in_bytes", "2000\n"),
-        ] {
-            let path = root.path().join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
-        }
-        let limit = |memberships| lowest_limit(root.path(), memberships);
-        assert_eq!(limit("0::/slice/unit\n"), Some(1000));
-        assert_eq!(limit("5:cpu:/\n4:memory:/pod/hidden\n0::/\n"), Some(2000));
-        assert_eq!(limit("4:memory:/\n0::/\n"), None);
-        assert_eq!(limit("0::/slice/throttled\n"), Some(500));
-        assert_eq!(limit("4:memory:/child\n"), Some(3000));
     }
 
     #[test]

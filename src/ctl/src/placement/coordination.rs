@@ -1,5 +1,6 @@
 //! `placement-ctl name`, `lock`, `election`, `service`, `broadcast` and `restart`.
 
+mod answers;
 pub mod arguments;
 
 use rest::Entries;
@@ -29,7 +30,7 @@ pub async fn run(
         CoordinationCommand::Lock(claim) => claims(claim, "locks"),
         CoordinationCommand::Election(claim) => claims(claim, "elections"),
         CoordinationCommand::Service(service) => services(client, output, service),
-        CoordinationCommand::Broadcast(broadcast) => broadcasts(client, output, broadcast),
+        CoordinationCommand::Broadcast(broadcast) => broadcasts(client, output, broadcast).await,
         CoordinationCommand::Restart(restart) => restarts(client, output, restart).await,
     }
 }
@@ -145,7 +146,7 @@ fn check_settings(options: &CheckOptions) -> Setting {
     }
 }
 
-fn broadcasts(
+async fn broadcasts(
     client: &Client,
     output: &Output,
     Broadcast { command }: &Broadcast,
@@ -170,6 +171,11 @@ fn broadcasts(
             subject,
             payload,
             within,
+        }
+        | BroadcastCommand::Ask {
+            subject,
+            payload,
+            within,
         } => {
             let body = Message {
                 subject: subject.clone(),
@@ -177,6 +183,9 @@ fn broadcasts(
                 timeout_ms: within * 1000,
             };
             let sent: Response<Started> = cluster_api.post("/broadcasts", &body)?;
+            if matches!(command, BroadcastCommand::Ask { .. }) {
+                return answers::print(&cluster_api, sent.id, *within).await;
+            }
             Ok(output.message(&sent, &format!("broadcast {} sent", sent.id))?)
         }
     }

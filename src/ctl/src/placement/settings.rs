@@ -309,6 +309,11 @@ impl Config {
                 notify(&format!("warning: {hint}"));
             }
             config = api.client.get(&path)?;
+        } else if !config.pending.is_empty() {
+            notify(&format!(
+                "not applied yet on brokers {}",
+                cell(&config.pending)
+            ));
         }
         Ok(api
             .output

@@ -1,6 +1,7 @@
 //! Placement metrics.
 
 mod load;
+mod pool;
 
 use super::controller::Controller;
 use super::service::leader::ExpiredLeases;
@@ -51,6 +52,7 @@ pub fn brokers(page: &mut Page, placement: &PlacementReader, controller: &Contro
     troubled(page, placement, controller, &clusters);
     availability(page, placement, controller, &clusters);
     load::write(page, placement, controller, &clusters);
+    pool::write(page, placement, controller, &clusters);
     counters(page, placement, controller);
 }
 

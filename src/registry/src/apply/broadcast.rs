@@ -4,10 +4,15 @@ use super::{ApplyResult, Edit, check_length, check_name};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::reply::{Rejection, Reply};
+use std::ops::Bound;
 
 /// Maximum payload size in bytes. The payload is sent to watchers again with every acknowledgement.
 const PAYLOAD_MAX: usize = 16 * 1024;
 const ERROR_MAX: usize = 256;
+const RESULT_MAX: usize = 1024;
+
+/// Maximum size of all results of a broadcast, which is stored again with every acknowledgement.
+const RESULTS_MAX: usize = 128 * 1024;
 /// Broadcasts retained per cluster.
 const RETAINED: usize = 100;
 /// Maximum timeout of a broadcast or of a restart step.
@@ -49,11 +54,24 @@ impl Edit<'_> {
         node: NodeId,
         ack: Ack,
     ) -> ApplyResult {
-        if let Ack::Failed(error) = &ack {
-            check_length("an error", error, ERROR_MAX)?;
+        match &ack {
+            Ack::Applied => {}
+            Ack::Failed(error) => check_length("an error", error, ERROR_MAX)?,
+            Ack::Answered(result) => check_length("a result", result, RESULT_MAX)?,
         }
         let Some(Entry::Broadcast(mut broadcast)) = self.entry(entry_key) else {
             return Err(Rejection::Unknown("such broadcast".to_owned()));
+        };
+        let stored: usize = broadcast
+            .receipts
+            .iter()
+            .map(|receipt| receipt.result().len())
+            .sum();
+        let ack = match ack {
+            Ack::Answered(result) if stored + result.len() > RESULTS_MAX => Ack::Failed(format!(
+                "it was applied, but the results exceed {RESULTS_MAX} bytes"
+            )),
+            ack => ack,
         };
         let mut receipts = broadcast.receipts.iter_mut();
         let Some(receipt) = receipts.find(|receipt| receipt.node == node) else {
@@ -72,6 +90,25 @@ impl Edit<'_> {
             .all(|receipt| receipt.ack.is_some());
         self.put(entry_key, Entry::Broadcast(broadcast));
         Ok(Reply::Done)
+    }
+
+    /// Fails the receipts that open broadcasts still expect from a worker.
+    pub(super) fn fail_receipts(&mut self, cluster: ClusterId, node: NodeId) {
+        let entries = self
+            .state
+            .entries_from(cluster, Bound::Included(Key::Broadcast(0)));
+        let open = entries.filter(|(entry_key, entry)| {
+            matches!(entry_key.key, Key::Broadcast(_)) && entry.waits_for(node)
+        });
+        let open: Vec<EntryKey> = open.map(|(entry_key, _)| entry_key.clone()).collect();
+        for entry_key in open {
+            // A broadcast that waits for the worker takes its receipt.
+            let _ = self.acknowledge(
+                &entry_key,
+                node,
+                Ack::Failed("the worker stopped before it answered".to_owned()),
+            );
+        }
     }
 
     /// Closes a broadcast whose deadline has passed.

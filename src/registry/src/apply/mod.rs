@@ -72,6 +72,18 @@ impl State {
         .1
     }
 
+    /// Records that an ephemeral worker has stopped serving, before [`State::update_presence`] does. Pools shrink at any
+    /// time, so a rolling restart goes on without it, and no broadcast waits for it.
+    pub fn retire_worker(
+        &mut self,
+        context: &CommandContext<'_>,
+        cluster: ClusterId,
+        node: NodeId,
+    ) -> Vec<Event> {
+        self.edit(context, |edit| edit.retire_worker(cluster, node))
+            .1
+    }
+
     /// Releases what the given leases owned, in order. Call it while applying the log entry that ended them.
     pub fn end_leases(&mut self, context: &CommandContext<'_>, leases: &[i64]) -> Vec<Event> {
         let owners = leases.iter().copied().map(Owner::Lease);
@@ -185,7 +197,12 @@ impl Edit<'_> {
                 cluster,
                 restart,
                 node,
-            } => self.proceed(cluster, restart, node),
+            } => self.proceed(cluster, restart, node, false),
+            Command::ProceedReplaced {
+                cluster,
+                restart,
+                node,
+            } => self.proceed(cluster, restart, node, true),
             Command::StopRestart {
                 cluster,
                 restart,

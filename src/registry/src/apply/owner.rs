@@ -54,6 +54,20 @@ impl Edit<'_> {
         self.on_broker_lost(cluster, node);
     }
 
+    pub(super) fn retire_worker(&mut self, cluster: ClusterId, node: NodeId) {
+        let Some(old) = self.state.presence(cluster, node).filter(|old| old.up) else {
+            return;
+        };
+        let key = Key::Node(node);
+        self.put(
+            &EntryKey { cluster, key },
+            Entry::Presence(Presence { up: false, ..old }),
+        );
+        self.end_owners(Some(cluster), [Owner::Node(node, old.epoch)]);
+        self.skip_turn(cluster, node);
+        self.fail_receipts(cluster, node);
+    }
+
     /// Removes the owners' claims, instances and queue positions. Equivalent to ending each owner in its own revision,
     /// but a claim with many waiters is rewritten only once.
     pub(super) fn end_owners(

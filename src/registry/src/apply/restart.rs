@@ -91,6 +91,7 @@ impl Edit<'_> {
         cluster: ClusterId,
         restart: u64,
         node: NodeId,
+        is_replaced: bool,
     ) -> ApplyResult {
         let (entry_key, mut restart) = self.restart(cluster, restart)?;
         if restart.state == RestartState::Queued && restart.waiting.first() == Some(&node) {
@@ -101,7 +102,9 @@ impl Edit<'_> {
             return Err(Rejection::Ended);
         };
         let presence = self.state.presence(cluster, current);
-        let is_back = presence.is_some_and(|presence| presence.up && presence.epoch > epoch);
+        let is_back = presence.map_or(is_replaced, |presence| {
+            presence.up && presence.epoch > epoch
+        });
         if !is_back && !mutant!(NextBeforeBack) {
             return Err(Rejection::Waiting(current));
         }
@@ -146,6 +149,20 @@ impl Edit<'_> {
             let reason = format!("node {node} stopped serving, and it was not its turn");
             self.stop(&EntryKey { cluster, key }, restart, reason);
         }
+    }
+
+    /// Takes a broker out of the queue of the running restart.
+    pub(super) fn skip_turn(&mut self, cluster: ClusterId, node: NodeId) {
+        let Some((id, restart)) = self.state.running(cluster) else {
+            return;
+        };
+        let mut restart = restart.clone();
+        restart.waiting.retain(|waiting| *waiting != node);
+        if restart.state == RestartState::Queued && restart.waiting.is_empty() {
+            restart.state = RestartState::Done;
+        }
+        let key = Key::Restart(id);
+        self.put(&EntryKey { cluster, key }, Entry::Restart(restart));
     }
 
     fn stop(&mut self, entry_key: &EntryKey, restart: Restart, reason: String) {

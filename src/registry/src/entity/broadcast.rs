@@ -36,12 +36,24 @@ pub enum Ack {
     Applied,
     /// The broker failed with this error.
     Failed(String),
+    /// The broker applied the broadcast, with this result. Data format 3.
+    Answered(String),
+}
+
+impl Receipt {
+    /// The broker's result; empty if it has sent none.
+    pub fn result(&self) -> &str {
+        match &self.ack {
+            Some(Ack::Answered(result)) => result,
+            _ => "",
+        }
+    }
 }
 
 impl Broadcast {
     pub(super) fn size(&self) -> usize {
         let receipts = self.receipts.iter().map(|receipt| match &receipt.ack {
-            Some(Ack::Failed(error)) => 32 + error.len(),
+            Some(Ack::Failed(text) | Ack::Answered(text)) => 32 + text.len(),
             _ => 32,
         });
         self.subject.len() + self.payload.len() + receipts.sum::<usize>()

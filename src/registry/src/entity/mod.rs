@@ -149,6 +149,22 @@ impl Entry {
         }
     }
 
+    /// Whether it is a broadcast or a rolling restart on which the broker has to act now.
+    pub fn waits_for(&self, node: NodeId) -> bool {
+        match self {
+            Entry::Broadcast(Broadcast {
+                closed: false,
+                receipts,
+                ..
+            }) => {
+                let own = receipts.binary_search_by_key(&node, |receipt| receipt.node);
+                own.is_ok_and(|index| receipts[index].ack.is_none())
+            }
+            Entry::Restart(restart) => restart.turn().is_some_and(|(current, _)| current == node),
+            _ => false,
+        }
+    }
+
     /// Approximate size in bytes, excluding the key.
     pub fn size(&self) -> usize {
         ENTRY_BYTES

@@ -47,6 +47,7 @@ impl Edit<'_> {
                 kind,
                 limits,
                 layout,
+                enforces_caps: false,
             },
         );
         self.touched.push(Key::Cluster(id));

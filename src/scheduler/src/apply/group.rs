@@ -63,7 +63,7 @@ impl Edit<'_> {
                 self.check_assignment(&group, shards, &assignment)?;
                 assignment
             }
-            None => constraints::place(self.state, cluster, &group.policy, options, 0, shards)?,
+            None => self.place(&group, 0, shards)?,
         };
         if id.is_none() {
             let next = self.state.counters.groups.checked_add(1);
@@ -111,19 +111,19 @@ impl Edit<'_> {
                 )));
             }
         };
+        let updated = Group {
+            policy: policy.clone(),
+            options: options.clone(),
+            ..old.clone()
+        };
         // Without new shards, the update must not fail for lack of capacity.
         let assignment = match change.assignment {
             _ if more == 0 => Vec::new(),
             Some(assignment) => {
-                let updated = Group {
-                    policy: policy.clone(),
-                    options: options.clone(),
-                    ..old.clone()
-                };
                 self.check_assignment(&updated, more, &assignment)?;
                 assignment
             }
-            None => constraints::place(self.state, old.cluster, &policy, &options, has, more)?,
+            None => self.place(&updated, has, more)?,
         };
         if options != old.options
             && let Some(entry) = self.state.groups.get_mut(&id)
@@ -193,6 +193,26 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
+    /// Chooses the brokers of new shards. If they may wait and do not all fit, they get none, and the checkers assign
+    /// those that do.
+    fn place(&self, group: &Group, first: u32, count: u32) -> Result<Vec<Vec<NodeId>>, Rejection> {
+        match constraints::place(
+            self.state,
+            group.cluster,
+            &group.policy,
+            &group.options,
+            first,
+            count,
+        ) {
+            Err(Rejection::CapsReached(_) | Rejection::TooFewNodes { .. })
+                if self.state.waits_for_room(group) =>
+            {
+                Ok(vec![Vec::new(); count as usize])
+            }
+            placed => placed,
+        }
+    }
+
     /// Adds empty shards, whose replicas all start in sync.
     fn add_shards(&mut self, cluster: ClusterId, group: GroupId, assignment: Vec<Vec<NodeId>>) {
         // The revision exceeds every earlier epoch, including those of a deleted group with the same name.
@@ -202,9 +222,7 @@ impl Edit<'_> {
             self.revision
         };
         for nodes in assignment {
-            let Some(first) = nodes.first().copied() else {
-                continue;
-            };
+            let first = nodes.first().copied().unwrap_or_default();
             let member = |node| Slot {
                 node,
                 role: Role::Member,

@@ -10,6 +10,7 @@ mod identity;
 mod node;
 mod operator;
 mod plan;
+mod pool;
 mod recovery;
 mod replica;
 mod restored;
@@ -139,6 +140,8 @@ impl Edit<'_> {
             Command::SetSuspicion(node, verdict) => self.set_suspicion(node, verdict),
             Command::MarkAsynchronous(session) => self.mark_asynchronous(session),
             Command::ChooseLeaders(choices) => self.choose_leaders(&choices),
+            Command::EnforceCaps(cluster) => self.enforce_caps(cluster),
+            Command::Preempt(shard, expected) => self.preempt(shard, expected),
         }
     }
 

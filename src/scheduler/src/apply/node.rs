@@ -19,7 +19,8 @@ const LABELS_MAX: usize = 32;
 impl Edit<'_> {
     pub(super) fn register(&mut self, mut registration: Registration) -> ApplyResult {
         let claim = registration.identity.take().map(|claim| *claim);
-        let key = registration.node;
+        let key = self.state.key_for(&registration)?;
+        registration.node = key;
         let Cluster { kind, name, .. } = self.cluster(key.cluster)?;
         check_registration(&registration)?;
         if let Some(claim) = &claim {
@@ -75,6 +76,10 @@ impl Edit<'_> {
             None => node,
         };
         let (epoch, liveness) = (node.epoch, node.liveness);
+        if node.is_ephemeral {
+            self.state.counters.last_worker = self.state.counters.last_worker.max(node.id.0);
+            self.enforce_caps(key.cluster)?;
+        }
         if self.state.node(key) != Some(&node) {
             self.state.nodes.insert(key, NodeEntry { node, node_load });
             self.touched.push(Key::Node(key));
@@ -104,6 +109,7 @@ impl Edit<'_> {
             run: registration.run,
             suspicion: None,
             is_asynchronous: false,
+            is_ephemeral: registration.is_ephemeral,
         }
     }
 
@@ -179,7 +185,9 @@ impl Edit<'_> {
         let node = self.session(session)?;
         let replicas = self.state.node_load(session.node).replicas;
         let has_pending_handover = self.state.has_pending_handover(session);
-        if node.liveness != Liveness::Removed || replicas > 0 || has_pending_handover {
+        let is_gone = node.liveness == Liveness::Removed
+            || node.is_ephemeral && node.liveness == Liveness::Fenced;
+        if !is_gone || replicas > 0 || has_pending_handover {
             return Err(Rejection::NotEmpty {
                 node: node.id,
                 replicas,

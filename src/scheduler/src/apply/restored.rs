@@ -38,7 +38,18 @@ impl Edit<'_> {
             operator.progress = Progress::Obsolete("the center was restored".to_owned());
             self.store_operator(operator);
         }
-        self.edit_shard(id, Shard::unverify);
+        let waits = self
+            .state
+            .group(id.group)
+            .is_some_and(|group| self.state.waits_for_room(group));
+        self.edit_shard(
+            id,
+            if waits {
+                Shard::clear_owner
+            } else {
+                Shard::unverify
+            },
+        );
     }
 
     pub(super) fn claim_replicas(&mut self, session: Session, shards: &[ShardId]) -> ApplyResult {

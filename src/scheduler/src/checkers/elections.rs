@@ -52,7 +52,8 @@ pub(super) fn propose_failovers(
         commands.extend(starts.map(|after| Command::ElectBatch { node, after }));
     }
     let leaderless = state.leaderless().filter(|id| {
-        let shard = state.shard(*id);
+        // Waiting shards get their owners by priority, in `pool`.
+        let shard = state.shard(*id).filter(|shard| !shard.is_waiting());
         let elected = shard.and_then(|shard| state.after_elr_election(*id, shard)?.leader);
         elected
             .zip(state.group(id.group))

@@ -7,6 +7,7 @@
 mod elections;
 pub(crate) mod moves;
 pub(crate) mod plans;
+mod pool;
 pub(crate) mod relief;
 mod routine;
 pub(crate) mod rules;
@@ -87,6 +88,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
     commands.extend(served.map(Command::ServeNode));
     routine::propose_due(state, observed, &mut targets, now, &mut commands);
     for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
+        pool::propose(state, cluster, targets, &mut commands);
         moves::propose(state, cluster, observed, targets, now, &mut commands);
         // The plan comes last, so that repairs and drains get the cluster's move budget first.
         plans::propose_step(state, cluster.id, targets, &mut commands);

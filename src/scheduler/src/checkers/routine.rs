@@ -1,4 +1,4 @@
-//! Proposes routine work: expiring maintenance, purging removed brokers, and advancing operators.
+//! Proposes routine work: expiring maintenance, purging brokers that are gone, and advancing operators.
 
 use super::Observations;
 use crate::command::{Command, Session};
@@ -6,6 +6,9 @@ use crate::constraints::{Targets, Urgency};
 use crate::entity::*;
 use crate::state::State;
 use std::collections::BTreeMap;
+
+/// How long an ephemeral worker that has lost its lease can return under its id, with its cordon and its probation.
+const RETURN_TIME_MS: Millis = 10_000;
 
 pub(super) fn propose_due(
     state: &State,
@@ -23,7 +26,12 @@ pub(super) fn propose_due(
             node: *key,
             epoch: node.epoch,
         };
-        let is_gone = node.liveness == Liveness::Removed && entry.node_load.replicas == 0;
+        let away = observed.away.get(key).copied().unwrap_or_default();
+        let has_left = node.is_ephemeral
+            && node.liveness == Liveness::Fenced
+            && (node.stopping || away >= RETURN_TIME_MS);
+        let is_gone =
+            (has_left || node.liveness == Liveness::Removed) && entry.node_load.replicas == 0;
         if is_gone && !state.has_pending_handover(session) {
             commands.push(Command::Forget(session));
         }

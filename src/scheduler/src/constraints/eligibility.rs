@@ -19,7 +19,7 @@ impl State {
         Candidate {
             is_disk_full: !options.is_assignment()
                 && self.watermark(NodeKey { cluster, node }) != Watermark::None,
-            ..Candidate::new(broker, &options.rules)
+            ..Candidate::for_group(broker, options)
         }
     }
 
@@ -36,8 +36,11 @@ impl State {
         let options = self.options(group);
         let candidate = self.leader_candidate(key.cluster, &options.rules, shard, &entry.node);
         let counts = entry.node_load;
+        let stopping = self
+            .group(group)
+            .map_or(0, |group| self.stopping_under_cap(group, &entry.node));
         candidate
-            .holding(counts.replicas, counts.leaders)
+            .holding(counts.replicas + stopping, counts.leaders + stopping)
             .constraint(Duty::leading(options))
     }
 

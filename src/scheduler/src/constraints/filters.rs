@@ -41,6 +41,7 @@ const FILTERS: &[Filter] = {
         Filter(NoReplica,    [Off,  Hard, Off ], |to| to.relation.lacks_data),
         Filter(NotInSync,    [Off,  Hard, Off ], |to| to.relation.lags),
         Filter(Hidden,       [Hard, Hard, Hard], |to| to.broker.run.hidden),
+        Filter(Ephemeral,    [Hard, Off,  Off ], |to| to.needs_storage && to.broker.is_ephemeral),
         Filter(NotServing,   [Hard, Hard, Hard], |to| to.broker.liveness != Liveness::Serving),
         Filter(Stopping,     [Hard, Hard, Hard], |to| to.broker.stopping),
         Filter(Draining,     [Hard, Soft, Hard], |to| to.broker.draining),
@@ -70,6 +71,8 @@ pub(crate) struct Candidate<'a> {
     pub(crate) spare: Spare,
     /// Whether the shard needs a disk, and that of the broker is above a watermark.
     pub(crate) is_disk_full: bool,
+    /// Whether the shard has data.
+    pub(crate) needs_storage: bool,
     pub(crate) is_suspect: bool,
     pub(crate) relation: Relation,
 }
@@ -135,8 +138,17 @@ impl<'a> Candidate<'a> {
             rules,
             spare: Spare::of(Caps::default(), 0, 0),
             is_disk_full: false,
+            needs_storage: false,
             is_suspect: broker.suspicion.is_some(),
             relation: Relation::default(),
+        }
+    }
+
+    /// The same for a group with these options.
+    pub(crate) fn for_group(broker: &'a Node, options: &'a GroupOptions) -> Candidate<'a> {
+        Candidate {
+            needs_storage: !options.is_assignment(),
+            ..Candidate::new(broker, &options.rules)
         }
     }
 

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 /// How many replicas of one shard each failure domain may hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DomainLimit {
-    /// Number of racks, zones or hosts with a broker that is not removed, draining or hidden.
+    /// Number of racks, zones or hosts with a broker that is not removed, draining, hidden or ephemeral.
     pub(crate) domains: u32,
     /// Maximum replicas per domain.
     pub(crate) max_replicas: u32,
@@ -48,7 +48,10 @@ impl DomainLimit {
         rules: &Rules,
     ) -> DomainLimit {
         let stays = |broker: &&Node| {
-            broker.liveness != Liveness::Removed && !broker.draining && !broker.run.hidden
+            broker.liveness != Liveness::Removed
+                && !broker.draining
+                && !broker.run.hidden
+                && !broker.is_ephemeral
         };
         let usable = brokers
             .filter(stays)

@@ -194,6 +194,15 @@ impl Failures {
         }
     }
 
+    /// The brokers of a cluster on which shards have failed that work elsewhere. Plans give them no leaderships.
+    pub(super) fn avoided(&self, cluster: ClusterId) -> BTreeSet<NodeId> {
+        let keys = self
+            .failed_shards
+            .keys()
+            .filter(|key| key.cluster == cluster);
+        keys.map(|key| key.node).collect()
+    }
+
     /// Drops a plan's transfers of failing shards, and to brokers on which shards have failed. Returns whether there
     /// were any.
     pub(super) fn restrict(&self, plan: &mut NewPlan) -> bool {

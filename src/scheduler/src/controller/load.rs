@@ -126,10 +126,11 @@ impl<H: Host> Core<H> {
     ) -> Option<(Layout, Reports, Arc<Mutex<Balancer>>)> {
         self.term()?;
         let now = self.host.log_time_ms();
-        let (layout, brokers) = self.host.read(|state| {
+        let (mut layout, brokers) = self.host.read(|state| {
             let brokers: Vec<NodeId> = state.nodes(cluster).map(|broker| broker.id).collect();
             Some((Layout::of(state, cluster, now)?, brokers))
         })?;
+        layout.leave_out(&self.failures.lock().avoided(cluster));
         let mut loads = self.loads.lock();
         let known = loads.entry(cluster).or_default();
         (known.reports).retain(|broker| brokers.binary_search(&broker).is_ok());

@@ -18,7 +18,8 @@ pub use log_ends::LogEnd;
 pub use pass::Pass;
 
 use crate::constraints::{Obstacle, Targets};
-use crate::entity::{ClusterId, Millis, Node, NodeKey, Resource, ShardId};
+use crate::entity::{ClusterId, GroupMode, Millis, Node, NodeId, NodeKey, Resource, ShardId};
+use crate::stability::OWNERS_WAIT_MAX;
 use crate::{
     Command, DownNodes, Freeze, Intent, LoadFingerprint, LogReport, Missing, Rejection, Session,
     State,
@@ -102,6 +103,8 @@ pub struct Core<H> {
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
     fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
+    /// Since when each cluster has had an unstable broker.
+    unstable_since: Mutex<BTreeMap<ClusterId, u64>>,
     successions: Mutex<succession::Successions>,
     suspects: Mutex<suspects::Suspects>,
     /// Its timeouts and limits.
@@ -119,6 +122,7 @@ impl<H: Host> Core<H> {
             failures: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
+            unstable_since: Mutex::default(),
             successions: Mutex::default(),
             suspects: Mutex::default(),
             settings,
@@ -157,6 +161,7 @@ impl<H: Host> Core<H> {
         *self.suspects.lock() = suspects::Suspects::default();
         self.loads.lock().clear();
         self.fingerprints.lock().clear();
+        self.unstable_since.lock().clear();
     }
 
     /// See [`Sessions::tick`].
@@ -257,17 +262,46 @@ impl<H: Host> Core<H> {
         }))
     }
 
+    /// The unstable brokers of a cluster; `None` while balancing waits for them.
+    fn unstable_for_long(&self, cluster: ClusterId) -> Option<BTreeSet<NodeId>> {
+        let unstable = self
+            .host
+            .read(|state| state.unstable(cluster, self.host.log_time_ms()));
+        let now = self.host.now_ms();
+        let mut since = self.unstable_since.lock();
+        if unstable.is_empty() {
+            since.remove(&cluster);
+        } else if now < *since.entry(cluster).or_insert(now) + OWNERS_WAIT_MAX {
+            return None;
+        }
+        Some(unstable)
+    }
+
     /// Plans for a cluster that is stable but whose counts are unbalanced. Takes seconds for a million shards.
     pub fn rebalance(&self, cluster: ClusterId) -> Option<Command> {
         let known = self.fingerprints.lock().get(&cluster).cloned();
         let (now, figures) = (self.host.log_time_ms(), self.figures(cluster));
+        let unstable = self.unstable_for_long(cluster)?;
+        let avoided = self.failures.lock().avoided(cluster);
+        let left_out = &unstable | &avoided;
         let (fingerprint, inputs) = self.host.read(|state| {
-            let fingerprint = state.stable_fingerprint(cluster, &figures, now)?;
+            let has_unstable_replicas = unstable.iter().any(|node| {
+                state
+                    .node(NodeKey {
+                        cluster,
+                        node: *node,
+                    })
+                    .is_some_and(|broker| !broker.is_ephemeral)
+            });
+            let only = has_unstable_replicas.then_some(GroupMode::Assignment);
+            let fingerprint = state.stable_fingerprint(cluster, &figures, &left_out, now)?;
             let has_changed = known.as_ref() != Some(&fingerprint);
-            has_changed.then(|| (fingerprint, state.planner_inputs(cluster, now)))
+            has_changed.then(|| (fingerprint, state.planner_inputs_of(cluster, only, now)))
         })?;
-        let mut is_restricted = false;
+        // With an avoided broker among the unstable ones, the fingerprint does not show when it has become stable.
+        let mut is_restricted = !unstable.is_disjoint(&avoided);
         let plan = inputs.into_iter().find_map(|mut input| {
+            input.leave_out(&left_out);
             for attempt in 0..REPLANS_MAX {
                 let mut plan = input.rebalance()?;
                 let restrict = |state: &State| {

@@ -90,6 +90,20 @@ impl Readiness {
         own.max_by_key(|it| (it.state, it.leads))
     }
 
+    /// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits for
+    /// it, so that a program that cannot start is not rolled out to every broker.
+    pub fn unready_after_restart(&self, broker: NodeId) -> Option<&Unready> {
+        let was_its = |shard| {
+            self.taken_from
+                .get(shard)
+                .is_some_and(|from| from.contains(&broker))
+        };
+        self.unready
+            .iter()
+            .filter(|unready| unready.leads && (unready.node == broker || was_its(&unready.shard)))
+            .max_by_key(|unready| unready.state)
+    }
+
     /// The [worst](Readiness::worst) report of each shard that is in this state.
     pub fn shards(&self, state: ShardState) -> impl Iterator<Item = &Unready> {
         let shards = self.unready.chunk_by(|one, next| one.shard == next.shard);

@@ -44,6 +44,8 @@ pub struct Node {
     pub suspicion: Option<Suspicion>,
     /// This run acknowledges records before all in-sync replicas have them, and reports its log ends in handovers.
     pub is_asynchronous: bool,
+    /// A worker without data, whose id the center has chosen. It is forgotten soon after it is fenced.
+    pub is_ephemeral: bool,
 }
 
 /// What a broker process reports about itself in addition to its incarnation.

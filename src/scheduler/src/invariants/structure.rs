@@ -47,8 +47,26 @@ fn replicas(
         nodes.len() == shard.slots().len(),
         "two replicas on one broker",
     );
-    require(Rule::Replicas, !nodes.is_empty(), "no replicas");
-    let has_one_owner = nodes.len() == 1 && state.operator_of(id).is_none();
+    let waits = state.waits_for_room(group) && shard.leader.is_none();
+    require(
+        Rule::Replicas,
+        nodes.is_empty() == waits,
+        "only a waiting shard has no replicas",
+    );
+    let is_ephemeral = |node: &NodeId| {
+        state
+            .node(NodeKey {
+                cluster: group.cluster,
+                node: *node,
+            })
+            .is_some_and(|broker| broker.is_ephemeral)
+    };
+    require(
+        Rule::Replicas,
+        group.options.is_assignment() || !nodes.iter().any(is_ephemeral),
+        "a worker without data has a replica",
+    );
+    let has_one_owner = nodes.len() <= 1 && state.operator_of(id).is_none();
     require(
         Rule::OneOwner,
         has_one_owner || !state.options(group.id).is_assignment(),

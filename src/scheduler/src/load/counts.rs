@@ -63,12 +63,19 @@ pub(super) fn even_out(model: &mut Model<'_>, idle: u64) {
 struct Limits {
     least: u64,
     most: Resources,
+    /// Whether its CPU is in use. Moving an owner to it would then restart a process for no gain.
+    is_employed: bool,
 }
 
 fn limits_of(model: &Model<'_>, idle: u64) -> Vec<Limits> {
     let bound = Bound::of(model);
-    let goals = bound.goals(model, 0).into_iter().zip(&bound.levels);
-    let limits = goals.map(|(goals, level)| Limits {
+    let goals = bound
+        .goals(model, 0)
+        .into_iter()
+        .zip(&bound.levels)
+        .zip(&model.brokers);
+    let limits = goals.map(|((goals, level), broker)| Limits {
+        is_employed: broker.utilization().cpu > idle,
         least: if *level < idle { 0 } else { level / 2 },
         most: Resources::from_fn(|it| percent_of(goals.transfers[it].max(idle), GOAL_PERCENT)),
     });
@@ -166,7 +173,8 @@ impl Counts {
             to,
             is_transfer,
         };
-        if model.holds(shard, to) != is_transfer || !model.allows(shift) {
+        let is_needless = model.class(shard).is_assignment && limits[to as usize].is_employed;
+        if is_needless || model.holds(shard, to) != is_transfer || !model.allows(shift) {
             return None;
         }
         let ([given, taken], source) = (model.used_after(shift), model.broker(from));

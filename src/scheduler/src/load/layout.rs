@@ -1,5 +1,8 @@
 //! A copy of one cluster's placement, so that smoothing and planning do not block the apply thread.
 
+use super::permille;
+use super::search::OVERLOAD;
+use super::snapshot::START_INTERVALS;
 use crate::entity::*;
 use crate::state::State;
 use smallvec::SmallVec;
@@ -98,7 +101,9 @@ impl Layout {
             shards: Vec::new(),
             may_rebalance: state.balance(id) == Balance::Automatic
                 && plan.is_none_or(|plan| plan.state == PlanState::Automatic),
-            is_stable: state.node_entries(id).all(|it| it.is_stable(cluster, now)),
+            is_stable: state
+                .node_entries(id)
+                .all(|entry| entry.node.is_ephemeral || entry.is_stable(cluster, now)),
             has_active_plan: plan.is_some(),
             is_repairing: state.running().any(is_repair),
         };
@@ -132,6 +137,17 @@ impl Layout {
                     ..ShardLayout::new(id, class, shard, &ids)
                 });
             }
+        }
+    }
+
+    /// Gives some brokers no further leaderships, so that the others are balanced without them.
+    pub(crate) fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
+        for broker in self
+            .nodes
+            .iter_mut()
+            .filter(|broker| brokers.contains(&broker.id))
+        {
+            broker.caps.leaders = Some(0);
         }
     }
 
@@ -215,7 +231,22 @@ fn cooling(state: &State, cluster: ClusterId, now: Millis) -> BTreeSet<ShardId> 
     let is_by_load = |plan: PlanId| state.plan_load(plan).is_some();
     let plans = state.plans().filter(|plan| plan.cluster == cluster);
     let plans = plans.filter(|plan| is_by_load(plan.id) && is_recent(plan.created));
-    let started = plans.flat_map(|plan| plan.started.iter().map(|it| it.plan_move.shard()));
+    let last_arrival = state
+        .nodes(cluster)
+        .filter(|broker| broker.may_receive())
+        .map(|broker| broker.since)
+        .max();
+    let warm_up = START_INTERVALS * state.load_settings(cluster).report_interval_ms;
+    let started = plans.flat_map(|plan| {
+        // Saturated brokers understate their load, and a plan leaves out those that have not reported enough. Owners move
+        // without a copy, so the next plan may correct such a plan at once.
+        let is_provisional = state
+            .plan_load(plan.id)
+            .is_some_and(|effect| effect.before_permille > permille(OVERLOAD))
+            || last_arrival.is_some_and(|arrival| plan.created < arrival + warm_up);
+        let shards = plan.started.iter().map(|started| started.plan_move.shard());
+        shards.filter(move |shard| !(is_provisional && state.options(shard.group).is_assignment()))
+    });
     // A copy can start long after its plan was made.
     let operators = state.operators();
     let operators = operators.filter(|it| it.plan.is_some_and(is_by_load) && is_recent(it.created));

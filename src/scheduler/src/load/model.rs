@@ -460,7 +460,11 @@ fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
 impl Eligibility {
     fn new(class: &Class, brokers: &[Node]) -> Eligibility {
         let rules = &class.options.rules;
-        let candidates = || brokers.iter().map(|broker| Candidate::new(broker, rules));
+        let candidates = || {
+            brokers
+                .iter()
+                .map(|broker| Candidate::for_group(broker, &class.options))
+        };
         let mask = |duty| {
             candidates()
                 .map(|candidate| candidate.passes(duty))

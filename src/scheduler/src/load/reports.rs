@@ -169,6 +169,12 @@ impl Reported {
         }
     }
 
+    /// How much of its CPU its shards use; `None` if it does not measure that.
+    pub(super) fn cpu_percent(&self) -> Option<u64> {
+        let used = || self.shards.iter().map(|(_, load)| load.cpu).sum::<u64>();
+        (self.capacity.cpu > 0).then(|| used() * 100 / self.capacity.cpu)
+    }
+
     pub(super) fn age(&self, now: Millis) -> Millis {
         now.saturating_sub(self.received)
     }

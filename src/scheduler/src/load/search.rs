@@ -18,7 +18,7 @@ const RETRY_PERCENT: u32 = 3;
 /// Up to this many shards, it gets a third one.
 const FEW_SHARDS: usize = 10_000;
 /// A broker above this utilization is relieved at once, without regard to cooldowns and absent brokers.
-const OVERLOAD: u64 = 90 * PERCENT;
+pub(super) const OVERLOAD: u64 = 90 * PERCENT;
 /// A plan that makes room must lead to a peak that is this many percent lower, and may raise it by half of that.
 const DETOUR_PERCENT: u32 = 10;
 /// The peak must be reached within this many further plans.

@@ -15,6 +15,10 @@ const SETTLING_SAMPLES: u8 = 2;
 /// A follower's rate that is within the leader's divided by this counts as the same. Otherwise noise would decide
 /// whether a leader transfer adds to a resource such as the inbound network.
 const SAME_RATE_DIVISOR: u64 = 20;
+/// From the first percentage of its CPU, a broker's shards get less than they need. Below the second, they get it again.
+const SATURATED_PERCENT: u64 = 95;
+const RELIEVED_PERCENT: u64 = 90;
+
 /// Binary digits after the point in an average.
 const FRACTION_BITS: u32 = 8;
 
@@ -33,6 +37,8 @@ struct Smoothed {
     leader_epoch: u64,
     /// Samples still to skip.
     settling: u8,
+    /// Whether the average of its CPU time has samples from a saturated leader.
+    is_understated: bool,
 }
 
 /// Moving averages of the rates, indexed by resource. They damp noise and brief spikes, but follow a lasting change
@@ -98,12 +104,23 @@ impl Smoother {
     /// Takes one sample of every shard, and forgets deleted groups.
     pub(super) fn sample(&mut self, layout: &Layout, reports: &Reports, now: Millis) {
         let mut cursors = ReportCursors::new(layout, reports, now);
+        let cpu_percents: Vec<_> = layout
+            .nodes
+            .iter()
+            .map(|broker| reports.of(broker)?.cpu_percent())
+            .collect();
         let mut old = std::mem::take(&mut self.0);
         for shards in layout.shards.chunk_by(|a, b| a.id.group == b.id.group) {
             let group = shards[0].id.group;
             let mut smoothed = old.remove(&group).unwrap_or_default();
             smoothed.resize(shards.len(), Smoothed::default());
             for (smoothed, shard) in smoothed.iter_mut().zip(shards) {
+                if let Some(percent) = shard
+                    .current_leader
+                    .and_then(|leader| cpu_percents[leader as usize])
+                {
+                    smoothed.note_saturation(percent);
+                }
                 smoothed.sample(shard, &mut cursors);
             }
             self.0.insert(group, smoothed);
@@ -144,6 +161,14 @@ impl Smoother {
 }
 
 impl Smoothed {
+    /// Restarts the average of the CPU time once the leader has time to spare.
+    fn note_saturation(&mut self, leader_percent: u64) {
+        self.is_understated |= leader_percent >= SATURATED_PERCENT;
+        if leader_percent < RELIEVED_PERCENT && std::mem::take(&mut self.is_understated) {
+            self.leader.samples[Resource::Cpu as usize] = 0;
+        }
+    }
+
     fn sample(&mut self, shard: &ShardLayout, cursors: &mut ReportCursors<'_>) {
         let known_epoch = std::mem::replace(&mut self.leader_epoch, shard.leader_epoch);
         if known_epoch != 0 && known_epoch != shard.leader_epoch {

@@ -4,7 +4,7 @@
 //! turns 70 / 40 into 40 / 70, but exchanging it for 15 % gives 55 / 55. Each step lowers the highest utilization that
 //! can be lowered, and raises no other to where that was. So the search ends, and passes over a broker that is stuck.
 
-use super::bound::Bound;
+use super::bound::{Bound, Goals};
 use super::model::{Model, Shift};
 use super::percent_of;
 use crate::entity::*;
@@ -21,6 +21,7 @@ const COMPARISONS_MAX: usize = 2_000_000;
 /// Stops once the model has `steps_max` changes.
 pub(super) fn swap(model: &mut Model<'_>, bound: &Bound, steps_max: usize) {
     let (goals, harmless) = (bound.goals(model, 0), bound.harmless());
+    let has_only_owners = model.classes.iter().all(|class| class.is_assignment);
     let (mut stuck, mut comparisons) = (BTreeSet::new(), 0);
     while comparisons < COMPARISONS_MAX && model.steps.len() < steps_max {
         let pairs = model
@@ -29,7 +30,8 @@ pub(super) fn swap(model: &mut Model<'_>, bound: &Bound, steps_max: usize) {
         let overloads = pairs
             .filter(|it| !stuck.contains(it))
             .filter_map(|(node, resource)| {
-                let goal = goals[node as usize].copies[resource].max(harmless);
+                let Goals { copies, transfers } = goals[node as usize];
+                let goal = if has_only_owners { transfers } else { copies }[resource].max(harmless);
                 let utilization = model.broker(node).utilization()[resource];
                 let is_over = utilization > percent_of(goal, 100 + SLACK_PERCENT);
                 is_over.then_some((utilization, node, resource))

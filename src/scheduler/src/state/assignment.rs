@@ -12,9 +12,13 @@ impl State {
     /// The best broker to own a shard of `group`, other than `except`; `None` if no broker may.
     pub(crate) fn best_owner(&self, group: &Group, except: Option<NodeId>) -> Option<Successor> {
         let rules = &self.options(group.id).rules;
+        let waits = self.waits_for_room(group);
         let others = self
             .node_entries(group.cluster)
-            .filter(|entry| Some(entry.node.id) != except);
+            .filter(|entry| Some(entry.node.id) != except)
+            .filter(|entry| {
+                !waits || entry.room() > self.stopping_under_cap(group, &entry.node).into()
+            });
         Successor::best(others.map(|entry| (entry, false)), rules, Duty::Owner)
     }
 
@@ -32,6 +36,7 @@ impl State {
         let mut after = shard.clone();
         match successor.filter(|successor| must_leave || !successor.rank.is_last_resort) {
             Some(successor) => after.set_owner(successor.leader),
+            None if must_leave && self.waits_for_room(group) => after.clear_owner(),
             None if must_leave => {
                 after.leader = None;
                 after.slots.iter_mut().for_each(|it| it.sync = InSync::No);
@@ -43,6 +48,17 @@ impl State {
 }
 
 impl Shard {
+    /// Whether it is an assignment shard that waits for a broker with room.
+    pub fn is_waiting(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// Makes an assignment shard wait. `preferred` still names its last owner.
+    pub(crate) fn clear_owner(&mut self) {
+        self.slots.clear();
+        self.leader = None;
+    }
+
     /// Makes a broker the owner of an assignment shard.
     pub(crate) fn set_owner(&mut self, owner: Leader) {
         self.slots.clear();

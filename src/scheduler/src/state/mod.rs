@@ -8,6 +8,7 @@ mod identities;
 mod index;
 mod leader_election;
 mod nodes;
+mod pool;
 mod restore;
 mod scheduling;
 mod shard_set;

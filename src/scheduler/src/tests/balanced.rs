@@ -11,9 +11,12 @@ const STABLE_WAIT: Millis = 60_000;
 
 /// The plan that the center would make now.
 fn planned(fixture: &Fixture) -> Option<NewPlan> {
-    fixture
-        .state
-        .stable_fingerprint(CLUSTER, &crate::load::Figures::Unmeasured, fixture.now)?;
+    fixture.state.stable_fingerprint(
+        CLUSTER,
+        &crate::load::Figures::Unmeasured,
+        &Default::default(),
+        fixture.now,
+    )?;
     let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
     inputs.iter().find_map(PlannerInput::rebalance)
 }

@@ -29,6 +29,8 @@ mod model;
 mod moves;
 mod outages;
 mod planned;
+mod pool;
+mod pool_load;
 mod predicted;
 mod refusals;
 mod restored;

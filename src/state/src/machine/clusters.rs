@@ -30,6 +30,9 @@ impl Machine {
                 hidden: status.hidden,
             });
             let user = author.map(|author| author.user.as_str());
+            if status.is_some_and(|status| status.is_ephemeral && !status.serves) {
+                self.registry.retire_worker(&turn, node, batch);
+            }
             self.registry
                 .update_presence(&turn, node, presence, user, batch);
         }
@@ -78,7 +81,14 @@ fn turn<'a>(context: ApplyContext, lease_lives: &'a dyn Fn(i64) -> bool) -> Comm
 
 /// Encodes a coordination command for the log.
 pub fn encode_registry(command: &::registry::Command) -> Bytes {
-    encode(command::Command::Registry(registry::encode_command(
+    let encoded = encode(command::Command::Registry(registry::encode_command(
         command,
-    )))
+    )));
+    match command {
+        ::registry::Command::Acknowledge {
+            ack: ::registry::entity::Ack::Answered(_),
+            ..
+        } => super::with_format(crate::placement::TAGGED_FORMAT, &encoded),
+        _ => encoded,
+    }
 }

@@ -29,8 +29,8 @@ pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u6
     Ok(())
 }
 
-/// Skips ids so that those issued in the lost history are never reused: `narrow` cluster and group ids, `wide` operator
-/// and plan ids.
+/// Skips ids so that those issued in the lost history are never reused: `narrow` cluster, group and worker ids, `wide`
+/// operator and plan ids.
 ///
 /// # Errors
 /// When the counters cannot be read.
@@ -38,6 +38,10 @@ pub fn skip_ids(batch: &mut ApplyBatch<'_>, narrow: u32, wide: u64) -> Result<()
     let mut counters = load_counters(batch)?;
     counters.clusters = counters.clusters.saturating_add(narrow);
     counters.groups = counters.groups.saturating_add(narrow);
+    // While it is 0, the row must stay readable for earlier data formats.
+    if counters.last_worker > 0 {
+        counters.last_worker = counters.last_worker.saturating_add(narrow);
+    }
     counters.operators = counters.operators.saturating_add(wide);
     counters.plans = counters.plans.saturating_add(wide);
     store_alone(&Record::Counters(counters), batch);

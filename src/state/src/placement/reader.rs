@@ -130,7 +130,7 @@ impl PlacementReader {
             _ => None,
         };
         let registers = match &command {
-            Command::RegisterNode(registration) => Some(registration.node),
+            Command::RegisterNode(registration) => inner.state.key_for(registration).ok(),
             _ => None,
         };
         let draft = Draft::of(&inner.state, &command);

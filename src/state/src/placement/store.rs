@@ -31,6 +31,8 @@ pub struct BrokerStatus {
     pub serves: bool,
     /// Whether it is an observer that never serves; see [`scheduler::entity::Run::hidden`].
     pub hidden: bool,
+    /// See [`Node::is_ephemeral`].
+    pub is_ephemeral: bool,
 }
 
 impl Store {
@@ -73,6 +75,7 @@ impl Store {
                     epoch: node.epoch,
                     serves: node.liveness == Liveness::Serving,
                     hidden: node.run.hidden,
+                    is_ephemeral: node.is_ephemeral,
                 });
                 self.nodes.push((*key, status));
             } else if let Key::Cluster(id) = key

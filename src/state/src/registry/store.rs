@@ -104,6 +104,18 @@ impl Store {
         });
     }
 
+    /// See [`State::retire_worker`].
+    pub fn retire_worker(
+        &mut self,
+        turn: &CommandContext<'_>,
+        key: NodeKey,
+        batch: &mut ApplyBatch<'_>,
+    ) {
+        self.change(batch, |state| {
+            ((), state.retire_worker(turn, key.cluster, key.node))
+        });
+    }
+
     /// Removes the entries of a deleted cluster.
     pub fn remove_cluster(
         &mut self,

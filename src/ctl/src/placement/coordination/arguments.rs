@@ -168,6 +168,18 @@ pub enum BroadcastCommand {
         #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         within: u64,
     },
+    /// Send a message to all brokers, wait, and print their answers; fails unless every broker has applied it
+    #[command(after_help = "Example:\n  placement-ctl broadcast ask version")]
+    Ask {
+        /// Message subject
+        subject: String,
+        /// Message payload
+        #[arg(default_value = "")]
+        payload: String,
+        /// Time that brokers have to answer
+        #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        within: u64,
+    },
 }
 
 /// `restart`

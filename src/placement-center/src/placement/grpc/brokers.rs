@@ -7,7 +7,7 @@ use crate::placement::service::names::broker_id;
 use crate::placement::service::{Result, Services, WEIGHT};
 use scheduler::BrokerEdit;
 use scheduler::Registration;
-use scheduler::entity::{IdentityClaim, Run};
+use scheduler::entity::{IdentityClaim, NodeId, Run};
 use wire::*;
 
 pub(super) async fn register_node(
@@ -15,7 +15,15 @@ pub(super) async fn register_node(
     request: RegisterNodeRequest,
     user: String,
 ) -> Result<RegisterNodeResponse> {
-    let broker = broker_id(request.node)?;
+    let broker = match request.ephemeral {
+        false => broker_id(request.node)?,
+        true if request.node == 0 && request.directory.is_none() => NodeId::default(),
+        true => {
+            return Err(ServiceError::Invalid(
+                "an ephemeral worker has neither a node id nor a data directory",
+            ));
+        }
+    };
     let incarnation = request.incarnation[..].try_into().map(u128::from_be_bytes);
     let incarnation =
         incarnation.map_err(|_| ServiceError::Invalid("incarnation must be 16 bytes"))?;
@@ -39,11 +47,13 @@ pub(super) async fn register_node(
             labels: None,
         },
         identity: None,
+        is_ephemeral: request.ephemeral,
     };
     let claim = claim(request.directory, user);
     let registering = (services.registration()).register(cluster, broker, claim, describe);
     let (registered, times) = (registering.await?, services.leader().lease_times());
     Ok(RegisterNodeResponse {
+        node: registered.node.0,
         epoch: registered.epoch,
         state: translate::liveness(registered.liveness).into(),
         revision: registered.epoch,

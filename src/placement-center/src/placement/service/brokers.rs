@@ -162,10 +162,17 @@ impl Brokers<'_> {
         let node = NodeKey { cluster, node };
         let command = match change {
             BrokerChange::Edit(edit) => {
-                return self
+                let sets_caps =
+                    edit.caps.is_some() || edit.replica_cap.or(edit.leader_cap).is_some();
+                let revision = self
                     .store
                     .update(self.leader, cluster, PartialUpdate::Broker(node, edit))
-                    .await;
+                    .await?;
+                if sets_caps {
+                    self.store.read_at(revision, |_| ()).await?;
+                    self.store.enforce_caps(self.leader, cluster, 0).await;
+                }
+                return Ok(revision);
             }
             BrokerChange::Cordon(on) => Command::Cordon { node, on },
             BrokerChange::Drain(on) => Command::Drain { node, on },

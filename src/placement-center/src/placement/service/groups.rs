@@ -7,9 +7,10 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
+use crate::raft::reply::FromReply;
 use rest::groups::{Creation, PolicyPatch, Update};
 use scheduler::entity::*;
-use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, ShardCounts, State};
+use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, ShardCounts, State};
 use state::placement::{Scan, TAGGED_FORMAT, count_shards};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -181,7 +182,33 @@ impl Groups<'_> {
     }
 
     async fn propose(self, group: NewGroup) -> Result<Versioned<GroupId>> {
-        self.store.propose(Command::CreateGroup(group)).await
+        let pool = group
+            .options
+            .is_assignment()
+            .then_some((group.cluster, group.shards));
+        self.add_shards(Command::CreateGroup(group), pool).await
+    }
+
+    /// Proposes a command that may add some assignment shards to a `pool`. Its caps are enforced only for a valid command,
+    /// because that can raise the data format.
+    async fn add_shards<T: FromReply<Reply>>(
+        self,
+        command: Command,
+        pool: Option<(ClusterId, u32)>,
+    ) -> Result<Versioned<T>> {
+        let result = self.store.propose(command.clone()).await;
+        match (pool, &result) {
+            (Some((cluster, _)), Ok((_, revision))) => {
+                self.store.read_at(*revision, |_| ()).await?;
+                self.store.enforce_caps(self.leader, cluster, 0).await;
+                result
+            }
+            (Some((cluster, added)), Err(ServiceError::Placement(Rejection::CapsReached(_)))) => {
+                self.store.enforce_caps(self.leader, cluster, added).await;
+                self.store.propose(command).await
+            }
+            _ => result,
+        }
     }
 
     pub(crate) async fn get<T>(
@@ -274,7 +301,20 @@ impl Groups<'_> {
                 let mut change = self.get(cluster, name, decide).await?.0?;
                 self.place_added(&mut change).await?;
                 let id = change.group;
-                let revision = match self.store.change(Command::UpdateGroup(change)).await {
+                let pool = self
+                    .store
+                    .local()
+                    .read(|state| {
+                        Some(
+                            state
+                                .group(id)
+                                .filter(|group| group.options.is_assignment())?
+                                .cluster,
+                        )
+                    })
+                    .zip(change.shards);
+                let ((), revision) = match self.add_shards(Command::UpdateGroup(change), pool).await
+                {
                     Err(ServiceError::Placement(
                         rejection @ (Rejection::StalePolicy | Rejection::Node { .. }),
                     )) => {

@@ -41,8 +41,8 @@ struct Outages {
 impl Outages {
     fn of<'a>(nodes: impl Iterator<Item = &'a Node>, expired: &ExpiredLeases) -> Outages {
         let mut outages = Outages::default();
-        // Hidden brokers never serve.
-        for node in nodes.filter(|node| !node.run.hidden) {
+        // Hidden brokers never serve, and ephemeral workers are not expected back.
+        for node in nodes.filter(|node| !node.run.hidden && !node.is_ephemeral) {
             match broker_status(node, expired) {
                 BrokerStatus::Serving | BrokerStatus::Draining | BrokerStatus::Stopping => continue,
                 BrokerStatus::Stopped => outages.stopped.push(node.id),
@@ -170,6 +170,7 @@ impl Health<'_> {
         });
         let summary = self.load.summary(cluster, HOTTEST_MAX).await?;
         placement.read(|state| {
+            problems.extend(problems::of_capacity(state, cluster));
             problems.extend(problems::of_suspects(state, cluster));
             problems.extend(problems::of_readiness(state, &readiness));
             problems.extend(problems::of_spread(state, &broken_spreads));

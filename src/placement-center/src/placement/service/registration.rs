@@ -6,7 +6,7 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName, is_in_cluster};
 use super::store::{Dependents, Store};
 use crate::error::ServiceError;
-use scheduler::entity::{ClusterId, IdentityClaim, Liveness, NodeEpoch, NodeId, NodeKey};
+use scheduler::entity::{Caps, ClusterId, IdentityClaim, Liveness, NodeEpoch, NodeId, NodeKey};
 use scheduler::{Command, Rejection, Session, State};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ const PROPAGATION_WAIT: Duration = Duration::from_secs(2);
 const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Registered {
+    pub(crate) node: NodeId,
     pub(crate) epoch: NodeEpoch,
     pub(crate) liveness: Liveness,
     /// Empty until every member supports identities.
@@ -91,8 +92,25 @@ impl Registration<'_> {
             identity: claim.filter(|_| !cluster_uuid.is_empty()).map(Box::new),
             ..describe(NodeKey { cluster, node })
         });
-        let ((epoch, liveness), _) = self.store.propose(command).await?;
+        let ((epoch, liveness), revision) = self.store.propose(command).await?;
+        let registered = |state: &State| {
+            state
+                .nodes(cluster)
+                .find(|broker| broker.epoch == epoch)
+                .map(|broker| (broker.id, broker.caps))
+        };
+        let (node, caps) = self
+            .store
+            .read_at(revision, registered)
+            .await?
+            .ok_or_else(|| {
+                Rejection::Waiting("the broker was removed while it registered".to_owned())
+            })?;
+        if caps != Caps::default() {
+            self.store.enforce_caps(self.leader, cluster, 0).await;
+        }
         Ok(Registered {
+            node,
             epoch,
             liveness,
             cluster_uuid,
@@ -114,7 +132,12 @@ impl Registration<'_> {
             let own = state
                 .leaderless()
                 .filter(|id| is_in_cluster(state, *id, cluster));
-            own.filter_map(|id| state.shard(id)?.slot(node)).count()
+            let shards = own.filter_map(|id| state.shard(id));
+            shards
+                .filter(|shard| {
+                    shard.slot(node).is_some() || shard.is_waiting() && shard.preferred == node
+                })
+                .count()
         };
         Ok(Shutdown {
             may_stop,

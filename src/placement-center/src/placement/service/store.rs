@@ -21,6 +21,9 @@ use std::time::Duration;
 /// round trips.
 pub(super) const VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time for a change that a request can do without. An agent gives its whole request two seconds.
+const OPTIONAL_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The shards that still depend on a broker that shuts down.
 pub(crate) struct Dependents {
     pub(crate) leaders: u32,
@@ -141,6 +144,31 @@ impl<'a> Store<'a> {
             None => {
                 let (command, _) = self.read(|state| Ok(update.command(state)?)).await?;
                 self.change(command).await
+            }
+        }
+    }
+
+    /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. That needs data
+    /// format 3. Without it the request goes on, and the next one tries again.
+    pub(super) async fn enforce_caps(self, leader: Leader<'_>, cluster: ClusterId, added: u32) {
+        let may_raise = leader.config.failover_raises_format
+            || self.format().is_ok_and(|format| format >= TAGGED_FORMAT);
+        if may_raise
+            && self
+                .local()
+                .read(|state| state.may_exceed_caps(cluster, added))
+        {
+            let deadline = self.deadline.no_later_than(OPTIONAL_CHANGE_TIMEOUT);
+            let enforcing =
+                Box::pin(Store { deadline, ..self }.change(Command::EnforceCaps(cluster)));
+            if !matches!(
+                deadline.within(&self.raft.abort, enforcing).await,
+                Ok(Ok(_))
+            ) {
+                log::warn!(
+                    "failovers in cluster {} can exceed caps: not every member is known to be upgraded",
+                    cluster.0
+                );
             }
         }
     }

@@ -5,10 +5,11 @@
 
 mod checks;
 mod probe;
+mod restarts;
 
 use crate::placement::controller::Controller;
 use crate::placement::service::Placement;
-use crate::placement::service::leader::ExpiredLeases;
+
 use checks::Checks;
 use consensus::{Handle, Priority, Role};
 use registry::entity::{EntryKey, Key};
@@ -98,47 +99,6 @@ pub async fn run_registry_controller(
 }
 
 impl RegistryController {
-    /// Returns a `Proceed` for each rolling restart whose current broker is back, and whose next one can be stopped.
-    fn restarts(&self) -> Vec<Command> {
-        let between_turns = self.registry.read(|state| {
-            let restarts = state.all_running().filter(|(cluster, _, restart)| {
-                restart.turn().is_none_or(|(node, epoch)| {
-                    state
-                        .presence(*cluster, node)
-                        .is_some_and(|presence| presence.up && presence.epoch > epoch)
-                })
-            });
-            restarts
-                .map(|(cluster, id, restart)| (cluster, id, restart.clone()))
-                .collect::<Vec<_>>()
-        });
-        let commands = between_turns
-            .into_iter()
-            .filter_map(|(cluster, id, restart)| {
-                let returned = restart.turn().map(|(node, _)| node);
-                let next = restart.waiting.first().copied();
-                let expired = ExpiredLeases::new(
-                    &self.brokers,
-                    cluster,
-                    self.brokers.core.expired_leases(cluster).ok()?,
-                );
-                let may_proceed = self.placement.read(|state| {
-                    state.may_restart(
-                        cluster,
-                        (returned, next),
-                        restart.is_forced,
-                        &expired.down(state),
-                    )
-                });
-                may_proceed.then_some(Command::Proceed {
-                    cluster,
-                    restart: id,
-                    node: returned.or(next)?,
-                })
-            });
-        commands.collect()
-    }
-
     /// Proposes `commands` in batches. The next pass finds failed ones again.
     async fn propose(&self, commands: Vec<Command>) {
         for commands in commands.chunks(COMMANDS_MAX) {

@@ -153,9 +153,12 @@ pub(super) async fn acknowledge(
         Registry::for_programs(services).fleet(),
         session_from(request.session)?,
     );
-    let ack = match request.error {
-        error if error.is_empty() => Ack::Applied,
-        error => Ack::Failed(error),
+    let ack = if !request.error.is_empty() {
+        Ack::Failed(request.error)
+    } else if !request.result.is_empty() {
+        Ack::Answered(request.result)
+    } else {
+        Ack::Applied
     };
     let revision = fleet.acknowledge(&session, request.broadcast, ack).await?;
     Ok(AcknowledgeResponse { revision })

@@ -49,7 +49,7 @@ native_service! {
             match ready.await {
                 Ok((cluster, filter)) => {
                     let registry = Arc::clone(&self.raft.published.registry);
-                    Ok(watch::watch(registry, call, cluster, filter, request.after_revision))
+                    Ok(watch::watch(registry, call, cluster, filter, request.after_revision, request.only_due))
                 }
                 Err(failure) => call.finish_native(Err(failure)),
             }

@@ -216,13 +216,14 @@ fn broadcast(id: u64, broadcast: &Broadcast) -> wire::Broadcast {
     let receipts = broadcast.receipts.iter().map(|receipt| {
         let (state, error) = match &receipt.ack {
             None => (receipt::State::Pending, ""),
-            Some(Ack::Applied) => (receipt::State::Applied, ""),
+            Some(Ack::Applied | Ack::Answered(_)) => (receipt::State::Applied, ""),
             Some(Ack::Failed(error)) => (receipt::State::Failed, error.as_str()),
         };
         wire::Receipt {
             node: receipt.node.0,
             state: state.into(),
             error: error.to_owned(),
+            result: receipt.result().to_owned(),
         }
     });
     wire::Broadcast {

@@ -5,7 +5,7 @@ use crate::placement::service::names::broker_id;
 use crate::server::http::ApiError;
 use registry::entity::*;
 use rest::claims::{ClaimView, HolderView, IdentityView, OwnerView};
-use rest::fleet::{BroadcastView, FailureView, RestartView};
+use rest::fleet::{BroadcastView, FailureView, RestartView, ResultView};
 use rest::services::{CheckView, InstanceView, ProbeView, ServiceView};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -169,12 +169,21 @@ fn broadcast_view(id: u64, broadcast: &Broadcast) -> BroadcastView {
         let node = receipt.node.0;
         match receipt.ack.clone() {
             None => pending.push(node),
-            Some(Ack::Applied) => applied.push(node),
+            Some(Ack::Applied | Ack::Answered(_)) => applied.push(node),
             Some(Ack::Failed(error)) => failed.push(FailureView { node, error }),
         }
     }
+    let answered = broadcast
+        .receipts
+        .iter()
+        .filter(|receipt| !receipt.result().is_empty());
+    let results = answered.map(|receipt| ResultView {
+        node: receipt.node.0,
+        result: receipt.result().to_owned(),
+    });
     BroadcastView {
         id,
+        results: results.collect(),
         subject: broadcast.subject.clone(),
         payload: broadcast.payload.clone(),
         published_ms: broadcast.published,

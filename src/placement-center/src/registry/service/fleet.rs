@@ -63,6 +63,12 @@ impl Fleet<'_> {
         broadcast: u64,
         ack: Ack,
     ) -> Result<u64> {
+        let ack = match ack {
+            Ack::Answered(_) if !self.registry.store.may_use_format(TAGGED_FORMAT).await => {
+                Ack::Applied
+            }
+            ack => ack,
+        };
         let command = |cluster| Command::Acknowledge {
             cluster,
             node: session.broker,

@@ -433,7 +433,12 @@ impl World {
         self.now += 60_000;
         if self
             .state
-            .stable_fingerprint(CLUSTER, &crate::load::Figures::Unmeasured, self.now)
+            .stable_fingerprint(
+                CLUSTER,
+                &crate::load::Figures::Unmeasured,
+                &Default::default(),
+                self.now,
+            )
             .is_none()
         {
             return;

@@ -16,14 +16,14 @@ use scheduler::*;
 structs! {
     NodeKey { cluster, node };
     ShardId { group, number };
-    Cluster { id, name, kind, limits, layout };
+    Cluster { id, name, kind, limits, layout } since 3 { 1: enforces_caps };
     Limits { node_in, node_out, rack_in, cluster, replace_after, operator_timeout };
     ConfigScope { cluster, node };
     Config { version, values };
     Node {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
-    } since 3 { 1: suspicion, 2: is_asynchronous };
+    } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral };
     Suspicion { symptom, since, probation };
     Run { process_id, started, hidden; labels };
     Labels { rack, zone, host, others };
@@ -57,7 +57,7 @@ structs! {
     DiskPressure { watermark, since };
     LoadEffect { before_permille, after_permille, lower_bound_permille, bytes_moved, nodes, shards, too_hot };
     NodeEffect { node, capacity, before, after };
-    Counters { revision, time, clusters, groups, operators, plans };
+    Counters { revision, time, clusters, groups, operators, plans } since 3 { 1: last_worker };
 }
 
 enums! {
@@ -114,7 +114,7 @@ structs! {
     Session { node, epoch };
     Registration {
         node, incarnation, alias, addresses, labels, weight, caps, clean_shutdown_of; run
-    } since 3 { 1: identity };
+    } since 3 { 1: identity, 2: is_ephemeral };
     IsrReport { leader, shard, leader_epoch, shard_epoch, isr };
     Recovery { shard, expected, reports, waited, approved };
     LogReport { node, node_epoch, last_epoch, end };
@@ -171,6 +171,8 @@ enums! {
         52 @ 3 SetSuspicion(broker, verdict),
         53 @ 3 MarkAsynchronous(session),
         54 @ 3 ChooseLeaders(choices),
+        55 @ 3 EnforceCaps(cluster),
+        56 @ 3 Preempt(shard, expected),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },
@@ -192,7 +194,7 @@ enums! {
     Constraint {
         0 Unknown, 1 NotServing, 2 StaleEpoch, 3 Stopping, 4 Draining, 5 Cordoned, 6 Maintenance, 7 HasReplica,
         8 NoReplica, 9 NotInSync, 10 Leads, 11 LeadsAlready, 12 ReplicaCap, 13 LeaderCap, 14 Domain, 15 Recovering,
-        16 Hidden, 17 Labels, 18 LeaderZone, 19 DiskFull, 20 @ 3 Suspect,
+        16 Hidden, 17 Labels, 18 LeaderZone, 19 DiskFull, 20 @ 3 Suspect, 21 @ 3 Ephemeral,
     }
     Origin { 0 Empty, 1 Adopted(broker), 2 Recovered(group) }
 }

@@ -39,8 +39,10 @@ impl Draft {
             Some(draft(node.cluster, kind, text))
         };
         match command {
-            RegisterNode(request) => broker(&request.node, "registered", "registered")
-                .map(|draft| draft.with_suffix(Suffix::Epoch)),
+            RegisterNode(request) => {
+                broker(&state.key_for(request).ok()?, "registered", "registered")
+                    .map(|draft| draft.with_suffix(Suffix::Epoch))
+            }
             ServeNode(session) => broker(&session.node, "serving", "is serving"),
             FenceNode(session) => {
                 let NodeLoad { leaders, .. } = state.node_load(session.node);
@@ -159,6 +161,17 @@ impl Draft {
             TransferLeader { shard, .. } => {
                 let (cluster, name) = shard_name(state, *shard)?;
                 Some(draft(cluster, "led", name).with_suffix(Suffix::Leader(*shard)))
+            }
+            Preempt(shard, _) => {
+                let (cluster, name) = shard_name(state, *shard)?;
+                let owner = state.shard(*shard)?.leader?.node;
+                Some(draft(
+                    cluster,
+                    "led",
+                    format!(
+                        "{name} was taken from broker {owner}, whose cap leaves no room for it"
+                    ),
+                ))
             }
             ChooseLeaders(choices) => {
                 let (first, rest) = choices.split_first()?;

@@ -37,6 +37,7 @@ pub(super) fn broker_view(info: BrokerInfo<'_>, intents: &[Intent]) -> BrokerVie
         user: Some(declared(|identity| &identity.user)),
         intents: intents.cloned().map(Into::into).collect(),
         hidden: broker.run.hidden,
+        ephemeral: broker.is_ephemeral,
         addresses: broker.addresses.clone(),
         labels: broker.labels.clone(),
         weight: broker.weight,

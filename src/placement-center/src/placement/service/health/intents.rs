@@ -32,6 +32,9 @@ pub(super) async fn of(
                 _ => None,
             })
     });
+    let is_forced = newest
+        .as_ref()
+        .is_some_and(|(_, restart)| restart.is_forced);
     let mut intents = store.local().read(|state| {
         let by_counts = || state.intents(cluster, &expired.down(state), &Figures::Unmeasured, now);
         let mut intents = with_load.unwrap_or_else(by_counts);
@@ -54,6 +57,7 @@ pub(super) async fn of(
     store.local().read(|state| {
         intents
             .iter_mut()
+            .filter(|intent| !(is_forced && intent.kind == IntentKind::RollingRestart))
             .for_each(|it| add_readiness(state, it, &readiness))
     });
     Ok(intents)
@@ -100,13 +104,16 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
             .worst(it.shard)
             .filter(|worst| worst.leads || Some(worst.node) == it.to)
     }));
+    let restarted = intent.node.filter(|_| kind == IntentKind::RollingRestart);
+    awaited.extend(restarted.and_then(|broker| readiness.unready_after_restart(broker)));
     let failing = awaited
         .into_iter()
         .find(|it| it.state == ShardState::Failing);
+    let otherwise = restarted.map_or("", |_| ", or stop the restart and start it with --force");
     let blocker = failing.map(|it| {
         (
             describe(state, it),
-            format!("see the log of broker {}", it.node),
+            format!("see the log of broker {}{otherwise}", it.node),
         )
     });
     *intent = intent.clone().blocked_by(leaderless.or(blocker));
@@ -169,10 +176,11 @@ fn restart_blocker(
         Some(known) if known.epoch == epoch => (elapsed >= SHUTDOWN_GRACE).then(|| {
             let reason = format!("broker {node} has not begun to shut down");
             let remedy =
-                "restart it by hand; a broker has to watch for its turn (docs/coordination.md)";
+                "see its log, or restart it by hand; a broker has to watch for its turn (docs/coordination.md)";
             (reason, remedy.to_owned())
         }),
-        None => (elapsed >= RETURN_GRACE).then(|| {
+        None if state.is_replaced(NodeKey { cluster, node }, since) => None,
+None => (elapsed >= RETURN_GRACE).then(|| {
             let reason = format!("broker {node} is not back");
             (
                 reason,

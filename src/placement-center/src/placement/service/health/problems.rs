@@ -4,7 +4,7 @@ use super::Outages;
 use crate::placement::service::names::shard_name;
 use rest::health::{Problem, Severity};
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
-use scheduler::entity::{ClusterId, GroupId, NodeId, NodeKey, Resource};
+use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Resource, ShardId};
 use scheduler::load::{Freshness, Summary};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ pub(super) fn find(
         (count > 0).then(|| format!("{count} of {} shards {what}", counts.total()))
     };
     let unready = readiness.unready.iter().filter(|it| it.leads).count() as u64;
+    let waiting = waiting(state, cluster).count() as u64;
     let has_unreachable = state
         .suspects(cluster)
         .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable);
@@ -39,7 +40,7 @@ pub(super) fn find(
         (
             (Critical, "unavailable"),
             shards(
-                counts.unavailable.saturating_sub(unready),
+                counts.unavailable.saturating_sub(unready + waiting),
                 "have no live leader",
             ),
             if has_unreachable && outages.not_serving.is_empty() {
@@ -82,7 +83,7 @@ pub(super) fn find(
         (
             (Warning, "under_replicated"),
             shards(
-                counts.under_replicated,
+                counts.under_replicated.saturating_sub(waiting),
                 "have fewer in-sync replicas than their policy asks for",
             ),
             "`placement-ctl shard list --only under-replicated` lists them",
@@ -99,6 +100,50 @@ pub(super) fn find(
             })
         });
     found.chain(intents.iter().filter_map(blocked)).collect()
+}
+
+fn waiting(state: &State, cluster: ClusterId) -> impl Iterator<Item = ShardId> {
+    state
+        .ownerless(cluster)
+        .filter(move |_| state.enforces_caps(cluster))
+}
+
+/// Assignment shards that wait for room, or that exceed caps which are not enforced.
+pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> {
+    if state.may_exceed_caps(cluster, 0) {
+        let message = brokers(
+            "capacity is lacking: failovers have exceeded the caps of",
+            &state.above_caps(cluster),
+        )?;
+        let remedy = "start more workers; for shards to wait instead, run `placement-ctl data-format raise 3` and \
+                      restart any worker that has a cap";
+        return Some(warning("no_capacity", message, remedy));
+    }
+    let shards: Vec<ShardId> = waiting(state, cluster).collect();
+    let groups = shards
+        .chunk_by(|one, next| one.group == next.group)
+        .filter_map(|shards| {
+            let group = state.group(shards[0].group)?;
+            let is_eligible =
+                |broker: &Node| broker.may_receive() && group.options.rules.allows(&broker.labels);
+            let cause = if state.nodes(cluster).any(is_eligible) {
+                "for a worker below its cap"
+            } else {
+                "because no serving worker may take them"
+            };
+            Some(format!(
+                "{} shards of group {} wait {cause}",
+                shards.len(),
+                group.name
+            ))
+        });
+    let message = format!("capacity is lacking: {}", listed(groups.collect())?);
+    let remedy = "start more workers, or check their caps, their cordons and the group's rules with \
+                  `placement-ctl shard explain`";
+    Some(Problem {
+        severity: Severity::Critical.into(),
+        ..warning("no_capacity", message, remedy)
+    })
 }
 
 /// The worst suspects, each with a remedy of its own.

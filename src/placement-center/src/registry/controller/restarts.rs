@@ -1,0 +1,72 @@
+//! Advances rolling restarts.
+
+use super::RegistryController;
+use crate::placement::service::leader::ExpiredLeases;
+use registry::Command;
+use registry::entity::{ClusterId, Restart, RestartState};
+use scheduler::entity::{Liveness, NodeKey};
+
+impl RegistryController {
+    /// Returns a command for each rolling restart whose current broker is back, and whose next one can be stopped.
+    pub(super) fn restarts(&self) -> Vec<Command> {
+        let running: Vec<_> = self.registry.read(|state| {
+            state
+                .all_running()
+                .map(|(cluster, id, restart)| (cluster, id, restart.clone()))
+                .collect()
+        });
+        running
+            .iter()
+            .filter_map(|(cluster, id, restart)| self.proceed(*cluster, *id, restart))
+            .collect()
+    }
+
+    fn proceed(&self, cluster: ClusterId, id: u64, restart: &Restart) -> Option<Command> {
+        let core = &self.brokers.core;
+        let key = |node| NodeKey { cluster, node };
+        let returned = restart.turn().map(|(node, _)| node);
+        let next = restart.waiting.first().copied();
+        let expired =
+            ExpiredLeases::new(&self.brokers, cluster, core.expired_leases(cluster).ok()?);
+        let command = self.placement.read(|state| {
+            let command = match restart.state {
+                RestartState::Running { node, since, .. }
+                    if state.is_replaced(key(node), since) =>
+                {
+                    Command::ProceedReplaced {
+                        cluster,
+                        restart: id,
+                        node,
+                    }
+                }
+                RestartState::Running { node, epoch, .. } => {
+                    state.node(key(node)).filter(|broker| {
+                        broker.liveness == Liveness::Serving && broker.epoch > epoch
+                    })?;
+                    Command::Proceed {
+                        cluster,
+                        restart: id,
+                        node,
+                    }
+                }
+                _ => Command::Proceed {
+                    cluster,
+                    restart: id,
+                    node: next?,
+                },
+            };
+            state
+                .may_restart(
+                    cluster,
+                    (returned, next),
+                    restart.is_forced,
+                    &expired.down(state),
+                )
+                .then_some(command)
+        })?;
+        // Read last, so that it covers every handover that has finished by now.
+        let readiness = core.readiness(cluster).ok()?;
+        let unready = returned.and_then(|broker| readiness.unready_after_restart(broker));
+        (restart.is_forced || unready.is_none()).then_some(command)
+    }
+}
