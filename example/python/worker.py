@@ -11,7 +11,7 @@ from placement_client import Client, Error, Shard, Worker
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("--center", default="127.0.0.1:8871", help="gRPC addresses of the members, with commas")
 parser.add_argument("--cluster", default="worker:main", metavar="KIND:NAME")
-parser.add_argument("--node", type=int, required=True, help="this worker's id, from 1")
+parser.add_argument("--node", type=int, help="this worker's id, from 1; by default the center chooses one")
 arguments = parser.parse_args()
 
 
@@ -21,7 +21,7 @@ def work(shard: Shard) -> None:
         started = time.clock_gettime(time.CLOCK_BOOTTIME)
         if shard.is_held():
             # One write, so that the lines of workers that share a file cannot interleave.
-            os.write(sys.stdout.fileno(), f"{started:.6f} {shard} {shard.epoch} {arguments.node}\n".encode())
+            os.write(sys.stdout.fileno(), f"{started:.6f} {shard} {shard.epoch} {worker.node}\n".encode())
 
 
 def start(shard: Shard) -> None:
@@ -35,6 +35,7 @@ def stop(shard: Shard) -> None:
 
 try:
     with Client(arguments.center, cluster=arguments.cluster) as client:
-        Worker(client, arguments.node, start, stop).run()
+        worker = Worker(client, arguments.node, start, stop)
+        worker.run()
 except Error as error:
     sys.exit(str(error))

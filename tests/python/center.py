@@ -24,7 +24,10 @@ ROOT = Path(__file__).resolve().parents[2]
 BINARIES = Path(os.environ.get("PLACEMENT_BINARIES", ROOT / "target/release"))
 SERVER = Path(os.environ.get("PLACEMENT_SERVER_BIN", BINARIES / "placement-center")).resolve()
 CTL = Path(os.environ.get("PLACEMENT_CTL_BIN", BINARIES / "placement-ctl")).resolve()
+PROGRAMS = ROOT / "tests/python/programs.py"
 DEADLINE_S = 60
+# Outlasts any stall of a loaded machine, for tests in which no lease may expire.
+LONG_LEASE = "--placement-lease-ms=30000"
 # The tests provoke its warnings.
 logging.getLogger("placement_client").addHandler(logging.NullHandler())
 
@@ -36,6 +39,17 @@ def until(what: str, condition: Callable[[], T | None]) -> T:
             return result
         time.sleep(0.05)
     raise AssertionError(f"timed out waiting for {what}")
+
+
+def fetch(url: str, body: object = None) -> Any:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(url, None if body is None else json.dumps(body).encode(), DEADLINE_S) as response:
+        return json.load(response)
+
+
+def try_fetch(url: str) -> Any:
+    with contextlib.suppress(OSError):
+        return fetch(url)
 
 
 def free_ports() -> Iterator[int]:
@@ -159,11 +173,8 @@ class Center:
             link.cut_pid = self.members[member].pid
 
     def rest(self, member: int, path: str, body: object = None) -> Any:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        data = None if body is None else json.dumps(body).encode()
         port = (self.grpc if path.startswith("/v3") else self.http)[member]
-        with opener.open(f"http://127.0.0.1:{port}{path}", data, DEADLINE_S) as response:
-            return json.load(response)
+        return fetch(f"http://127.0.0.1:{port}{path}", body)
 
     def leader(self) -> int:
         def leads(member: int) -> bool:
@@ -181,6 +192,9 @@ class Center:
         done = subprocess.run(arguments, cwd=self.directory, input=stdin, text=True, capture_output=True, timeout=120)
         assert done.returncode == 0, f"{command}: {done.stderr}"
         return done.stdout
+
+    def show(self, command: str) -> Any:
+        return json.loads(self.ctl(f"{command} -o json"))
 
     def create_jobs(self, shards: int, workers: int) -> None:
         until("the cluster", lambda: "main" in self.ctl("cluster list"))
@@ -206,7 +220,7 @@ class Running:
     def __init__(
         self,
         center: Center,
-        node: int,
+        node: int | None,
         start: Callable[[Shard], object] = id,
         stop: Callable[[Shard], object] = id,
         client: Client | None = None,

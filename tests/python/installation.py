@@ -45,8 +45,9 @@ class Installation(unittest.TestCase):
 
     def test_wheel(self) -> None:
         self.install_and_run_readme(self.wheel())
-        keys, worker, lookup = (self.script(f"example{n}.py", it) for n, it in enumerate(examples("docs/python.md")))
-        self.execute(sys.executable, "-m", "mypy", "--strict", "--python-executable", self.python, keys, worker, lookup)
+        scripts = [self.script(f"example{number}.py", text) for number, text in enumerate(examples("docs/python.md"))]
+        keys, worker, lookup, async_worker = scripts
+        self.execute(sys.executable, "-m", "mypy", "--strict", "--python-executable", self.python, *scripts)
         self.execute(self.python, keys)
         process = self.center.spawn([self.python, "-I", "-u", worker], "work")
         self.center.create_jobs(1, 1)
@@ -54,6 +55,8 @@ class Installation(unittest.TestCase):
         self.assertIn("node=1", self.execute(self.python, lookup))
         process.terminate()
         self.assertEqual(process.wait(DEADLINE_S), 0)
+        self.center.spawn([self.python, "-I", "-u", async_worker], "async_work")
+        until("the coroutine's work", (self.center.directory / "async_work").read_text)
 
     @unittest.skipIf(sys.version_info >= (3, 13), "the oldest dependencies have no wheels for this Python")
     def test_oldest_dependencies(self) -> None:
@@ -61,6 +64,7 @@ class Installation(unittest.TestCase):
         self.install_and_run_readme(self.wheel(), *(it.replace(">=", "==") for it in bounds))
         # The other tests need protoc.
         suites = [f"-k={it}" for it in ("Keys", "Failover", "Security", "Callbacks", "Processes", "Lookup")]
+        suites += [f"-k={suite}" for suite in ("Forks", "Coroutines", "Pool", "Commands")]
         self.execute(self.python, "-m", "unittest", "discover", "--failfast", "-s", ROOT / "tests/python", *suites)
 
 

@@ -6,13 +6,12 @@ import threading
 import time
 import unittest
 from subprocess import Popen
+from unittest import mock
 
-from center import DEADLINE_S, ROOT, Center, Link, Running, until
+from center import DEADLINE_S, LONG_LEASE, ROOT, Center, Link, Running, until
 from placement_client import LostError, Shard
 
 SHARDS = 6
-# Outlasts any stall of a loaded machine, for tests in which no lease may expire.
-LONG_LEASE = "--placement-lease-ms=30000"
 
 
 class Processes(unittest.TestCase):
@@ -118,7 +117,9 @@ class Callbacks(unittest.TestCase):
         center.wait_serving(2)
         self.assertFalse(shard.is_held())
 
-    def test_heartbeats_leave_a_hung_member_within_the_lease(self) -> None:
+    # Without pings, only the heartbeats can move the watches.
+    @mock.patch("placement_client._member.CHANNEL_OPTIONS", [("grpc.enable_http_proxy", 0)])
+    def test_heartbeats_and_watches_leave_a_hung_member_within_the_lease(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         link = Link(self, center.grpc[0])
         worker = Running(center, 1, client=center.client([link.address, *center.endpoints]))
@@ -127,6 +128,8 @@ class Callbacks(unittest.TestCase):
         link.is_muted = True
         center.ctl("group update jobs --shards 2")
         until("the new shard", lambda: 1 in worker.shards)
+        center.ctl("broadcast send ping --within 600")
+        until("the receipt", lambda: center.show("broadcast list")["broadcasts"][0]["failed"])
         self.assertTrue(shard.is_held())
 
     def test_failing_start_is_retried_and_moves_the_shard(self) -> None:

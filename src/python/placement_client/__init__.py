@@ -1,9 +1,12 @@
-"""A blocking, thread-safe client of the placement center. Start with `Client`, or with `Worker` to own shards."""
+"""A thread-safe client of the placement center. Start with `Client`, and `Worker` or `AsyncWorker` to own shards."""
 
+from ._async_worker import AsyncWorker
+from ._broadcasts import Broadcast
 from ._client import Client
 from ._errors import CompactedError, Error, InvalidError, LostError, OutcomeUnknownError, RefusedError, UnavailableError
 from ._keys import Condition, Item, Listing, Operation, TxnResult
 from ._lease import Lease
+from ._load import Resources
 from ._lock import Lock
 from ._lookup import Location, shard_of
 from ._member import Tls
@@ -12,6 +15,8 @@ from ._watch import Event, Watch
 from ._worker import Worker
 
 __all__ = [
+    "AsyncWorker",
+    "Broadcast",
     "Client",
     "CompactedError",
     "Condition",
@@ -27,6 +32,7 @@ __all__ = [
     "Operation",
     "OutcomeUnknownError",
     "RefusedError",
+    "Resources",
     "Shard",
     "Tls",
     "TxnResult",

@@ -1,11 +1,15 @@
 """Checks and converts the caller's arguments."""
 
+import inspect
 import ipaddress
 import re
+from collections.abc import Mapping
+from typing import TypeVar
 
 from ._errors import InvalidError
-from ._pb.placement.v1.placement_pb2 import ClusterName
+from ._pb.placement.v1.placement_pb2 import ClusterName, Labels
 
+T = TypeVar("T")
 Data = str | bytes
 # Ten years. gRPC and the thread primitives overflow on infinity.
 SECONDS_MAX = 315_360_000
@@ -70,3 +74,38 @@ def cluster(value: str | None) -> ClusterName:
     if not (match := isinstance(value, str) and re.fullmatch(r"([^:]+):(.+)", value)):
         raise InvalidError(f'the client needs cluster="KIND:NAME", not {value!r}')
     return ClusterName(kind=match[1], name=match[2])
+
+
+def text(name: str, value: str) -> str:
+    if not isinstance(value, str):
+        raise InvalidError(f"{name} must be str, not {type(value).__name__}")
+    return data(name, value).decode()
+
+
+def shortened(value: str, bytes_max: int) -> str:
+    return value.encode(errors="replace")[:bytes_max].decode(errors="ignore")
+
+
+def boolean(name: str, value: bool) -> bool:
+    if not isinstance(value, bool):
+        raise InvalidError(f"{name} must be True or False, not {value!r}")
+    return value
+
+
+def function(name: str, value: T | None) -> T:
+    if inspect.iscoroutinefunction(value):
+        raise InvalidError(f"{name} must not be async: use AsyncWorker")
+    if not callable(value):
+        raise InvalidError(f"{name} must be a function, not {value!r}")
+    return value
+
+
+def labels(rack: str, zone: str, host: str, others: Mapping[str, str]) -> Labels:
+    if not isinstance(others, Mapping):
+        raise InvalidError(f"labels must be a mapping, not {type(others).__name__}")
+    checked = Labels(rack=text("rack", rack), zone=text("zone", zone), host=text("host", host))
+    for name, value in others.items():
+        if name in ("rack", "zone", "host"):
+            raise InvalidError(f"pass the label {name} as {name}=")
+        checked.others[text("the name of a label", name)] = text(f"the label {name}", value)
+    return checked

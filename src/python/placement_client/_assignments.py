@@ -1,17 +1,19 @@
-"""Follows which shards the center assigns to one worker."""
+"""Follows which shards and configuration the center assigns to one worker."""
 
 import threading
+from types import MappingProxyType
 from typing import NamedTuple
 
-from ._errors import RefusedError
+from ._config import Config
 from ._heartbeat import Heartbeats
-from ._member import Member
 from ._pb.placement.v1 import placement_pb2 as pb
-from ._stream import Stream
 from ._transport import Transport
+from ._worker_stream import WorkerStream
 
 # The group's name and the shard's number. A recreated group has the same, so its shards wait for the old ones to stop.
 ShardName = tuple[str, int]
+# The node of the cluster's own configuration.
+ALL_NODES = 0
 
 
 class Assignment(NamedTuple):
@@ -19,23 +21,23 @@ class Assignment(NamedTuple):
     epoch: int
 
 
-class Assignments(Stream[pb.WatchClusterResponse]):
+class Assignments(WorkerStream[pb.WatchClusterResponse]):
     _method, _response = "/placement.v1.PlacementService/WatchCluster", pb.WatchClusterResponse
 
-    def __init__(
-        self, transport: Transport, session: pb.Session, heartbeats: Heartbeats, wake: threading.Event
-    ) -> None:
-        self._session, self._heartbeats, self._wake = session, heartbeats, wake
+    def __init__(self, transport: Transport, heartbeats: Heartbeats, wake: threading.Event) -> None:
+        self._wake = wake
+        self._configs: dict[int, pb.Config] = {}
         self._revision = 0
         self._groups: dict[int, str] = {}
         self._epochs: dict[tuple[int, int], int] = {}
         self._parts: list[pb.WatchClusterResponse] = []
-        # A revision with its assignments, replaced as a whole. It never goes back.
-        self.latest: tuple[int, dict[ShardName, Assignment]] = (0, {})
-        super().__init__(transport)
+        # A revision with its assignments and configuration, replaced as a whole. It never goes back.
+        self.latest: tuple[int, dict[ShardName, Assignment], Config] = (0, {}, Config())
+        super().__init__(transport, heartbeats)
 
     def _request(self) -> pb.WatchClusterRequest:
-        self._parts, self._heartbeat_member, session = [], self._heartbeats.member, self._session
+        self._parts = []
+        session = self._session
         return pb.WatchClusterRequest(cluster=session.cluster, only_node=session.node, after_revision=self._revision)
 
     def _handle(self, message: pb.WatchClusterResponse) -> None:
@@ -45,6 +47,7 @@ class Assignments(Stream[pb.WatchClusterResponse]):
         for part in self._parts:
             if part.reset:
                 self._groups, self._epochs = {}, {}
+                self._configs = {}
             for change in part.changes:
                 self._apply(change)
         self._parts, self._revision = [], message.revision
@@ -54,7 +57,7 @@ class Assignments(Stream[pb.WatchClusterResponse]):
                 for (group, number), epoch in self._epochs.items()
                 if group in self._groups
             }
-            self.latest = message.revision, assigned
+            self.latest = message.revision, assigned, self._config()
             self._wake.set()
 
     def _apply(self, change: pb.Change) -> None:
@@ -71,10 +74,11 @@ class Assignments(Stream[pb.WatchClusterResponse]):
                 self._epochs.pop((shard.id.group, shard.id.number), None)
             case "removed_shard":
                 self._epochs.pop((change.removed_shard.group, change.removed_shard.number), None)
+            case "config":
+                self._configs[change.config.node] = change.config
 
-    def _is_final(self, error: RefusedError) -> bool:
-        return False
-
-    def _is_stuck(self, member: Member) -> bool:
-        # The heartbeats leave a member that hangs seconds before the connection's pings notice.
-        return self._heartbeats.member not in (member, self._heartbeat_member)
+    def _config(self) -> Config:
+        common = self._configs.get(ALL_NODES, pb.Config())
+        own = self._configs.get(self._session.node, pb.Config())
+        values = MappingProxyType({**common.values, **own.values})
+        return Config(self._session.epoch, max(common.version, own.version), values)

@@ -1,6 +1,7 @@
 """The client's public methods."""
 
 import math
+import os
 import threading
 from collections.abc import Iterable, Sequence
 from typing import Self
@@ -23,7 +24,7 @@ KV = "/etcdserverpb.KV/"
 
 
 class Client:
-    """A client of one center, for any number of threads. It connects on the first request. Reads are linearizable.
+    """A client of one center, for any number of threads and forks. It connects on demand. Reads are linearizable.
 
     `endpoints` are the members' HOST:PORT, as a list or with commas. `cluster` is the KIND:NAME that `locate` and
     `Worker` use. A request is retried for `timeout` seconds, but a write only while it certainly had no effect.
@@ -50,8 +51,9 @@ class Client:
             raise InvalidError("at least one endpoint is needed, as HOST:PORT")
         login = AuthenticateRequest(name=user, password=password) if user else None
         self._transport = Transport(members, login, check.seconds("timeout", timeout))
-        self._cluster, self._tables_lock = cluster, threading.Lock()
-        self._tables: dict[str, LeaderTable] = {}
+        self._cluster = cluster
+        # By process id, because the threads that update the tables do not survive a fork.
+        self._tables: dict[int, tuple[threading.Lock, dict[str, LeaderTable]]] = {}
 
     def get(self, key: Data) -> Item | None:
         """Reads a key; None if it does not exist."""
@@ -108,17 +110,26 @@ class Client:
 
         Raises `RefusedError` with the code NOT_FOUND while the group does not exist.
         """
-        self._transport.check_open()
         encoded = check.data("the key", key)
+        return self._table(group).locate(encoded, self._transport.timeout)
+
+    async def locate_async(self, group: str, key: Data) -> Location:
+        """Like `locate`, without blocking the event loop."""
+        encoded = check.data("the key", key)
+        return await self._table(group).locate_async(encoded)
+
+    def _table(self, group: str) -> LeaderTable:
+        self._transport.check_open()
         if not isinstance(group, str) or not check.data("group", group):
             raise InvalidError(f"group must be a name, not {group!r}")
-        with self._tables_lock:
-            if group not in self._tables or self._tables[group].has_ended():
+        lock, tables = self._tables.setdefault(os.getpid(), (threading.Lock(), {}))
+        with lock:
+            if group not in tables or tables[group].has_ended():
                 request = WatchLeadersRequest(cluster=check.cluster(self._cluster), group=group)
-                self._tables = {name: it for name, it in self._tables.items() if not it.has_ended()}
-                self._tables[group] = LeaderTable(self._transport, request)
-            table = self._tables[group]
-        return table.locate(encoded)
+                for ended in [name for name, table in tables.items() if table.has_ended()]:
+                    del tables[ended]
+                tables[group] = LeaderTable(self._transport, request)
+            return tables[group]
 
     def close(self) -> None:
         """Closes the connections and ends the background threads. Leases that were not released expire."""

@@ -10,7 +10,7 @@ class Error(Exception):
 
 
 class InvalidError(Error, ValueError):
-    """An argument is wrong, or the client is closed. Nothing was sent."""
+    """An argument is wrong, the client is closed, or the call cannot work in this process. Nothing was sent."""
 
 
 class RefusedError(Error):

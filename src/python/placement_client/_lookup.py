@@ -1,5 +1,6 @@
 """Finds a key's shard and its leader in a local table."""
 
+import asyncio
 import math
 from dataclasses import dataclass
 
@@ -19,6 +20,8 @@ from ._transport import Transport
 STALE_S = 5.0
 # An older table comes from a lagging member. If no other comes for this long, the center was replaced.
 OLDER_TABLE_S = 15.0
+# Coroutines poll for the first table. Waiting in threads would exhaust the executor during an outage.
+FIRST_TABLE_POLL_S = 0.01
 
 
 def shard_of(key: Data, shards: int) -> int:
@@ -61,10 +64,16 @@ class LeaderTable(Stream[WatchLeadersResponse]):
     def has_ended(self) -> bool:
         return self._closed.is_set()
 
-    def locate(self, key: bytes) -> Location:
+    async def locate_async(self, key: bytes) -> Location:
+        end = now() + self._transport.timeout
+        while not self._leaders and not self.has_ended() and now() < end:
+            await asyncio.sleep(FIRST_TABLE_POLL_S)
+        return self.locate(key, timeout=0)
+
+    def locate(self, key: bytes, timeout: float) -> Location:
         with self._changed:
             if not self._leaders:
-                self._wait_until_open(lambda: self._leaders)
+                self._wait_until_open(lambda: self._leaders, timeout)
             shard = shard_of(key, len(self._leaders))
             is_fresh = self._is_current and not self._interruption and now() - self._confirmed < STALE_S
             return Location(shard, *self._leaders[shard], stale=not is_fresh)

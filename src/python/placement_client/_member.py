@@ -3,13 +3,16 @@
 import contextlib
 import math
 import threading
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
 
 from . import _arguments as check
+from . import _gevent
 from ._errors import InvalidError
+from ._fork import guard
 from ._retry import NEVER_SENT, AttemptError, Decision, classify
 from ._runtime import now
 
@@ -73,25 +76,64 @@ class Member:
         if tls and endpoint.startswith("http://"):
             raise InvalidError(f"{endpoint} is plaintext, but TLS is configured")
         self.address = check.address(endpoint.removeprefix("http://").removeprefix("https://"))
-        target = f"dns:///{self.address}"
-        if tls or endpoint.startswith("https://"):
-            self.channel = grpc.secure_channel(target, (tls or Tls())._credentials(), CHANNEL_OPTIONS)
-        else:
-            self.channel = grpc.insecure_channel(target, CHANNEL_OPTIONS)
+        self._credentials = (tls or Tls())._credentials() if tls or endpoint.startswith("https://") else None
+        self._channel: grpc.Channel | None = None
+        self._is_closed = False
+        self._responded = -math.inf
+        self.was_used = False
+        self.create_locks()
+
+    def create_locks(self) -> None:
+        self._channel_lock = threading.RLock()
         # One per member, so that a login on a member that hangs does not block the others.
         self.login_lock = threading.Lock()
-        self._responded = -math.inf
+
+    @contextlib.contextmanager
+    def channel(self) -> Iterator[grpc.Channel]:
+        """The channel, for starting a call. It is opened on demand, and a fork waits for the end of the block."""
+        with guard.calls:
+            with self._channel_lock:
+                if self._is_closed:
+                    raise InvalidError("the client is closed")
+                channel = self._channel or self._connect()
+                self._channel = channel
+            try:
+                yield channel
+            except ValueError:
+                raise AttemptError(Decision.NOT_APPLIED, "the connection was closed") from None
+
+    def uses(self, channel: grpc.Channel) -> bool:
+        return channel is self._channel
+
+    def disconnect(self) -> None:
+        """Cancels the calls in flight. The next one connects again."""
+        with self._channel_lock:
+            if channel := self._channel:
+                self._channel = None
+                self._responded = -math.inf
+                channel.close()
+
+    def close(self) -> None:
+        self._is_closed = True
+        self.disconnect()
+
+    def _connect(self) -> grpc.Channel:
+        self.was_used = True
+        _gevent.prepare_grpc()
+        target = f"dns:///{self.address}"
+        if self._credentials:
+            return grpc.secure_channel(target, self._credentials, CHANNEL_OPTIONS)
+        return grpc.insecure_channel(target, CHANNEL_OPTIONS)
 
     def call(self, method: str, request: bytes, end: float, metadata: Metadata = ()) -> bytes:
         if (left := end - now()) <= 0:
             raise AttemptError(Decision.NOT_APPLIED, "timed out", "DEADLINE_EXCEEDED")
         try:
-            rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes | None] = self.channel.unary_unary(method)
-            response = rpc(request, timeout=left, metadata=metadata)
+            with self.channel() as channel:
+                rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes | None] = channel.unary_unary(method)
+                response = rpc(request, timeout=left, metadata=metadata)
         except grpc.RpcError as error:
             raise self.failure(error) from None
-        except ValueError:
-            raise InvalidError("the client is closed") from None
         if response is None:
             raise AttemptError(Decision.UNKNOWN, "the call has ended without a response")
         self._responded = now()
@@ -102,8 +144,8 @@ class Member:
         self._responded, failure = -math.inf, classify(error)
         if str(failure).startswith(NEVER_SENT):
             # Older versions of grpcio finish reconnecting only while a call waits.
-            with contextlib.suppress(grpc.RpcError, ValueError):
-                rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self.channel.unary_unary(HEALTH)
+            with contextlib.suppress(grpc.RpcError, AttemptError), self.channel() as channel:
+                rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(HEALTH)
                 rpc(b"", timeout=CONNECT_POLL_S, wait_for_ready=True)
         return failure
 

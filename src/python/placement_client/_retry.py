@@ -2,6 +2,7 @@
 
 import enum
 import random
+from collections.abc import Iterator
 
 import grpc
 
@@ -22,6 +23,8 @@ REFUSALS = {
     "UNAUTHENTICATED",
     "UNIMPLEMENTED",
 }
+FIRST_PAUSE_S = 0.1
+PAUSE_MAX_S = 5.0
 
 
 class Decision(enum.Enum):
@@ -71,3 +74,11 @@ def backoff_s(failures: int, members: int) -> float:
     if failures % members:
         return 0
     return min(0.5, 0.01 * 2.0 ** min(failures // members, 6)) * random.uniform(0.5, 1)
+
+
+def pauses_s() -> Iterator[float]:
+    """Growing pauses, for what another member would not do better."""
+    pause = FIRST_PAUSE_S
+    while True:
+        yield pause
+        pause = min(2 * pause, PAUSE_MAX_S)

@@ -1,15 +1,20 @@
 """One period in which a worker owns a shard, and the thread that runs its callbacks."""
 
+import os
 import threading
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NoReturn
 
 from . import _arguments as check
+from . import _gevent
 from ._assignments import Assignment, ShardName
 from ._errors import InvalidError
+from ._fork import check_process
+from ._load import NO_CAPACITY, Resources
 from ._pb.placement.v1 import shards_pb2 as pb
 from ._pb.placement.v1.placement_pb2 import ShardId
 from ._runtime import log, now
+from ._shared import Deadline, EndEvent
 
 RETRY_S = 1.0
 # Short, so that thousands of failures fit into one report.
@@ -20,34 +25,56 @@ class Shard:
     """What the callbacks get. `epoch` is the fencing token: it is higher than that of every earlier owner.
 
     The event `stopping` is set when the work has to end, even while `start` still runs. `data` is the caller's own.
+    `stopping` and `is_held` also work in a forked child.
     """
 
     def __init__(self, name: ShardName, epoch: int, is_held: Callable[[], bool], wake: threading.Event) -> None:
         self.group, self.number, self.epoch = name[0], name[1], epoch
-        self.stopping = threading.Event()
+        self.stopping: threading.Event = EndEvent(is_held)
         self.data: Any = None
         self._is_held, self._wake, self._address, self._failure = is_held, wake, "", ""
         self._may_publish = True
+        self._may_report_load = True
+        self._load: Resources | None = None
+        self._process = os.getpid()
 
     def is_held(self) -> bool:
         """Whether this worker is the only owner now. Check it right before every side effect.
 
-        In an orderly transfer it stays true until `stop` returns. Once false, it stays false.
+        In an orderly transfer it stays true until `stop` returns. Once false, it stays false. With `keep_roles`
+        it also stays true while the center is unreachable, when there can be a newer owner.
         """
+        # Unlike threads, the greenlets of all shards go on in a child.
+        if _gevent.is_in_use():
+            check_process(self._process, "under gevent, is_held")
         return self._is_held()
 
     def publish(self, address: str) -> None:
         """Has lookups return this HOST:PORT for the shard. Until then they return no address."""
+        check_process(self._process, "publish")
         if not self._may_publish:
             raise InvalidError("publish needs a Worker without address=, which lookups would return in the meantime")
         self._address = check.reachable(address)
         self._wake.set()
 
+    def report_load(self, load: Resources) -> None:
+        """Sets what the shard costs now. Does not block: the worker's periodic reports carry the last value."""
+        check_process(self._process, "report_load")
+        if not self._may_report_load:
+            raise InvalidError(NO_CAPACITY)
+        if not isinstance(load, Resources):
+            raise InvalidError(f"load must be a Resources, not {type(load).__name__}")
+        self._load = load
+
     def fail(self, reason: str) -> None:
         """Stops the shard and reports it as failing. It starts again here unless the center moves it."""
-        self._failure = str(reason).encode(errors="replace")[:DETAIL_BYTES_MAX].decode(errors="ignore") or "failed"
+        check_process(self._process, "fail")
+        self._failure = check.shortened(str(reason), DETAIL_BYTES_MAX) or "failed"
         self.stopping.set()
         self._wake.set()
+
+    def __reduce__(self) -> NoReturn:
+        raise InvalidError('a Shard cannot be pickled: pass it to a Process of multiprocessing.get_context("fork")')
 
     def __repr__(self) -> str:
         return f"{self.group}/{self.number}"
@@ -63,19 +90,24 @@ class Ownership:
         self,
         name: ShardName,
         assignment: Assignment,
-        has_lease: Callable[[], bool],
+        period: Deadline,
         wake: threading.Event,
         previous: "Ownership | None",
     ) -> None:
         self.assignment, self._wake = assignment, wake
+        release = Deadline()
         # In this order: a lease that is renewed after the release must not count.
-        self.shard = Shard(name, assignment.epoch, lambda: has_lease() and not self.is_released, wake)
-        self.is_released = self._is_started = False
+        self.shard = Shard(name, assignment.epoch, lambda: not (period.has_passed() or release.has_passed()), wake)
+        self._release = release
+        self._is_started = False
         # The last revision that assigned it to this worker, and when a later one was seen not to.
         self.revision = 0
         self.lost_at: float | None = None
         is_retry = previous is not None and previous.assignment == assignment
         self._earlier_failure: str = previous.shard._failure if previous and is_retry else ""
+
+    def is_released(self) -> bool:
+        return self._release.has_passed()
 
     def run(self, start: Callback, stop: Callback, abandoned: threading.Event) -> None:
         self.shard.stopping.wait(RETRY_S if self._earlier_failure else 0)
@@ -87,7 +119,7 @@ class Ownership:
             while not self._call("stop", stop):
                 if abandoned.wait(RETRY_S):
                     return
-        self.is_released = True
+        self._release.expire()
         self._wake.set()
 
     def _call(self, name: str, callback: Callback) -> bool:

@@ -1,6 +1,7 @@
 """A response stream that a background thread reads, and reopens on another member when it fails."""
 
 import math
+import os
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
@@ -9,7 +10,7 @@ from typing import Generic
 import grpc
 from google.protobuf.message import Message
 
-from ._errors import Error, InvalidError, RefusedError, UnavailableError
+from ._errors import Error, RefusedError, UnavailableError
 from ._member import Member, Metadata
 from ._retry import AttemptError, Decision, backoff_s
 from ._runtime import log, now, spawn
@@ -30,6 +31,7 @@ class Stream(ABC, Generic[R]):
     def __init__(self, transport: Transport) -> None:
         transport.check_open()
         self._transport, self._changed, self._closed = transport, threading.Condition(), threading.Event()
+        self._process = os.getpid()
         # Why the stream has ended for good.
         self._error: Error | None = None
         # Why it is interrupted; empty while messages arrive.
@@ -46,6 +48,9 @@ class Stream(ABC, Generic[R]):
     def _handle(self, message: R) -> None:
         """Takes a message, or raises `AttemptError` to leave this member."""
 
+    def _next_member(self) -> Member:
+        return self._transport.current
+
     def _is_final(self, error: RefusedError) -> bool:
         return True
 
@@ -54,6 +59,8 @@ class Stream(ABC, Generic[R]):
 
     def close(self) -> None:
         """Ends the stream. Any thread may call it."""
+        if os.getpid() != self._process:
+            return
         with self._changed:
             self._closed.set()
             self._changed.notify_all()
@@ -66,21 +73,24 @@ class Stream(ABC, Generic[R]):
                 raise self._error
             return bool(is_ready())
 
-    def _wait_until_open(self, is_open: Callable[[], object]) -> None:
-        if not self._wait(is_open, self._transport.timeout):
+    def _wait_until_open(self, is_open: Callable[[], object], timeout: float) -> None:
+        if not self._wait(is_open, timeout):
             self.close()
             raise UnavailableError(self._interruption)
 
     def _run(self) -> None:
+        refusal = ""
         try:
             while not self._closed.is_set():
                 self._transport.check_open()
                 try:
-                    self._attempt(self._transport.current)
+                    self._attempt(self._next_member())
                 except RefusedError as error:
                     if self._is_final(error):
                         raise
-                    log.warning("%s: %s", self._method, error)
+                    if str(error) != refusal:
+                        refusal = str(error)
+                        log.warning("%s: %s", self._method, error)
                     self._logins = 0
                     self._closed.wait(REFUSED_PAUSE_S)
         except Error as error:
@@ -115,9 +125,10 @@ class Stream(ABC, Generic[R]):
             call.cancel()
 
         try:
-            rpc: grpc.StreamStreamMultiCallable[bytes, bytes] = member.channel.stream_stream(self._method)
-            # Without `hasleader`, a partitioned member would keep the stream open and deliver nothing.
-            call = rpc(requests(), metadata=(*token, ("hasleader", "true")))
+            with member.channel() as channel:
+                rpc: grpc.StreamStreamMultiCallable[bytes, bytes] = channel.stream_stream(self._method)
+                # Without `hasleader`, a partitioned member would keep the stream open and deliver nothing.
+                call = rpc(requests(), metadata=(*token, ("hasleader", "true")))
             spawn("stream check", supervise)
             for encoded in call:
                 with self._changed:
@@ -125,9 +136,10 @@ class Stream(ABC, Generic[R]):
                     self._received, self._interruption, self._failures, self._logins = now(), "", 0, 0
                     self._changed.notify_all()
         except grpc.RpcError as error:
+            # This process has closed the channel, which is no reason to leave the member.
+            if not member.uses(channel):
+                return
             raise member.failure(error) from None
-        except ValueError as error:
-            raise InvalidError("the client is closed") from error
         finally:
             ended.set()
         raise AttemptError(Decision.NOT_APPLIED, "the stream has ended")

@@ -1,11 +1,14 @@
 """The request loop: member selection, deadlines, retries and login."""
 
+import contextlib
 import threading
 from typing import TypeVar
 
 from google.protobuf.message import Message
 
+from . import _gevent
 from ._errors import InvalidError, OutcomeUnknownError, UnavailableError
+from ._fork import guard
 from ._member import Member, Metadata
 from ._pb.etcd.auth_pb2 import AuthenticateRequest, AuthenticateResponse
 from ._retry import AttemptError, Decision, backoff_s
@@ -23,6 +26,8 @@ class Transport:
         self.closed = threading.Event()
         self._login = login
         self._token: Metadata = ()
+        self._is_for_gevent = _gevent.is_patched()
+        guard.track(self)
 
     def call(
         self,
@@ -44,10 +49,11 @@ class Transport:
             # Half of the time is kept for the other members.
             share = end if only or len(self.members) == 1 else (now() + end) / 2
             try:
-                if at_most_once:
-                    member.probe(min(share, now() + PROBE_S))
-                token, is_sent = self.token(member, share), True
-                encoded = member.call(method, request.SerializeToString(), end if at_most_once else share, token)
+                with guard.writes if at_most_once else contextlib.nullcontext():
+                    if at_most_once:
+                        member.probe(min(share, now() + PROBE_S))
+                    token, is_sent = self.token(member, share), True
+                    encoded = member.call(method, request.SerializeToString(), end if at_most_once else share, token)
                 return response.FromString(encoded)
             except AttemptError as error:
                 if self.recover(error, member, token, logins):
@@ -94,11 +100,31 @@ class Transport:
     def check_open(self) -> None:
         if self.closed.is_set():
             raise InvalidError("the client is closed")
+        guard.check()
+        # Its locks would block every greenlet.
+        if not self._is_for_gevent and _gevent.is_patched():
+            raise InvalidError("the client was created before gevent patched threading: create it after patch_all()")
 
     def close(self) -> None:
         self.closed.set()
         for member in self.members:
-            member.channel.close()
+            member.close()
+
+    def is_in_use(self) -> bool:
+        return not self.closed.is_set() and any(member.was_used for member in self.members)
+
+    def disconnect(self) -> None:
+        for member in self.members:
+            member.disconnect()
+
+    def reset_in_child(self) -> None:
+        """Replaces the locks, which threads of the parent may have held."""
+        was_closed = self.closed.is_set()
+        self.closed = threading.Event()
+        if was_closed:
+            self.closed.set()
+        for member in self.members:
+            member.create_locks()
 
 
 def _log_in(member: Member, login: AuthenticateRequest, end: float) -> str:

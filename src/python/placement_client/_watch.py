@@ -6,6 +6,7 @@ from typing import Self
 
 from . import _arguments as check
 from ._errors import CompactedError, InvalidError
+from ._fork import check_process
 from ._pb.etcd import rpc_pb2 as pb
 from ._retry import AttemptError, classify_reason
 from ._stream import CHECK_S, Stream
@@ -34,7 +35,7 @@ class Watch(Stream[pb.WatchResponse]):
         self._events: deque[Event] = deque()
         self._is_open = False
         super().__init__(transport)
-        self._wait_until_open(lambda: self._is_open)
+        self._wait_until_open(lambda: self._is_open, transport.timeout)
 
     def next(self, timeout: float | None = None) -> Event | None:
         """The next event, or None after `timeout` seconds. Raises `CompactedError` if events were lost."""
@@ -44,6 +45,7 @@ class Watch(Stream[pb.WatchResponse]):
         return event
 
     def _take(self, timeout: float | None) -> Event | None:
+        check_process(self._process, "this watch")
         with self._changed:
             if not self._wait(lambda: self._events, timeout):
                 return None

@@ -1,161 +1,162 @@
-"""A worker for assignment groups: registers, starts and stops shards, and shuts down."""
+"""A worker for assignment groups: its options, and the series of its registrations."""
 
 import contextlib
-import inspect
 import math
 import os
-import signal
+import socket
 import threading
 import time
+from collections.abc import Mapping
 
 from . import _arguments as check
-from ._assignments import Assignments, ShardName
+from . import _process
+from ._broadcasts import BroadcastCallback, Responder
 from ._client import Client
-from ._errors import Error, InvalidError, LostError, RefusedError, UnavailableError
-from ._heartbeat import Heartbeats
+from ._config import ConfigCallback, Configurator
+from ._errors import InvalidError, LostError, RefusedError, UnavailableError
+from ._fork import check_process
+from ._load import NO_CAPACITY, LoadReporter, Resources
 from ._pb.placement.v1 import placement_pb2 as pb
-from ._reports import Reporter
-from ._runtime import POLL_S, log, now, spawn
-from ._shard import Callback, Ownership
+from ._runtime import log, now, spawn
+from ._session import Session, WorkerState
+from ._shard import Callback
 
-SERVICE = "/placement.v1.PlacementService/"
-# Shards are reconciled at least this often, which keeps the reported stopping times current.
-REFRESH_S = 0.5
+REGISTER_NODE = "/placement.v1.PlacementService/RegisterNode"
+REGISTER_PAUSE_S = 1.0
+INCARNATION_BYTES = 16
+UINT32_MAX = 2**32 - 1
+# How a center without ephemeral workers refuses one.
+ID_REQUIRED = "node ids start at 1"
 
 
 class Worker:
-    """Owns shards of the assignment groups in the client's cluster, as the broker with the id `node`.
+    """Owns shards of the assignment groups in the client's cluster. Without `node`, the center chooses its id.
 
     Each shard has a thread for its callbacks. `start` begins the work and returns; if it raises, the shard is reported
     as failing and `stop` is not called. `stop` returns once the work has ended; if it raises, it is called again.
     The next owner waits for that, unless this worker's lease expires. `address` is the HOST:PORT that lookups return
     for every shard; leave it out to use `Shard.publish`.
+
+    `capacity` turns load reports on. With `keep_roles`, shards go on while the center is unreachable, and can then have
+    two owners. `on_config` gets each new `config`, and is retried if it raises. What `on_broadcast` returns or raises
+    is the worker's answer. With `exit_on_restart`, a rolling restart has `run` return instead of registering again.
     """
 
     def __init__(
         self,
         client: Client,
-        node: int,
-        start: Callback,
-        stop: Callback,
+        node: int | None = None,
+        start: Callback | None = None,
+        stop: Callback | None = None,
         *,
         address: str | None = None,
         shutdown_timeout: float = 30,
+        rack: str = "",
+        zone: str = "",
+        host: str = "",
+        labels: Mapping[str, str] | None = None,
+        weight: int = 100,
+        max_replicas: int | None = None,
+        capacity: Resources | None = None,
+        keep_roles: bool = False,
+        on_config: ConfigCallback | None = None,
+        on_broadcast: BroadcastCallback | None = None,
+        exit_on_restart: bool = False,
     ) -> None:
-        if not all(callable(it) and not inspect.iscoroutinefunction(it) for it in (start, stop)):
-            raise InvalidError("start and stop must be functions, and not async")
         self._registration = pb.RegisterNodeRequest(
             cluster=check.cluster(client._cluster),
-            node=check.integer("node", node, 1, 2**32 - 1),
-            incarnation=os.urandom(16),
+            node=0 if node is None else check.integer("node", node, 1, UINT32_MAX),
+            ephemeral=node is None,
+            alias=socket.gethostname() if node is None else "",
             addresses=[] if address is None else [check.reachable(address)],
-            process_id=os.getpid(),
+            labels=check.labels(rack, zone, host, {} if labels is None else labels),
+            weight=check.integer("weight", weight, 1, UINT32_MAX),
             started_ms=int(time.time() * 1000),
         )
-        self._transport, self._start, self._stop = client._transport, start, stop
-        self._shutdown_timeout, self._deadline = check.seconds("shutdown_timeout", shutdown_timeout), math.inf
-        self._wake, self._leaving, self._ended = threading.Event(), threading.Event(), threading.Event()
+        if max_replicas is not None:
+            self._registration.caps.replicas = check.integer("max_replicas", max_replicas, 0, UINT32_MAX)
+        for name, callback in ("on_config", on_config), ("on_broadcast", on_broadcast):
+            if callback is not None:
+                check.function(name, callback)
+        self._node = node
+        self._exit_on_restart = check.boolean("exit_on_restart", exit_on_restart)
         self._used = threading.Lock()
-        self._owned: dict[ShardName, Ownership] = {}
+        self._ended = threading.Event()
+        wake = threading.Event()
+        self._state = WorkerState(
+            transport=client._transport,
+            start=check.function("start", start),
+            stop=check.function("stop", stop),
+            may_publish=address is None,
+            keep_roles=check.boolean("keep_roles", keep_roles),
+            shutdown_timeout=check.seconds("shutdown_timeout", shutdown_timeout),
+            wake=wake,
+            configurator=Configurator(on_config, wake),
+            responder=Responder(client._transport, on_broadcast, self._ended),
+            load_reporter=None if capacity is None else LoadReporter(client._transport, capacity),
+        )
+
+    @property
+    def node(self) -> int | None:
+        """The broker id. One that the center chooses is None at first, and can change while no shard runs."""
+        return self._node
+
+    @property
+    def config(self) -> Mapping[str, str]:
+        """The cluster's broker configuration, overridden by this broker's. It arrives before the first shard starts."""
+        return self._state.configurator.latest.values
 
     def run(self) -> None:
         """Works until `shutdown`, which SIGTERM and SIGINT call if this is the main thread.
 
-        Raises `LostError` if the broker was removed or replaced, or if shards did not stop within `shutdown_timeout`.
+        Raises `LostError` if shards did not stop within `shutdown_timeout`, or if the broker with the given `node` was
+        removed or replaced.
         """
         if not self._used.acquire(blocking=False):
             raise InvalidError("a worker runs only once")
-        with contextlib.ExitStack() as cleanup:
+        self._registration.process_id = os.getpid()
+        with _process.running(self.shutdown, handle_signals=True), contextlib.ExitStack() as cleanup:
             cleanup.callback(self._ended.set)
-            if threading.current_thread() is threading.main_thread():
-                for number in signal.SIGTERM, signal.SIGINT:
-                    cleanup.callback(signal.signal, number, signal.signal(number, lambda *_: self.shutdown()))
-            if (terms := self._register()) is None:
-                return
-            session = pb.Session(cluster=self._registration.cluster, node=self._registration.node, epoch=terms.epoch)
-            self._heartbeats = Heartbeats(self._transport, session, terms)
-            cleanup.callback(self._heartbeats.close)
-            self._assignments = Assignments(self._transport, session, self._heartbeats, self._wake)
-            cleanup.callback(self._assignments.close)
-            self._reporter = Reporter(self._transport, session, self._ended)
-            spawn("shutdown", self._transfer_on_shutdown, session)
-            try:
-                self._serve()
-            finally:
-                self._stop_all()
-            if self._heartbeats.error:
-                raise self._heartbeats.error
+            cleanup.callback(self._state.configurator.close)
+            spawn("configuration", self._state.configurator.run)
+            while (terms := self._register()) is not None:
+                self._serve(terms)
 
     def shutdown(self) -> None:
         """Has `run` transfer the shards and return. Does not block, and is safe in a signal handler."""
-        self._deadline = min(self._deadline, now() + self._shutdown_timeout)
+        self._state.deadline = min(self._state.deadline, now() + self._state.shutdown_timeout)
+
+    def report_usage(self, *, disk_bytes: int = 0, memory_bytes: int = 0) -> None:
+        """Sets how much of the disk and memory in `capacity` is used by anything. 0 means the sum of the shards."""
+        check_process(self._registration.process_id or os.getpid(), "report_usage")
+        if self._state.load_reporter is None:
+            raise InvalidError(NO_CAPACITY)
+        self._state.load_reporter.used = Resources(disk_bytes=disk_bytes, memory_bytes=memory_bytes)
 
     def _register(self) -> pb.RegisterNodeResponse | None:
-        while self._deadline == math.inf:
+        self._registration.incarnation = os.urandom(INCARNATION_BYTES)
+        while self._state.deadline == math.inf:
             try:
-                return self._transport.call(SERVICE + "RegisterNode", self._registration, pb.RegisterNodeResponse)
+                return self._state.transport.call(REGISTER_NODE, self._registration, pb.RegisterNodeResponse)
             except (RefusedError, UnavailableError) as error:
-                # The precondition is that the previous process with this id has lost its lease.
+                # The preconditions are that the previous run has lost its lease, and that an upgrade is complete.
                 if isinstance(error, RefusedError) and error.code != "FAILED_PRECONDITION":
+                    if ID_REQUIRED in str(error):
+                        reason = "this center is too old to choose a worker's id: upgrade it, or pass node="
+                        raise RefusedError(reason, error.code) from None
                     raise
                 log.warning("not registered yet: %s", error)
-                time.sleep(1)
+                time.sleep(REGISTER_PAUSE_S)
         return None
 
-    def _serve(self) -> None:
-        period, due = None, now()
-        # The second half of the shutdown time is for stopping what was not transferred.
-        while not (
-            self._leaving.is_set() or self._heartbeats.error or now() > self._deadline - self._shutdown_timeout / 2
-        ):
-            if self._wake.wait(POLL_S) or period != self._heartbeats.period() or now() > due:
-                if period is not None and period != self._heartbeats.period():
-                    log.warning("the lease has ended: stopping all shards")
-                period, due = self._heartbeats.period(), now() + REFRESH_S
-                self._reconcile(period)
-
-    def _stop_all(self) -> None:
-        self.shutdown()
-        self._reconcile(None)
-        while self._owned and now() < self._deadline:
-            self._wake.wait(POLL_S)
-            self._reconcile(None)
-        if self._owned:
-            raise LostError(f"shards did not stop in time: {[it.shard for it in self._owned.values()]}")
-
-    def _reconcile(self, period: int | None) -> None:
-        """Starts and stops shards, and reports how far that is done. Without a lease period, it stops them all."""
-        self._wake.clear()
-        revision, assigned = self._assignments.latest
-        released = {name: self._owned.pop(name) for name, it in list(self._owned.items()) if it.is_released}
-        for name in assigned.keys() - self._owned.keys() if period is not None else ():
-            owned = Ownership(
-                name, assigned[name], lambda: self._heartbeats.period() == period, self._wake, released.get(name)
-            )
-            owned.shard._may_publish = not self._registration.addresses
-            spawn(f"shard {owned.shard}", owned.run, self._start, self._stop, self._ended)
-            self._owned[name] = owned
-        for name, owned in self._owned.items():
-            if assigned.get(name) == owned.assignment:
-                owned.revision = revision
-            elif owned.lost_at is None:
-                owned.lost_at = now()
-            if owned.lost_at is not None or period is None or not owned.shard.is_held():
-                owned.shard.stopping.set()
-        # A lost shard holds the revision back until it has stopped. The report lets the other shards move meanwhile.
-        self._heartbeats.confirm(min((it.revision for it in self._owned.values()), default=revision))
-        self._reporter.latest = revision, [it.status() for it in self._owned.values()]
-
-    def _transfer_on_shutdown(self, session: pb.Session) -> None:
-        request = pb.RequestShutdownRequest(session=session)
-        while not self._ended.wait(2 * POLL_S):
-            if self._deadline == math.inf:
-                continue
-            try:
-                if self._transport.call(SERVICE + "RequestShutdown", request, pb.RequestShutdownResponse).may_stop:
-                    break
-            except Error:
-                # Without a lease there is nothing to transfer.
-                if self._heartbeats.period() is None:
-                    break
-        self._leaving.set()
+    def _serve(self, terms: pb.RegisterNodeResponse) -> None:
+        registration = self._registration
+        self._node = registration.node or terms.node
+        session = Session(self._state, pb.Session(cluster=registration.cluster, node=self._node, epoch=terms.epoch))
+        if error := session.run(terms):
+            if not (registration.ephemeral and isinstance(error, LostError)):
+                raise error
+            log.warning("worker %d: %s", self._node, error)
+        if session.commands.is_restart_due and self._exit_on_restart:
+            self.shutdown()
+        registration.clean_shutdown_of = terms.epoch

@@ -1,0 +1,137 @@
+"""Workers in a pool: their ids, caps, labels and load."""
+
+import asyncio
+import pickle
+import socket
+import unittest
+from typing import Any
+from unittest import mock
+
+from center import LONG_LEASE, PORTS, Center, Link, Running, until
+from placement_client import AsyncWorker, Client, InvalidError, RefusedError, Resources, Shard, Worker
+
+
+class Pool(unittest.TestCase):
+    def test_workers_without_an_id_get_one_each(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+        first = Running(center, None)
+        second = Running(center, None)
+        center.create_jobs(2, 2)
+        until("a shard each", lambda: first.shards and second.shards)
+        aliases = {node["id"]: node["alias"] for node in center.show("broker list")["nodes"]}
+        self.assertEqual(aliases, dict.fromkeys([first.worker.node, second.worker.node], socket.gethostname()))
+        first.stop()
+        self.assertIsNone(first.error)
+        until("the transfer", lambda: len(second.shards) == 2)
+
+    def test_forgotten_worker_registers_anew(self) -> None:
+        center = Center(self)
+        link = Link(self, center.grpc[0])
+        stopped: list[tuple[Shard, int | None]] = []
+
+        def stop(shard: Shard) -> None:
+            stopped.append((shard, running.worker.node))
+
+        # With kept roles, the shard still runs when the worker learns that it is forgotten.
+        running: Running = Running(center, None, stop=stop, client=center.client(link.address), keep_roles=True)
+        center.create_jobs(1, 1)
+        old = until("a shard", lambda: running.shards.get(0))
+        old_node = running.worker.node
+        link.is_cut = True
+        until("the end of the record", lambda: not center.show("broker list")["nodes"])
+        link.is_cut = False
+        until("a new start", lambda: running.worker.node != old_node and running.shards.get(0, old).epoch > old.epoch)
+        self.assertIn((old, old_node), stopped)
+        self.assertFalse(old.is_held())
+
+    def test_shards_beyond_the_cap_wait(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+        first = Running(center, None, max_replicas=2)
+        center.create_jobs(3, 1)
+        until("a lack of capacity", lambda: "no_capacity" in str(center.rest(0, "/v1/clusters/worker:main/health")))
+        client = center.client()
+        self.assertEqual({client.locate("jobs", key).node for key in "abcdefghijkl"}, {first.worker.node, None})
+        second = Running(center, None, max_replicas=2)
+        until("all shards", lambda: (len(first.shards), len(second.shards)) == (2, 1))
+
+    def test_rack_labels_and_weight_are_registered(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+        Running(center, 1, rack="r1", zone="z1", host="h1", labels={"tier": "ssd"}, weight=250)
+        center.create_jobs(1, 1)
+        [node] = center.show("broker list")["nodes"]
+        self.assertEqual(node["labels"], {"rack": "r1", "zone": "z1", "host": "h1", "others": {"tier": "ssd"}})
+        self.assertEqual(node["weight"], 250)
+
+    def test_load_reports_carry_every_resource(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+        center.ctl("cluster create worker:main")
+        center.ctl("load settings --report-interval-ms 500")
+        load = Resources(
+            cpu_millicores=1,
+            memory_bytes=2,
+            disk_bytes=3,
+            bytes_in_per_second=4,
+            bytes_out_per_second=5,
+            requests_per_second=6,
+        )
+        shown = {"cpu": 1, "memory": 2, "disk": 3, "bytes_in": 4, "bytes_out": 5, "requests": 6}
+        capacity = Resources(**{name: 100 * amount for name, amount in vars(load).items()})
+        running = Running(center, 1, lambda shard: shard.report_load(load), capacity=capacity)
+        center.create_jobs(1, 1)
+        until("the load", lambda: [shard["load"] for shard in center.show("load show")["hottest"]] == [shown])
+        [node] = center.show("load show")["nodes"]
+        self.assertEqual(node["capacity"], {name: 100 * amount for name, amount in shown.items()})
+        running.worker.report_usage(disk_bytes=capacity.disk_bytes)
+        until("a full disk", lambda: center.show("load show")["nodes"][0]["watermark"] == "high")
+
+    def test_keep_roles_lasts_until_the_center_responds(self) -> None:
+        center = Center(self)
+        link = Link(self, center.grpc[0])
+        keeping = Running(center, 1, client=center.client(link.address), keep_roles=True)
+        center.create_jobs(1, 1)
+        until("a shard", lambda: keeping.shards)
+        link.is_cut = True
+        successor = Running(center, 2)
+        newer = until("the next owner", lambda: successor.shards.get(0))
+        [kept] = until("a kept shard", lambda: [shard for shard in keeping.shards.copy().values() if shard.is_held()])
+        self.assertLess(kept.epoch, newer.epoch)
+        link.is_cut = False
+        until("the end of the kept shard", lambda: not kept.is_held() and not keeping.shards)
+
+    def test_misuse_of_a_shard_is_named(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+        running = Running(center, 1)
+        center.create_jobs(1, 1)
+        shard = until("a shard", lambda: running.shards.get(0))
+        self.assertRaisesRegex(InvalidError, "capacity=", shard.report_load, Resources())
+        self.assertRaisesRegex(InvalidError, "cannot be pickled", pickle.dumps, shard)
+
+
+class Options(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = self.enterContext(Client(f"127.0.0.1:{next(PORTS)}", cluster="worker:main"))
+
+    def test_center_without_ephemeral_workers_is_named(self) -> None:
+        refusal = RefusedError("node ids start at 1", "INVALID_ARGUMENT")
+        with mock.patch.object(self.client._transport, "call", side_effect=refusal):
+            self.assertRaisesRegex(RefusedError, "too old.*pass node=", Worker(self.client, start=id, stop=id).run)
+
+    def test_bad_options_are_named(self) -> None:
+        cases: dict[str, dict[str, Any]] = {
+            "stop must be a function": {"stop": None},
+            "on_config must not be async": {"on_config": asyncio.sleep},
+            "on_broadcast must be a function": {"on_broadcast": ""},
+            "rack must be str": {"rack": 1},
+            "labels must be a mapping": {"labels": ["a=b"]},
+            "label tier must be str": {"labels": {"tier": 1}},
+            "as zone=": {"labels": {"zone": "a"}},
+            "weight": {"weight": 0},
+            "max_replicas": {"max_replicas": -1},
+            "capacity": {"capacity": Resources()},
+            "keep_roles": {"keep_roles": "false"},
+        }
+        for text, options in cases.items():
+            with self.subTest(text):
+                self.assertRaisesRegex(InvalidError, text, Worker, self.client, **{"start": id, "stop": id} | options)
+        self.assertRaisesRegex(InvalidError, "cpu_millicores must be an integer", Resources, cpu_millicores=0.5)
+        self.assertRaisesRegex(InvalidError, "work must be an async function", AsyncWorker, self.client, id)
