@@ -67,18 +67,24 @@ class Pool(unittest.TestCase):
         center.ctl("cluster create worker:main")
         center.ctl("load settings --report-interval-ms 500")
         load = Resources(
-            cpu_millicores=1,
-            memory_bytes=2,
-            disk_bytes=3,
-            bytes_in_per_second=4,
-            bytes_out_per_second=5,
-            requests_per_second=6,
+            cpu_millicores=1000,
+            memory_bytes=2000,
+            disk_bytes=3000,
+            bytes_in_per_second=4000,
+            bytes_out_per_second=5000,
+            requests_per_second=6000,
         )
-        shown = {"cpu": 1, "memory": 2, "disk": 3, "bytes_in": 4, "bytes_out": 5, "requests": 6}
+        shown = {"cpu": 1000, "memory": 2000, "disk": 3000, "bytes_in": 4000, "bytes_out": 5000, "requests": 6000}
         capacity = Resources(**{name: 100 * amount for name, amount in vars(load).items()})
         running = Running(center, 1, lambda shard: shard.report_load(load), capacity=capacity)
         center.create_jobs(1, 1)
-        until("the load", lambda: [shard["load"] for shard in center.show("load show")["hottest"]] == [shown])
+
+        def rounded_loads() -> list[dict[str, int]]:
+            """The center smooths them."""
+            nodes = center.show("load show")["nodes"]
+            return [{name: round(amount, -3) for name, amount in node["used"].items()} for node in nodes]
+
+        until("the load", lambda: rounded_loads() == [shown])
         [node] = center.show("load show")["nodes"]
         self.assertEqual(node["capacity"], {name: 100 * amount for name, amount in shown.items()})
         running.worker.report_usage(disk_bytes=capacity.disk_bytes)

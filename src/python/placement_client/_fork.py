@@ -94,7 +94,7 @@ class ForkGuard:
             self._problem_of_child = "during a request that did not end: do not fork in a signal handler"
             if self._quiesce():
                 self._problem_of_child = ""
-            if os.environ.get(FORK_SUPPORT, "").lower() in OFF and any(client.is_in_use() for client in self._all()):
+            if _is_fork_support_off() and any(client.is_in_use() for client in self._all()):
                 self._problem_of_child = f"with a client in use while {FORK_SUPPORT} is off: unset that variable"
 
     def after_in_parent(self) -> None:
@@ -112,9 +112,11 @@ class ForkGuard:
     def _install(self) -> None:
         with self._forking:
             if not self._is_installed:
-                # The first channel installs gRPC's own hook, which stops the threads that closing a channel needs.
-                # Later hooks run earlier. This channel never connects.
-                grpc.insecure_channel("localhost").close()
+                # This channel never connects. Without it, closing the others would shut gRPC down in the background,
+                # and a child could inherit the lock for that.
+                if not _is_fork_support_off():
+                    self._anchor = grpc.insecure_channel("localhost")
+                # Later hooks run earlier. gRPC's own, from its first channel, stops threads that closing one needs.
                 os.register_at_fork(
                     before=self.before, after_in_parent=self.after_in_parent, after_in_child=self.after_in_child
                 )
@@ -144,6 +146,10 @@ class ForkGuard:
                 return True
             is_idle = self.calls.close(POLL_S)
         return False
+
+
+def _is_fork_support_off() -> bool:
+    return os.environ.get(FORK_SUPPORT, "").lower() in OFF
 
 
 def check_process(owner: int, subject: str) -> None:
