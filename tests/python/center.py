@@ -78,13 +78,17 @@ def has_port(pid: int, port: int) -> bool:
 
 
 class Link:
-    """A TCP proxy. It can be cut, for all or for one process, or lose the responses from a certain request on."""
+    """A TCP proxy. It can be cut, for all or for one process, hang, or lose the responses from a certain request on."""
 
     def __init__(self, test: unittest.TestCase, target: int) -> None:
         self.listener = test.enterContext(socket.create_server(("127.0.0.1", next(PORTS))))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
         self.is_cut, self.is_muted, self.mute_at = False, False, b""
         self.cut_pid = 0
+        # While it is clear, nothing passes, not even the end of a connection.
+        self.flowing = threading.Event()
+        self.flowing.set()
+        test.addCleanup(self.flowing.set)
         test.addCleanup(self.listener.shutdown, socket.SHUT_RDWR)
         threading.Thread(target=self.accept, args=[target], daemon=True).start()
 
@@ -104,7 +108,7 @@ class Link:
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             is_allowed = is_response
-            while (data := source.recv(65536)) and not self.is_cut:
+            while (data := source.recv(65536)) and self.flowing.wait() and not self.is_cut:
                 if self.cut_pid and not is_allowed:
                     if has_port(self.cut_pid, source.getpeername()[1]):
                         break
@@ -113,6 +117,7 @@ class Link:
                     self.is_muted = True
                 if not (is_response and self.is_muted):
                     sink.sendall(data)
+        self.flowing.wait()
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
 

@@ -76,6 +76,7 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
         client = self.center.client()
         self.center.pause(0)
         lookup = asyncio.create_task(client.locate_async("jobs", "a"))
+        await asyncio.sleep(0)
         with self.assertRaises(UnavailableError):
             await self.center.client(timeout=0.2).locate_async("jobs", "a")
         self.assertFalse(lookup.done())

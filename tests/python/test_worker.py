@@ -125,7 +125,7 @@ class Callbacks(unittest.TestCase):
         worker = Running(center, 1, client=center.client([link.address, *center.endpoints]))
         center.create_jobs(1, 1)
         shard = until("a shard", lambda: worker.shards.get(0))
-        link.is_muted = True
+        link.flowing.clear()
         center.ctl("group update jobs --shards 2")
         until("the new shard", lambda: 1 in worker.shards)
         center.ctl("broadcast send ping --within 600")
