@@ -52,7 +52,7 @@ const DIRECTION: [(&str, &[&str]); 17] = [
     ),
     ("rest", &["scheduler", "state"]),
     ("agent", &["input", "network", "placement-client"]),
-    ("cmd", &["agent", "ctl", "placement-center"]),
+    ("cmd", &["agent", "ctl", "input", "placement-center"]),
     (
         "simulator",
         &[

@@ -7,7 +7,8 @@
 //! 2. The center learns that a shard was given up only when it no longer counts as led, or the program is frozen.
 //! 3. While any shard counts as led, a separate process kills or freezes the program when the lease ends (`guard`).
 //!
-//! `core` makes the decisions. `session` feeds it and carries them out, and `lifecycle` starts one session after another.
+//! `core` makes the decisions. `session` feeds it and carries them out, and `lifecycle` starts one session after
+//! another.
 //!
 //! The shards are driven on one thread, so state does not change between two `await`s. What keeps the lease never waits
 //! for that thread: the client's heartbeats run on the runtime's workers, and `lease` passes renewals on to the guards.

@@ -51,7 +51,8 @@ impl State {
             .is_some_and(|shard| shard.is_waiting() && self.after_elr_election(id, shard).is_none())
     }
 
-    /// Whether a broker is forgotten, and an ephemeral worker has begun to serve `since` some time, presumably in its place.
+    /// Whether a broker is forgotten, and an ephemeral worker has begun to serve `since` some time, presumably in its
+    /// place.
     pub fn is_replaced(&self, key: NodeKey, since: Millis) -> bool {
         let mut brokers = self.nodes(key.cluster);
         self.node(key).is_none()

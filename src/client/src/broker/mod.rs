@@ -260,7 +260,8 @@ impl Broker {
         });
     }
 
-    /// Reports only that the broker has applied configuration `version`, for one that does not call [`Broker::acted_on`].
+    /// Reports only that the broker has applied configuration `version`, for one that does not call
+    /// [`Broker::acted_on`].
     pub fn config_applied(&self, version: u64) {
         self.report.send_if_modified(|report| {
             std::mem::replace(&mut report.config_version, version) != version

@@ -27,9 +27,9 @@ impl Registration {
         Registration::of(cluster, node)
     }
 
-    /// A registration for a worker without data. The center chooses its id, gives it only shards of assignment groups, and
-    /// forgets it soon after it has stopped or was fenced. Once it [has ended](super::Broker::ended), the process may
-    /// register again. Needs a center of version 0.4.0.
+    /// A registration for a worker without data. The center chooses its id, gives it only shards of assignment groups,
+    /// and forgets it soon after it has stopped or was fenced. Once it [has ended](super::Broker::ended), the process
+    /// may register again. Needs a center of version 0.4.0.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the system's random number generator fails.

@@ -81,7 +81,8 @@ impl Registry {
         }))
     }
 
-    /// The results with which brokers have [answered](crate::broker::BroadcastRequest::answer) a broadcast, by broker id.
+    /// The results with which brokers have [answered](crate::broker::BroadcastRequest::answer) a broadcast, by broker
+    /// id.
     ///
     /// # Errors
     /// As [`Registry::list`].

@@ -72,8 +72,8 @@ impl State {
         .1
     }
 
-    /// Records that an ephemeral worker has stopped serving, before [`State::update_presence`] does. Pools shrink at any
-    /// time, so a rolling restart goes on without it, and no broadcast waits for it.
+    /// Records that an ephemeral worker has stopped serving, before [`State::update_presence`] does. Pools shrink at
+    /// any time, so a rolling restart goes on without it, and no broadcast waits for it.
     pub fn retire_worker(
         &mut self,
         context: &CommandContext<'_>,

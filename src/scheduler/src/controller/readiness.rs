@@ -90,8 +90,8 @@ impl Readiness {
         own.max_by_key(|it| (it.state, it.leads))
     }
 
-    /// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits for
-    /// it, so that a program that cannot start is not rolled out to every broker.
+    /// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits
+    /// for it, so that a program that cannot start is not rolled out to every broker.
     pub fn unready_after_restart(&self, broker: NodeId) -> Option<&Unready> {
         let was_its = |shard| {
             self.taken_from

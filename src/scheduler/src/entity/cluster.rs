@@ -18,8 +18,8 @@ pub struct Cluster {
     pub limits: Limits,
     /// Revision of the last change to a planner input: brokers, weights, groups or replicas.
     pub layout: u64,
-    /// Whether an assignment shard waits, without a replica, rather than exceed a cap. Otherwise a failover overrides the
-    /// caps, as it must in the logs of data formats 1 and 2.
+    /// Whether an assignment shard waits, without a replica, rather than exceed a cap. Otherwise a failover overrides
+    /// the caps, as it must in the logs of data formats 1 and 2.
     pub enforces_caps: bool,
 }
 

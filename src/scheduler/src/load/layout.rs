@@ -238,8 +238,8 @@ fn cooling(state: &State, cluster: ClusterId, now: Millis) -> BTreeSet<ShardId> 
         .max();
     let warm_up = START_INTERVALS * state.load_settings(cluster).report_interval_ms;
     let started = plans.flat_map(|plan| {
-        // Saturated brokers understate their load, and a plan leaves out those that have not reported enough. Owners move
-        // without a copy, so the next plan may correct such a plan at once.
+        // Saturated brokers understate their load, and a plan leaves out those that have not reported enough. Owners
+        // move without a copy, so the next plan may correct such a plan at once.
         let is_provisional = state
             .plan_load(plan.id)
             .is_some_and(|effect| effect.before_permille > permille(OVERLOAD))

@@ -15,7 +15,8 @@ const SETTLING_SAMPLES: u8 = 2;
 /// A follower's rate that is within the leader's divided by this counts as the same. Otherwise noise would decide
 /// whether a leader transfer adds to a resource such as the inbound network.
 const SAME_RATE_DIVISOR: u64 = 20;
-/// From the first percentage of its CPU, a broker's shards get less than they need. Below the second, they get it again.
+/// From the first percentage of its CPU, a broker's shards get less than they need. Below the second, they get it
+/// again.
 const SATURATED_PERCENT: u64 = 95;
 const RELIEVED_PERCENT: u64 = 90;
 

@@ -189,8 +189,8 @@ impl Groups<'_> {
         self.add_shards(Command::CreateGroup(group), pool).await
     }
 
-    /// Proposes a command that may add some assignment shards to a `pool`. Its caps are enforced only for a valid command,
-    /// because that can raise the data format.
+    /// Proposes a command that may add some assignment shards to a `pool`. Its caps are enforced only for a valid
+    /// command, because that can raise the data format.
     async fn add_shards<T: FromReply<Reply>>(
         self,
         command: Command,
