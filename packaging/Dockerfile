@@ -12,9 +12,9 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     && strip /programs/bin/*
 
 FROM debian:bookworm-slim
-# curl, jq and socat are for the scripts below.
+# curl is for the health check.
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends curl jq libstdc++6 socat \
+    && apt-get install --yes --no-install-recommends curl libstdc++6 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --user-group --no-create-home --home-dir /var/lib/placement-center placement-center \
     && install --directory --owner 10001 --group 10001 --mode 770 /var/lib/placement-center

@@ -191,3 +191,27 @@ tests:
             value: 1
           - labels: '{alertname="PlacementWritesFail"}'
             value: 1
+
+  - name: a backup is overdue after two intervals, and if there is none
+    interval: 1m
+    input_series:
+      - series: 'placement_backup_age_seconds{instance="fresh"}'
+        values: "3000+60x30"
+      - series: 'placement_backup_interval_seconds{instance="fresh"}'
+        values: "3600+0x30"
+      - series: 'placement_backup_age_seconds{instance="old"}'
+        values: "7000+60x30"
+      - series: 'placement_backup_interval_seconds{instance="old"}'
+        values: "3600+0x30"
+      - series: 'placement_backup_age_seconds{instance="none"}'
+        values: "Inf+0x30"
+      - series: 'placement_backup_interval_seconds{instance="none"}'
+        values: "3600+0x30"
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PlacementBackupOverdue", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - labels: '{instance="none"}'
+            value: 1
+          - labels: '{instance="old"}'
+            value: 1

@@ -58,6 +58,15 @@ groups:
           summary: "A membership change has been pending for 10 minutes"
           description: "A majority of the old or of the new voters is missing: start them."
 
+      - alert: PlacementBackupOverdue
+        expr: placement_backup_age_seconds > 2 * placement_backup_interval_seconds
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has no recent backup"
+          description: "Its log says why the scheduled backup fails. Check the space and the permissions of backup.path."
+
       - alert: PlacementSnapshotsFail
         expr: >-
           increase(placement_snapshots_failed_total[30m]) > 3

@@ -36,7 +36,7 @@ tls:
   # For the peer port, from a CA of its own.
   peerSecret: ""
 
-# The credentials of placement-ctl in the pods, which replaces and removes members and takes backups.
+# The credentials of placement-ctl in the pods, which removes surplus members and takes backups.
 admin:
   # A client certificate (tls.crt, tls.key). Required if clients need one.
   tlsSecret: ""
@@ -75,6 +75,7 @@ affinity: {}
 # For the members. A constraint without a labelSelector selects them.
 topologySpreadConstraints: []
 # How long a deleted pod keeps serving if the quorum depends on it. Otherwise it stops within seconds.
+# Keep it well below a Karpenter NodePool's terminationGracePeriod, or Karpenter bypasses the disruption budget.
 terminationGracePeriodSeconds: 86400
 nodeSelector: {}
 tolerations: []

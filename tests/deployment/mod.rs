@@ -1,8 +1,10 @@
 //! Deployment tests: volumes, `--check-config`, and settings that relax a default.
 
 mod anonymous_status;
+mod backups;
 mod check_config;
 mod host;
 mod large_values;
 mod metrics_port;
+mod set;
 mod volumes;

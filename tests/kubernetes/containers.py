@@ -22,20 +22,20 @@ _numbers = itertools.count(2)
 class Image:
     """The files, environment, user and command that the Dockerfile's last stage declares."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, checkout: Path = ROOT, programs: Path = PROGRAMS) -> None:
         self.root = root
         self.env = {"PATH": "/usr/local/bin:/usr/bin:/bin"}
         self.entrypoint: list[str] = []
         (root / "etc").mkdir(parents=True)
         (root / "etc/nsswitch.conf").write_text("hosts: files\n")
-        stage = (ROOT / "packaging/Dockerfile").read_text().replace("\\\n", "").split("\nFROM ")[-1]
+        stage = (checkout / "packaging/Dockerfile").read_text().replace("\\\n", "").split("\nFROM ")[-1]
         for line in stage.splitlines():
             match line.split():
                 case ["COPY", "--from=build", _, target]:
                     for program in ["placement-center", "placement-ctl", "placement-agent"]:
-                        self._copy(PROGRAMS / program, target + program)
+                        self._copy(programs / program, target + program)
                 case ["COPY", source, target]:
-                    self._copy(ROOT / source, target)
+                    self._copy(checkout / source, target)
                 case ["ENV", assignment]:
                     name, value = assignment.split("=", 1)
                     self.env[name] = value

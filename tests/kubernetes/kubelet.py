@@ -112,7 +112,8 @@ class Pod:
 
     def _start(self, spec: Json, interface: Interface) -> Container:
         kubelet = self._kubelet
-        return Container(kubelet.image, kubelet.network, interface, self._spec.resolve(spec), self._directory / "log")
+        image = kubelet.other_images.get(spec["image"], kubelet.image)
+        return Container(image, kubelet.network, interface, self._spec.resolve(spec), self._directory / "log")
 
     def _run_to_completion(self, spec: Json, interface: Interface) -> None:
         container = self._start(spec, interface)
@@ -167,6 +168,8 @@ class Kubelet:
     def __init__(self, api: ControlPlane, image: Image, network: Network, directory: Path) -> None:
         self.api, self.image, self.network, self.directory = api, image, network, directory
         directory.mkdir()
+        # Any image whose name is not in here is the current one.
+        self.other_images: dict[str, Image] = {}
         # Names of pods that stay pending.
         self.unschedulable: set[str] = set()
         self._pods: dict[str, Pod] = {}

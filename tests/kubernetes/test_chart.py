@@ -3,6 +3,7 @@
 import base64
 import configparser
 import json
+import os
 import shutil
 import ssl
 import sys
@@ -21,6 +22,7 @@ from writer import Writer
 
 PLAIN = "--set=tokenSecret=placement-center-token,insecureListen=true"
 RELEASED = "c568056"
+RELEASE_0_3_0 = "2cd13bd"
 BOOTSTRAPPING = "bootstrapping a cluster"
 BACKUP_CLAIM = {
     "apiVersion": "v1",
@@ -307,6 +309,43 @@ class Operations(unittest.TestCase):
             self.release.upgrade("clusterDomain=wrong.example")
         self.release.upgrade("commonLabels.team=storage", "serviceAccount.create=true", "backup.size=1Gi")
         self.assertEqual(self.release.await_members(3), ids)
+
+    @unittest.skipUnless("RELEASED_PROGRAMS" in os.environ, "RELEASED_PROGRAMS must hold the programs of 0.3.0")
+    def test_pods_of_two_versions_cooperate(self) -> None:
+        run("git", "archive", f"--output={work}/old.tar", "--prefix=old/", RELEASE_0_3_0, cwd=ROOT)
+        run("tar", "--extract", "--file=old.tar", cwd=work)
+        programs = ROOT / os.environ["RELEASED_PROGRAMS"]
+        kubelet.other_images[f"{NAME}:0.3.0"] = Image(work / "old-image", work / "old", programs)
+        run("helm", "install", NAME, work / "old/packaging/chart", PLAIN)
+        self.release.await_members(3)
+        writer = Writer(self.release.addresses)
+        self.addCleanup(writer.stop)
+        writer.start()
+
+        def update_from(ordinal: int) -> None:
+            patch = {"spec": {"updateStrategy": {"rollingUpdate": {"partition": ordinal}}}}
+            run("kubectl", "patch", "statefulset", NAME, f"--patch={json.dumps(patch)}")
+
+        update_from(2)
+        self.release.upgrade()
+        self.release.lose_volumes(2)
+        ids = self.release.await_members(3)
+        old, new = self.release.container(1), self.release.container(2)
+        self.assertIn("placement-center 0.3.0", old.log())
+        self.assertNotIn("placement-center 0.3.0", new.log())
+
+        # Both are told to stop, and the quorum can spare only one.
+        kubelet.unschedulable.add(pod_name(2))
+        run("kubectl", "delete", "pod", pod_name(1), pod_name(2), "--wait=false")
+        until("the stop of the higher ordinal", lambda: new.exit_code() == 0)
+        self.assert_keeps_serving(old)
+        kubelet.unschedulable.clear()
+        update_from(0)
+        self.release.await_rollout()
+        run("helm", "rollback", NAME, "1", "--wait", f"--timeout={DEADLINE_SECONDS}s")
+        self.assertEqual(self.release.await_members(3), ids)
+        writer.await_progress()
+        self.assertEqual([writer.lost_at(address) for address in self.release.addresses()], [[], [], []])
 
     def start_agents(self, replicas: int) -> tuple[Container, Container]:
         self.install(f"--set=replicas={replicas}")

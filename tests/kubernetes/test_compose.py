@@ -70,7 +70,7 @@ class Compose(unittest.TestCase):
         members = json.loads(containers["center-0"].execute("placement-ctl", "--output=json", "member", "list"))
         self.assertEqual(sorted(member["alias"] for member in members["members"]), sorted(services))
 
-    def test_member_without_a_login_names_the_command_that_lets_it_join(self) -> None:
+    def test_member_replaces_itself_without_a_login(self) -> None:
         services = resolved_services()
         first, _, last = containers = [self.start(name, service) for name, service in services.items()]
         self.await_health(*containers)
@@ -83,9 +83,6 @@ class Compose(unittest.TestCase):
         last.stop(grace_seconds=0)
         shutil.rmtree(self.work / "center-2")
         last = self.start("center-2", services["center-2"])
-        until("a refused join", lambda: "no member accepted the join request" in last.log())
-        self.assertIn("run: placement-ctl member remove center-2", last.log())
-        first.execute("placement-ctl", "--user=root", f"--password-file={password}", "member", "remove", "center-2")
         self.await_health(last)
 
     def test_directory_without_an_identity_is_not_taken_for_empty(self) -> None:
@@ -97,7 +94,8 @@ class Compose(unittest.TestCase):
         (self.work / "center-0/data/identity").unlink()
 
         container = self.start("center-0", service)
-        self.assertIn("has no identity", until("its decision", container.log))
+        until("its decision", lambda: "waiting: " in container.log() or "bootstrapping a" in container.log())
+        self.assertIn("has no identity", container.log())
         self.assertTrue((self.work / "center-0/data/raft").exists())
         self.assertEqual(container.stop(grace_seconds=60), 0)
 
@@ -106,6 +104,13 @@ class Compose(unittest.TestCase):
         container = self.start("center-1", service | {"command": [*service["command"], "--raft-election-ms=1"]})
         self.assertEqual(until("its exit", container.exit_code), 2)
         self.assertIn("raft.election_ms", container.log())
+
+    def test_bad_variables_are_named(self) -> None:
+        service = resolved_services()["center-1"]
+        for variable in ["MEMBER_NAME", "MEMBER_COUNT", "MEMBER_BOOTSTRAP", "MEMBER_GUARD"]:
+            container = self.start("center-1", service | {"environment": service["environment"] | {variable: "x-10"}})
+            self.assertEqual(until("its exit", container.exit_code), 2)
+            self.assertIn(variable, container.log())
 
     def test_default_command_serves_alone(self) -> None:
         service = {

@@ -5,11 +5,12 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
-const PURE: [&str; 6] = [
+const PURE: [&str; 7] = [
     "src/agent/src/core",
     "src/state/src/kv/",
     "src/state/src/machine",
     "src/consensus/src/core",
+    "src/placement-center/src/set/decide.rs",
     "src/registry/src",
     "src/scheduler/src",
 ];

@@ -1,10 +1,12 @@
 //! Lifecycle of the server process: validate, bind, start logging, run the node until a signal or a failure, stop.
 
+mod container;
 mod memory;
 mod output;
 mod remedies;
 mod resource_limits;
 mod signals;
+mod stop;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::convert::Infallible;
@@ -18,9 +20,9 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use placement_center::config::Config;
 use placement_center::node::{Listeners, Node, NotReady, Readiness, preflight};
+use placement_center::set::{Pod, SetMember};
 use placement_center::tls::Renewal;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::args;
@@ -28,6 +30,7 @@ pub use memory::configure_allocator;
 use placement_center::config::settings::Effective;
 use placement_center::logging::{LogOptions, Logging};
 use signals::{Hangups, Signals};
+use stop::Stop;
 
 /// Exit codes of the server. After a second signal the code is 128 plus the signal number.
 mod code {
@@ -57,6 +60,20 @@ pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> u8 {
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    match &arguments[..] {
+        [program, noun, words @ ..] if noun == "member" => {
+            container::run(program, words, environment.into_iter().collect())
+        }
+        _ => run_server(arguments, environment, None),
+    }
+}
+
+fn run_server(
+    arguments: impl IntoIterator<Item = OsString>,
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+    pod: Option<Pod>,
+) -> u8 {
     memory::disable_huge_pages();
     let arguments = match args::parse(arguments, environment) {
         Ok(arguments) => arguments,
@@ -73,6 +90,7 @@ pub fn run(
         .map_err(anyhow::Error::from)
         .and_then(|effective| {
             preflight::check_files(&effective)?;
+            SetMember::open(&effective.settings.node, None)?;
             Ok(effective)
         });
     let effective = match checked {
@@ -82,7 +100,7 @@ pub fn run(
     if arguments.check_config {
         return check_config(&effective);
     }
-    serve(&effective)
+    serve(&effective, pod)
 }
 
 /// Runs the checks of a start, then prints the settings, and any warnings to stderr.
@@ -102,7 +120,7 @@ fn check_config(effective: &Effective) -> u8 {
 }
 
 /// Serves until a signal or a failure. Binds first, so that a port conflict leaves no log or data directory behind.
-fn serve(effective: &Effective) -> u8 {
+fn serve(effective: &Effective, pod: Option<Pod>) -> u8 {
     let mut config = effective.settings.node.clone();
     let listeners = match Listeners::bind(&config) {
         Ok(listeners) => listeners,
@@ -134,7 +152,7 @@ fn serve(effective: &Effective) -> u8 {
     for lowered in resource_limits::lower(&mut config, resource_limits::raise_open_files()) {
         log::warn!("{lowered}");
     }
-    let code = match run_supervised(config, listeners, Arc::clone(&logging)) {
+    let code = match run_supervised(config, pod, listeners, Arc::clone(&logging)) {
         Ok(code) => code,
         Err(error) => {
             let code = match remedies::is_final(&error) {
@@ -170,6 +188,7 @@ fn log_settings_warnings(effective: &Effective) {
 /// workers are stuck.
 fn run_supervised(
     config: Config,
+    pod: Option<Pod>,
     listeners: Listeners,
     logging: Arc<Logging>,
 ) -> anyhow::Result<u8> {
@@ -181,13 +200,13 @@ fn run_supervised(
     let outcome = watch.block_on(async {
         let signals = Signals::watch().context("watch signals")?;
         let stop_time = config.limits.shutdown_timeout + STOP_MARGIN;
-        let (stop_tx, stop_rx) = oneshot::channel();
-        let node = workers.spawn(node(config, listeners, logging, stop_rx));
+        let stop = Arc::new(Stop::default());
+        let node = workers.spawn(member(config, pod, listeners, logging, Arc::clone(&stop)));
         let node = async {
             node.await
                 .map_err(|error| anyhow!("the node's task failed: {error}"))?
         };
-        supervise(node, signals, stop_tx, stop_time).await
+        supervise(node, signals, &stop, stop_time).await
     });
     // Do not wait for remaining tasks: they missed the shutdown timeout, or a second signal arrived.
     workers.shutdown_background();
@@ -203,11 +222,12 @@ fn workers() -> io::Result<Runtime> {
         .build()
 }
 
-/// Waits for the node to stop. The first signal starts a graceful shutdown, and the second abandons it.
+/// Waits for the node to stop. The first signal starts a graceful shutdown, and the second abandons it. With
+/// `set.safe_stop`, a wait for the quorum comes first, and one more signal ends that.
 async fn supervise(
     node: impl Future<Output = anyhow::Result<()>>,
     mut signals: Signals,
-    stop_tx: oneshot::Sender<()>,
+    stop: &Stop,
     stop_time: Duration,
 ) -> anyhow::Result<u8> {
     let mut node = std::pin::pin!(node);
@@ -217,9 +237,18 @@ async fn supervise(
         never = limit_start_wait() => match never {},
     };
     output::notify_systemd("STOPPING=1");
+    stop.requested.cancel();
+    let delay = stop.delay.lock().take();
+    if let Some(safe_stop) = delay {
+        log::info!("{first} received: checking that the quorum can spare this member");
+        tokio::select! {
+            ended = &mut node => return ended.map(|()| code::STOPPED),
+            () = Box::pin(safe_stop.wait()) => {}
+            second = signals.next() => log::warn!("{second} received: stopping regardless of the quorum"),
+        }
+    }
     log::info!("{first} received: stopping, a second signal stops at once");
-    // Fails if the node has just stopped by itself; its result is read below.
-    let _ = stop_tx.send(());
+    stop.due.cancel();
     tokio::select! {
         ended = timeout(stop_time, &mut node) => {
             ended.with_context(|| format!("the node did not stop within {stop_time:?}"))?.map(|()| code::STOPPED)
@@ -238,18 +267,70 @@ async fn limit_start_wait() -> Infallible {
     std::future::pending().await
 }
 
+/// Runs one node. A server of a set first waits for its cluster, and starts over if that rejects it.
+async fn member(
+    config: Config,
+    pod: Option<Pod>,
+    listeners: Listeners,
+    logging: Arc<Logging>,
+    stop: Arc<Stop>,
+) -> anyhow::Result<()> {
+    let encrypted = config.tls.client.is_set() || config.tls.peer.is_set();
+    // Handle SIGHUP only with TLS. Otherwise it should end the process, as when its terminal closes.
+    let hangups = encrypted.then(Hangups::watch).transpose();
+    let mut hangups = hangups.context("watch signals")?;
+    let Some(member) = SetMember::open(&config, pod)? else {
+        return Box::pin(node(
+            config,
+            listeners,
+            logging,
+            hangups.as_mut(),
+            &stop,
+            None,
+        ))
+        .await;
+    };
+    // During the wait, clients must be refused so that they try another member.
+    drop(listeners);
+    output::notify_systemd("STATUS=looking for the cluster of set.members");
+    let mut next = stop
+        .requested
+        .run_until_cancelled(Box::pin(member.first_start(logging.clone())))
+        .await;
+    while let Some(config) = next.transpose()? {
+        let listeners =
+            Listeners::bind(&config).map_err(|error| preflight::explain_bind(&error))?;
+        let ended = Box::pin(node(
+            config,
+            listeners,
+            Arc::clone(&logging),
+            hangups.as_mut(),
+            &stop,
+            Some(&member),
+        ))
+        .await;
+        *stop.delay.lock() = None;
+        let failure = match ended {
+            Err(failure) if !stop.requested.is_cancelled() => failure,
+            ended => return ended,
+        };
+        let is_rejected = remedies::is_final(&failure);
+        let restarting = Box::pin(member.next_start(failure, is_rejected, logging.clone()));
+        next = stop.requested.run_until_cancelled(restarting).await;
+    }
+    Ok(())
+}
+
 /// Starts the node, announces when it serves, and runs it until a stop is requested.
 async fn node(
     config: Config,
     listeners: Listeners,
     logging: Arc<Logging>,
-    mut stop_rx: oneshot::Receiver<()>,
+    hangups: Option<&mut Hangups>,
+    stop: &Stop,
+    member: Option<&SetMember>,
 ) -> anyhow::Result<()> {
     let data_path = config.data_path.clone();
-    let encrypted = config.tls.client.is_set() || config.tls.peer.is_set();
-    // Handle SIGHUP only with TLS. Otherwise it should end the process, as when its terminal closes.
-    let hangups = encrypted.then(Hangups::watch).transpose();
-    let hangups = hangups.context("watch signals")?;
     let scheme = if config.tls.client.is_set() {
         "https"
     } else {
@@ -258,8 +339,9 @@ async fn node(
     let node = tokio::select! {
         started = Node::start(config, listeners, logging) => started.map_err(remedies::explain_start)?,
         // Nothing has been served yet, and startup is crash-safe at any point.
-        _ = &mut stop_rx => return Ok(()),
+        () = stop.due.cancelled() => return Ok(()),
     };
+    *stop.delay.lock() = member.and_then(|member| member.safe_stop(&node));
     let addresses = node.addresses();
     let serving = format!(
         "placement-center {} serving: gRPC {scheme}://{}, HTTP {scheme}://{}, data {}\n",
@@ -270,10 +352,7 @@ async fn node(
     );
     let mut renewing = std::pin::pin!(renew(hangups, node.renewal()));
     let mut announced = std::pin::pin!(announce(node.readiness(), &serving));
-    let mut ended = std::pin::pin!(node.run_until(async {
-        // Also stop if the supervisor is gone.
-        let _ = stop_rx.await;
-    }));
+    let mut ended = std::pin::pin!(node.run_until(stop.due.cancelled()));
     let mut is_announced = false;
     loop {
         tokio::select! {
@@ -285,8 +364,8 @@ async fn node(
 }
 
 /// Reloads the TLS files on every SIGHUP. Never returns.
-async fn renew(hangups: Option<Hangups>, renewal: Renewal) {
-    let Some(mut hangups) = hangups else {
+async fn renew(hangups: Option<&mut Hangups>, renewal: Renewal) {
+    let Some(hangups) = hangups else {
         return std::future::pending().await;
     };
     loop {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::num::NonZeroU8;
+use std::num::{NonZeroU8, NonZeroUsize};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -281,6 +281,14 @@ pub enum MemberCommand {
         /// Id or alias
         member: MemberRef,
     },
+    /// After a scale-down of containers, remove the members SET-COUNT and above once they stop
+    #[command(after_help = "Example:\n  placement-ctl member prune placement-center 3")]
+    Prune {
+        /// Name of the containers without the ordinal
+        set: String,
+        /// Number of members that stay
+        count: NonZeroUsize,
+    },
     /// Promote a learner to voter now
     #[command(after_help = "Example:\n  placement-ctl member promote node-4")]
     Promote {
@@ -332,6 +340,15 @@ pub enum SnapshotCommand {
         #[arg(long)]
         allow_stale: bool,
     },
+    /// Save a backup as DIRECTORY/NAME-TIME.snap, then delete the oldest of that name and cluster
+    #[command(after_help = "Example:\n  placement-ctl snapshot rotate /backups prod 48")]
+    Rotate(RotateSnapshots),
+    /// Verify and summarize every backup in a directory
+    #[command(after_help = "Example:\n  placement-ctl snapshot scan /backups")]
+    Scan {
+        /// Directory with *.snap files
+        directory: PathBuf,
+    },
     /// Verify a backup and summarize its contents
     #[command(after_help = "Example:\n  placement-ctl snapshot status backup.snap")]
     Status {
@@ -343,6 +360,17 @@ pub enum SnapshotCommand {
         after_help = "Example:\n  placement-ctl snapshot restore backup.snap --data-path ./data --node-id 1"
     )]
     Restore(RestoreSnapshot),
+}
+
+/// `snapshot rotate`
+#[derive(Debug, Args)]
+pub struct RotateSnapshots {
+    /// Directory of the backups
+    pub directory: PathBuf,
+    /// Start of their file names
+    pub name: String,
+    /// Number of backups to keep, including the new one
+    pub keep: NonZeroUsize,
 }
 
 /// `snapshot restore`

@@ -48,6 +48,9 @@ pub enum CertCommand {
     },
 }
 
+/// The ids in a set change with the data directories. This name fits `tls.peer_name = "node-{id}.set.internal"`.
+const SET_PEER_NAME: &str = "*.set.internal";
+
 /// Flags shared by all `cert` commands.
 #[derive(Debug, Args)]
 pub struct CertOptions {
@@ -73,6 +76,20 @@ pub enum SubjectCommand {
         /// Host names and IP addresses that clients connect to
         #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
         #[arg(default_values = ["localhost", "127.0.0.1", "::1"])]
+        hosts: Vec<String>,
+    },
+    /// Issue the server certificate and peer certificate that all servers of a set share
+    #[command(
+        after_help = "Example:\n  placement-ctl cert issue set --host 10.0.0.1,10.0.0.2,10.0.0.3"
+    )]
+    Set {
+        /// Host names and IP addresses that clients connect to
+        #[arg(
+            long = "host",
+            value_name = "HOST",
+            value_delimiter = ',',
+            required = true
+        )]
         hosts: Vec<String>,
     },
     /// Issue a client certificate
@@ -145,6 +162,14 @@ fn issue(options: &CertOptions, subject: &SubjectCommand) -> Result<Vec<PathBuf>
                 PEERS,
                 format!("{name}-peer"),
                 &Subject::member(&name, &member),
+            )?;
+        }
+        SubjectCommand::Set { hosts } => {
+            add(CLIENTS, "set".to_owned(), &Subject::server("set", hosts))?;
+            add(
+                PEERS,
+                "set-peer".to_owned(),
+                &Subject::member("set", &[SET_PEER_NAME.to_owned()]),
             )?;
         }
         SubjectCommand::Client { name } => {

@@ -103,6 +103,11 @@ async fn question(
                 counted(all.members.len(), "member")
             )
         }
+        Command::Member {
+            command: MemberCommand::Prune { set, count },
+        } => {
+            format!("Remove the members {set}-{count} and above? Their data cannot be used again.")
+        }
         Command::Access {
             command: AccessCommand::Open,
         } if center.client()?.get::<AccessView>("/v1/access")?.restricted => {

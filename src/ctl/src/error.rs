@@ -73,6 +73,9 @@ pub enum Error {
         /// Why a restart is unsafe.
         reasons: String,
     },
+    /// `member prune` did not finish in time.
+    #[error("gave up after {0:?}; when the cause above is fixed, run this command again")]
+    SurplusMembers(Duration),
     /// No member could confirm that its state is current.
     #[error(
         "{0}; --allow-stale saves the state of a member without a leader, which may lack recent writes"

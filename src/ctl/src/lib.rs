@@ -144,11 +144,14 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
         Command::Snapshot {
             command: SnapshotCommand::Save { file, allow_stale },
         } => snapshot::save(center.session().await?, output, file, *allow_stale).await,
+        Command::Snapshot {
+            command: SnapshotCommand::Rotate(rotate),
+        } => snapshot::rotate(center.session().await?, output, rotate).await,
         Command::Import {
             command: ImportCommand::Etcd(etcd),
         } => import::run(center.session().await?, output, etcd).await,
         Command::Snapshot { command } => snapshot::run(output, command),
-        Command::Member { command } => member::run(&center.client()?, output, command),
+        Command::Member { command } => member::run(&center.client()?, output, command).await,
         Command::Leader { command } => leader::run(&center.client()?, output, command),
         Command::DataFormat { command } => data_format::run(&center.client()?, output, command),
         Command::User { command } => user::users(&center.client()?, output, command),

@@ -129,7 +129,7 @@ pub async fn control(
             start_members(output, &[id], ("--join", &join.peer), &join.launch).await
         }
         ProcessCommand::Members => {
-            super::member::run(&center.client()?, output, &MemberCommand::List)
+            super::member::run(&center.client()?, output, &MemberCommand::List).await
         }
         ProcessCommand::Stop(stop) => stop_members(output, stop).await,
     }

@@ -1,5 +1,7 @@
 //! `placement-ctl member`: lists and changes the membership.
 
+mod prune;
+
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use placement_center::members::MemberRef;
 use rest::members::{
@@ -15,7 +17,7 @@ use crate::http::response::Response;
 use crate::tables::{cell, facts};
 
 /// Runs a `member` subcommand.
-pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<(), Error> {
+pub async fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<(), Error> {
     match command {
         MemberCommand::List => list(client, output),
         MemberCommand::Show { member } => Ok(output.print(
@@ -30,6 +32,7 @@ pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<
         }
         MemberCommand::Promote { member } => changed(client, output, &path(member, "/promote")),
         MemberCommand::Demote { member } => changed(client, output, &path(member, "/demote")),
+        MemberCommand::Prune { set, count } => prune::run(client, output, set, count.get()).await,
         MemberCommand::Check { member } => check(client, output, member),
     }
 }

@@ -2,6 +2,7 @@
 
 mod restore;
 mod save;
+mod series;
 mod status;
 
 use std::fs::File;
@@ -17,14 +18,16 @@ use super::output::Output;
 use super::progress::Progress;
 
 pub use save::run as save;
+pub use series::rotate;
 
 /// Runs the subcommands that need no server.
 pub fn run(output: &Output, command: &SnapshotCommand) -> Result<(), Error> {
     match command {
         SnapshotCommand::Status { file } => status::run(output, file),
         SnapshotCommand::Restore(restore) => restore::run(output, restore),
-        SnapshotCommand::Save { .. } => {
-            unreachable!("the caller dispatches `snapshot save`")
+        SnapshotCommand::Scan { directory } => series::scan(output, directory),
+        SnapshotCommand::Save { .. } | SnapshotCommand::Rotate(_) => {
+            unreachable!("the caller dispatches the commands that need a server")
         }
     }
 }

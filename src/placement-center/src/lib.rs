@@ -26,6 +26,7 @@ mod placement;
 mod raft;
 mod registry;
 mod server;
+pub mod set;
 pub mod tls;
 mod watch;
 /// The version of this product.

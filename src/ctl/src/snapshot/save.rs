@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use placement_center::maintenance::backup::PARTIAL_PREFIX;
 use protocol::etcdserverpb::SnapshotRequest;
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
@@ -41,7 +42,7 @@ pub async fn run(
     };
     let download = async || {
         let mut file =
-            NamedTempFile::with_prefix_in(".saving-", parent).map_err(failed("create"))?;
+            NamedTempFile::with_prefix_in(PARTIAL_PREFIX, parent).map_err(failed("create"))?;
         match receive(&session, &mut file, allows_stale).await {
             Ok(()) => Ok(file),
             Err(Failed::Write(source)) => Err(failed("write")(source)),

@@ -88,7 +88,7 @@ pub(super) fn check_host_port(address: &str) -> Result<(), &'static str> {
 }
 
 /// The host of a checked `host:port`, brackets included.
-fn host_of(address: &str) -> &str {
+pub(crate) fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 

@@ -23,15 +23,17 @@ impl Config {
             invalid("data_path", path, reason)
         })?;
         match identity {
-            Some(identity) if identity.node_id != self.node_id => Err(invalid(
-                "node_id",
-                self.node_id.to_string(),
-                format!(
-                    "the data directory {} belongs to node {}",
-                    self.data_path.display(),
-                    identity.node_id
-                ),
-            )),
+            Some(identity) if identity.node_id != self.node_id && !self.is_in_set() => {
+                Err(invalid(
+                    "node_id",
+                    self.node_id.to_string(),
+                    format!(
+                        "the data directory {} belongs to node {}",
+                        self.data_path.display(),
+                        identity.node_id
+                    ),
+                ))
+            }
             _ => Ok(()),
         }
     }

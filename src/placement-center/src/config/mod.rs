@@ -3,11 +3,13 @@
 
 mod address;
 mod auth;
+mod backup;
 pub mod bump;
 mod data_path;
 mod dns;
 mod placement;
 mod ports;
+mod set;
 pub mod settings;
 mod tls;
 mod validate;
@@ -19,11 +21,15 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+pub(crate) use address::host_of;
 pub use address::{Addresses, Advertised};
 pub use auth::AuthConfig;
+pub use backup::BackupConfig;
 pub use dns::DnsConfig;
 pub use placement::PlacementConfig;
 pub use replica::ClusterToken;
+pub(crate) use set::short_name;
+pub use set::{SET_MEMBERS_MAX, SetConfig};
 pub(crate) use tls::MemberNames;
 pub use tls::{TlsConfig, TlsFiles};
 pub use validate::{check_alias, check_reachable};
@@ -109,6 +115,10 @@ pub struct Config {
     pub placement: PlacementConfig,
     /// Lookups over DNS.
     pub dns: DnsConfig,
+    /// The member set that this server is part of.
+    pub set: SetConfig,
+    /// Scheduled backups.
+    pub backup: BackupConfig,
 }
 
 /// Advertised addresses, as `host:port`. Absent ones are derived from the listeners.
@@ -252,6 +262,8 @@ impl Default for Config {
             auth: AuthConfig::default(),
             placement: PlacementConfig::default(),
             dns: DnsConfig::default(),
+            set: SetConfig::default(),
+            backup: BackupConfig::default(),
         }
     }
 }

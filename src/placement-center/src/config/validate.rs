@@ -19,6 +19,7 @@ impl Config {
     /// The first rule that does not hold.
     pub fn validate(&self) -> Result<(), Invalid> {
         check_name("cluster_name", &self.cluster_name)?;
+        self.check_set()?;
         check_alias(&self.node_alias)
             .map_err(|allowed| invalid("node_alias", format!("{:?}", self.node_alias), allowed))?;
         self.check_members()?;
@@ -188,7 +189,7 @@ impl Config {
     }
 
     /// Without a token, any client of the peer port could join, vote and read everything.
-    fn check_token(&self) -> Result<(), Invalid> {
+    pub(super) fn check_token(&self) -> Result<(), Invalid> {
         if self.cluster_token.is_set() {
             return Ok(());
         }
@@ -205,11 +206,12 @@ impl Config {
         if !self.peer_addr.is_loopback() {
             return reason(format!("peer_addr = {} is not loopback", self.peer_addr));
         }
-        let several = self.nodes.len() > 1 || !self.join.is_empty();
+        let several = self.nodes.len() > 1 || !self.join.is_empty() || self.set.members.len() > 1;
         let remote = self
             .nodes
             .values()
             .chain(&self.join)
+            .chain(&self.set.members)
             .find(|address| !is_loopback(address));
         match remote {
             Some(address) if several => reason(format!("{address} is not loopback")),

@@ -22,6 +22,8 @@ pub(crate) struct MaintenanceService {
     pub(crate) reclaiming: Arc<Semaphore>,
     /// Has [`BACKUPS_MAX`] permits.
     pub(crate) backups: Arc<Semaphore>,
+    /// The Unix time of the newest backup in `backup.path`.
+    pub(crate) newest_backup: Mutex<Option<u64>>,
 }
 
 #[cfg(test)]
@@ -29,5 +31,6 @@ mod tests;
 
 use crate::members::Admin;
 use crate::raft::Raft;
+use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::Semaphore;

@@ -177,6 +177,13 @@ impl Check {
     }
 }
 
+/// Whether `/readyz` would succeed.
+pub(crate) async fn is_ready(shared: &Shared) -> bool {
+    try_join_all(READY.iter().map(|check| check.run(shared)))
+        .await
+        .is_ok()
+}
+
 fn progress(shared: &Shared, stall_max: Duration) -> Result<(), String> {
     // The Raft task is seen once per heartbeat.
     let stall_max = stall_max + shared.service.config.raft.heartbeat;

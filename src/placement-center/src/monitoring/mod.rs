@@ -22,6 +22,7 @@ pub(crate) struct Monitoring {
     pub(crate) leases: Arc<Leases>,
     pub(crate) brokers: Arc<Controller>,
     pub(crate) watches: state::watch::Hub,
+    pub(crate) maintenance: Arc<MaintenanceService>,
     pub(crate) log_level: Arc<dyn LogLevel>,
     pub(crate) tls: Tls,
     pub(crate) started: Instant,
@@ -39,6 +40,7 @@ mod tests;
 
 use crate::config::{Addresses, Config};
 use crate::lease::controller::Leases;
+use crate::maintenance::MaintenanceService;
 use crate::members::Admin;
 use crate::placement::controller::Controller;
 use crate::raft::Raft;

@@ -72,7 +72,7 @@ pub(super) async fn introduce(
     tls: Option<Arc<dyn Encryption>>,
     listener: &TcpListener,
 ) -> Result<(), StartError> {
-    let settings = settings(config, origin.cluster_id, tls);
+    let settings = peer_settings(config, origin.cluster_id, tls);
     let rejection = peer::introduce(&settings, &origin.addresses, listener).await;
     let rejection = rejection.map_err(|source| StartError::Listener {
         listener: "peer",
@@ -85,7 +85,11 @@ pub(super) async fn introduce(
 }
 
 /// Transport settings for a server that has no data directory yet.
-fn settings(config: &Config, cluster_id: u64, tls: Option<Arc<dyn Encryption>>) -> Settings {
+pub(crate) fn peer_settings(
+    config: &Config,
+    cluster_id: u64,
+    tls: Option<Arc<dyn Encryption>>,
+) -> Settings {
     Settings {
         node_id: config.node_id,
         cluster_id,
@@ -106,7 +110,7 @@ async fn join(
     peer_address: &str,
     tls: Option<Arc<dyn Encryption>>,
 ) -> Result<ClusterOrigin, StartError> {
-    let settings = settings(config, 0, tls);
+    let settings = peer_settings(config, 0, tls);
     let request = JoinRequest {
         member: Some(MemberRecord {
             id: config.node_id,

@@ -7,6 +7,7 @@ mod announce;
 mod bootstrap;
 mod controllers;
 mod error;
+pub(crate) mod inquiry;
 mod listeners;
 mod open;
 pub(crate) mod peer_probes;
@@ -17,16 +18,19 @@ pub(crate) mod services;
 mod start;
 mod tasks;
 
+pub(crate) use bootstrap::peer_settings;
 pub use error::{NotAMember, NotReady, RunError, StartError, is_corruption};
 pub use listeners::{BindError, Listeners};
 
+use crate::auth::service::AuthService;
 use crate::config::Addresses;
 use crate::config::Config;
 use crate::members::{Admin, Cluster};
 use crate::monitoring::log_level::LogLevel;
 use crate::raft::peers::Requester;
-use crate::tls::Renewal;
+use crate::tls::{Renewal, Tls};
 use consensus::{FatalError, Group, Handle, Role};
+use inquiry::Responder;
 use state::machine::Reply;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,12 +54,14 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A running server.
 pub struct Node {
     addresses: Addresses,
-    renewal: Renewal,
+    pub(crate) tls: Tls,
+    pub(crate) auth: Arc<AuthService>,
+    pub(crate) responder: Arc<Responder>,
     shutdown_timeout: Duration,
     handle: Handle<Reply>,
     group: Group,
     requester: Requester,
-    cluster: Arc<Cluster>,
+    pub(crate) cluster: Arc<Cluster>,
     transfer_timeout: Duration,
     tasks: Tasks,
     stop: CancellationToken,
@@ -90,7 +96,7 @@ impl Node {
 
     /// A handle that triggers an immediate reload of the TLS files, which are otherwise polled.
     pub fn renewal(&self) -> Renewal {
-        self.renewal.clone()
+        self.tls.renewal()
     }
 
     /// This member's Raft status.

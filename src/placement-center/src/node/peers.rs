@@ -2,6 +2,7 @@
 //! peer addresses current.
 
 use super::error::NotAMember;
+use super::inquiry::Responder;
 use crate::lease::controller::Leases;
 use crate::members::Cluster;
 use crate::placement::controller::Controller;
@@ -20,6 +21,7 @@ pub(super) struct NodeHost {
     pub(super) handle: Handle<Reply>,
     pub(super) members: Arc<members::MembersReader>,
     pub(super) cluster: Arc<Cluster>,
+    pub(super) responder: Arc<Responder>,
     pub(super) leases: Arc<Leases>,
     pub(super) brokers: Arc<Controller>,
 }
@@ -96,6 +98,10 @@ impl Host for NodeHost {
     }
 
     fn join(&self, request: Bytes) -> Answer {
+        if let Ok(inquiry) = serde_json::from_slice(&request) {
+            let responder = Arc::clone(&self.responder);
+            return Box::pin(async move { responder.respond(inquiry).await });
+        }
         let cluster = Arc::clone(&self.cluster);
         Box::pin(async move { cluster.join(request).await })
     }

@@ -116,6 +116,7 @@ impl Services {
                 admin: parts.admin,
                 reclaiming: Arc::new(Semaphore::new(1)),
                 backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
+                newest_backup: Default::default(),
             }),
             watch: Arc::new(WatchService {
                 raft: raft(),

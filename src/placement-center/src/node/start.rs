@@ -4,6 +4,7 @@ use super::announce::announce;
 use super::bootstrap::ClusterOrigin;
 use super::controllers::spawn_controllers;
 use super::error::StartError;
+use super::inquiry::{Responder, ServerState};
 use super::listeners::into_tokio;
 use super::open::{Opened, blocking, open};
 use super::peer_probes::probe_peers;
@@ -18,6 +19,7 @@ use crate::config::{Config, TlsFiles};
 use crate::dns;
 use crate::kv::compaction::compact;
 use crate::kv::http::no_key;
+use crate::maintenance::backup::Schedule;
 use crate::maintenance::monitor::Monitor;
 use crate::members::Cluster;
 use crate::members::promotion::promote;
@@ -98,8 +100,25 @@ pub(super) async fn start(
     let requester = Requester::default();
     let audit_log: Arc<dyn AuditLog> = sockets.log_level.clone();
     let cluster = Arc::new(cluster(&config, &origin, &opened, &requester, audit_log));
-    let record = connect(&config, record, listeners.peer, &tls, &opened, &cluster)?;
-    Ok(serve(config, sockets, origin, opened, cluster, record))
+    let responder = Arc::new(Responder {
+        address: record.peer_address.clone(),
+        admin: cluster.clone(),
+        election: config.raft.election,
+        monitoring: OnceLock::new(),
+        state_if_ready: ServerState::Ready.into(),
+    });
+    let record = connect(
+        &config,
+        record,
+        listeners.peer,
+        &tls,
+        &opened,
+        &cluster,
+        &responder,
+    )?;
+    Ok(serve(
+        config, sockets, origin, opened, cluster, record, responder,
+    ))
 }
 
 /// The client listeners and their settings.
@@ -123,6 +142,7 @@ fn serve(
     opened: Opened,
     cluster: Arc<Cluster>,
     record: MemberRecord,
+    responder: Arc<Responder>,
 ) -> Node {
     let (stop, cut) = (CancellationToken::new(), CancellationToken::new());
     let requester = cluster.requester.clone();
@@ -172,11 +192,17 @@ fn serve(
         interval: config.storage.corruption_check_interval,
     };
     tasks.spawn("corruption checks", monitor.run(stop.clone()));
-    let (addresses, renewal) = (sockets.addresses, sockets.tls.renewal());
-    listen(config, sockets, &services, &mut tasks, &stop);
+    if let Some(schedule) = Schedule::new(&config, &services.maintenance) {
+        tasks.spawn("backups", schedule.run(stop.clone()));
+    }
+    let addresses = sockets.addresses;
+    let tls = sockets.tls.clone();
+    listen(config, sockets, &services, &responder, &mut tasks, &stop);
     Node {
         addresses,
-        renewal,
+        tls,
+        auth: services.auth,
+        responder,
         shutdown_timeout,
         transfer_timeout,
         handle: opened.handle,
@@ -194,6 +220,7 @@ fn listen(
     config: Config,
     sockets: Sockets,
     services: &Services,
+    responder: &Responder,
     tasks: &mut Tasks,
     stop: &CancellationToken,
 ) {
@@ -211,6 +238,7 @@ fn listen(
         leases: Arc::clone(&services.lease.leases),
         brokers: Arc::clone(&services.placement.controller),
         watches: services.watch.watches.clone(),
+        maintenance: Arc::clone(&services.maintenance),
         log_level: sockets.log_level,
         tls: sockets.tls.clone(),
         started: tokio::time::Instant::now(),
@@ -220,6 +248,7 @@ fn listen(
         history: Default::default(),
     });
     let shared = Http::new(&limits, &frontend.raft, &monitoring);
+    responder.monitoring.get_or_init(|| shared.clone());
     probes::serve(sockets.metrics, &shared, tasks, stop);
     let recording = monitoring::events::record_leader_changes(shared.clone(), stop.clone());
     tasks.spawn("leader changes", recording);
@@ -389,6 +418,7 @@ fn connect(
     tls: &Tls,
     opened: &Opened,
     cluster: &Arc<Cluster>,
+    responder: &Arc<Responder>,
 ) -> Result<MemberRecord, StartError> {
     let (instance, incarnation) = opened.group.instance();
     let boot = peer::random().map_err(StartError::Random)?;
@@ -414,6 +444,7 @@ fn connect(
         handle: opened.handle.clone(),
         members: Arc::clone(&opened.published.members),
         cluster: Arc::clone(cluster),
+        responder: Arc::clone(responder),
         leases: Arc::clone(&opened.leases),
         brokers: Arc::clone(&opened.brokers),
     });

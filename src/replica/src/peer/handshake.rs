@@ -5,6 +5,7 @@ use super::connection::Protocol;
 use super::dial::Call;
 use super::dismissal::Dismissal;
 use super::proof::{NONCE_BYTES, Proof};
+use super::reception::NO_MEMBER;
 use super::settings::{Settings, random};
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
@@ -270,6 +271,9 @@ pub(super) fn check(
         return Err(format!("unknown connection purpose {}", message.purpose));
     }
     if purpose != Purpose::Join {
+        if settings.node_id == 0 {
+            return Err(NO_MEMBER.to_owned());
+        }
         if message.cluster_id != settings.cluster_id {
             return Err(format!(
                 "this is cluster {:016x}, not {:016x}",

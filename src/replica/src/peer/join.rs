@@ -5,6 +5,7 @@ use super::connection::Local;
 use super::dial::Call;
 use super::handshake::Refused;
 use super::settings::Settings;
+use bytes::Bytes;
 use futures::{StreamExt, stream};
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
@@ -48,18 +49,24 @@ async fn join_via(
     request: &JoinRequest,
 ) -> Result<JoinReply, Refused> {
     let sockets = network::lookup(address).await?;
-    let result = timeout(RESPONSE_TIMEOUT, exchange(settings, &sockets, request)).await;
-    result.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    let exchange = inquire(settings, &sockets, request.encode_to_vec().into());
+    let reply = timeout(RESPONSE_TIMEOUT, exchange).await;
+    let reply = reply.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    JoinReply::decode(reply).map_err(|_| batch::malformed("undecodable join reply").into())
 }
 
-async fn exchange(
+/// Sends `request` to the [`Host::join`](super::Host::join) of the server at one of `sockets`, and returns the reply.
+/// Both sides prove the cluster token, but neither has to be a member. The caller must apply a timeout.
+///
+/// # Errors
+/// If the connection or its handshake fails.
+pub async fn inquire(
     settings: &Settings,
     sockets: &[SocketAddr],
-    request: &JoinRequest,
-) -> Result<JoinReply, Refused> {
+    request: Bytes,
+) -> Result<Bytes, Refused> {
     let local = Local::new(settings.clone());
     let (connection, _) = Call::new(&local, 0, Purpose::Join).connect(sockets).await?;
-    let request = stream::iter([batch::single(request.encode_to_vec())]);
-    let reply = batch::next_single(&mut connection.exchange(request.boxed())).await?;
-    JoinReply::decode(reply).map_err(|_| batch::malformed("undecodable join reply").into())
+    let request = stream::iter([batch::single(request)]);
+    Ok(batch::next_single(&mut connection.exchange(request.boxed())).await?)
 }

@@ -24,6 +24,7 @@ mod links;
 mod negotiation;
 mod port;
 mod proof;
+mod reception;
 mod refusals;
 mod requests;
 mod route;
@@ -39,8 +40,9 @@ pub use connection::{Negotiated, Protocol};
 pub use dismissal::Dismissal;
 pub use handshake::{Hello, Refused};
 pub use introduction::introduce;
-pub use join::{JoinError, join};
+pub use join::{JoinError, inquire, join};
 pub use links::{LinkState, LinkStatus, Sender};
+pub use reception::serve_inquiries;
 pub use requests::RequestError;
 pub use settings::{Settings, random};
 pub use traffic::Traffic;
@@ -100,7 +102,8 @@ pub trait Host: Send + Sync + 'static {
     /// before returning.
     fn request(&self, from: u64, request: Bytes) -> Answer;
 
-    /// Handles a join request. Request and response are encoded protobuf messages.
+    /// Handles a join request. Request and response are encoded protobuf messages, unless the caller used
+    /// [`inquire`].
     fn join(&self, request: Bytes) -> Answer;
 }
 
@@ -133,7 +136,7 @@ impl Transport {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
         let transport = Transport {
-            links: Arc::clone(&port.links),
+            links: Arc::clone(&port.group()?.links),
             members_changed: port.members_changed.clone(),
             tasks: port.local.tasks.clone(),
             stop: port.stop.clone(),

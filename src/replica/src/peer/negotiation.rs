@@ -76,8 +76,12 @@ async fn connect_grpc(
 pub(super) async fn speaks_first(port: &Port, first_bytes: impl Future) -> bool {
     let silence = async {
         let deadline = Instant::now() + SILENCE_MAX;
-        let is_expected =
-            || !port.has_late_callers.load(Relaxed) && port.links.use_protocol(Protocol::V1);
+        let is_expected = || {
+            !port.has_late_callers.load(Relaxed)
+                && port
+                    .group()
+                    .is_ok_and(|group| group.links.use_protocol(Protocol::V1))
+        };
         loop {
             sleep(SILENCE_EXPECTED).await;
             if is_expected() || Instant::now() >= deadline {

@@ -4,6 +4,7 @@ use super::connection::{Local, Protocol};
 use super::handshake::{self, Hello};
 use super::incoming::{Incoming, Member};
 use super::links::Links;
+use super::reception::NO_MEMBER;
 use super::refusals::{Caller, Refusals};
 use super::{HandshakeRejection, Host, LOG_TARGET};
 use crate::guests::ConnectionPermit;
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use protocol::placement::internal::v1::{PeerHello, PeerProvenHello, PeerRefused, PeerWelcome};
 use rustls::pki_types::CertificateDer;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -29,9 +31,7 @@ const SNAPSHOTS_MAX: usize = 1;
 pub(super) struct Port {
     pub(super) local: Arc<Local>,
     pub(super) host: Arc<dyn Host>,
-    pub(super) links: Arc<Links>,
-    pub(super) inbox: PeerHandle,
-    pub(super) state: StateStore,
+    group: Option<Group>,
     pub(super) members_changed: watch::Sender<()>,
     pub(super) incoming: Arc<Incoming>,
     pub(super) joining: Semaphore,
@@ -40,6 +40,13 @@ pub(super) struct Port {
     /// A gRPC client was taken for one of protocol 1, because its first bytes were late.
     pub(super) has_late_callers: AtomicBool,
     refusals: Refusals,
+}
+
+/// The Raft group behind the port.
+pub(super) struct Group {
+    pub(super) links: Arc<Links>,
+    pub(super) inbox: PeerHandle,
+    pub(super) state: StateStore,
 }
 
 /// One incoming connection.
@@ -76,22 +83,42 @@ impl Port {
         inbox: PeerHandle,
         state: StateStore,
     ) -> Port {
-        let stop = CancellationToken::new();
-        let links = Links::new(Arc::clone(&local), inbox.clone(), stop.clone());
+        let port = Port::without_group(local, host);
+        let links = Arc::new(Links::new(
+            Arc::clone(&port.local),
+            inbox.clone(),
+            port.stop.clone(),
+        ));
+        Port {
+            group: Some(Group {
+                links,
+                inbox,
+                state,
+            }),
+            ..port
+        }
+    }
+
+    pub(super) fn without_group(local: Arc<Local>, host: Arc<dyn Host>) -> Port {
         Port {
             local,
             host,
-            links: Arc::new(links),
-            inbox,
-            state,
+            group: None,
             members_changed: watch::Sender::new(()),
             incoming: Arc::default(),
             joining: Semaphore::new(JOINING_MAX),
             snapshots: Semaphore::new(SNAPSHOTS_MAX),
-            stop,
+            stop: CancellationToken::new(),
             has_late_callers: AtomicBool::new(false),
             refusals: Refusals::default(),
         }
+    }
+
+    /// Fails on a server that has not joined a cluster yet.
+    pub(super) fn group(&self) -> io::Result<&Group> {
+        self.group
+            .as_ref()
+            .ok_or_else(|| io::Error::other(NO_MEMBER))
     }
 
     /// Verifies a caller's response to `challenge` and decides whether to admit it. `purpose` is set if the call
@@ -133,8 +160,11 @@ impl Port {
         let (from, purpose) = (accepted.hello.from, accepted.purpose);
         *origin.permit.lock() = None;
         *origin.member.lock() = from;
-        if purpose == Purpose::Messages && !accepted.advertised.is_empty() {
-            self.links.advertise(from, accepted.advertised);
+        if purpose == Purpose::Messages
+            && !accepted.advertised.is_empty()
+            && let Some(group) = &self.group
+        {
+            group.links.advertise(from, accepted.advertised);
         }
         // Being allowed to request a join is not admission.
         if purpose != Purpose::Join

@@ -66,7 +66,10 @@ async fn dispatch(
         Purpose::Requests => return requests(port, from, incoming, responses, &traffic).await,
         Purpose::Join => join(port, incoming).await?,
         Purpose::Snapshot => match port.snapshots.try_acquire() {
-            Ok(_permit) => snapshot::receive(incoming, from, &port.state, &port.inbox).await?,
+            Ok(_permit) => {
+                let group = port.group()?;
+                snapshot::receive(incoming, from, &group.state, &group.inbox).await?
+            }
             Err(_) => snapshot::response("another snapshot is being received".to_owned()),
         },
         // Refused by the handshake.
@@ -94,7 +97,7 @@ async fn admission_revoked(
 async fn messages(port: &Port, from: u64, mut incoming: Incoming) -> io::Result<()> {
     while let Some(batch) = incoming.next().await {
         let messages = batch::decode_messages(&batch?, from)?;
-        if port.inbox.deliver(messages).await.is_err() {
+        if port.group()?.inbox.deliver(messages).await.is_err() {
             break;
         }
     }

@@ -22,7 +22,7 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use super::{Config, Invalid};
+use super::{Config, Invalid, short_name};
 
 pub use error::Error;
 use input::{encoding, quantity, spelling};
@@ -190,6 +190,16 @@ impl Effective {
             } else {
                 Ipv4Addr::LOCALHOST.into()
             };
+        }
+        if node.is_in_set() {
+            node.advertise.peer = node
+                .advertise
+                .peer
+                .take()
+                .or_else(|| node.find_own_set_address());
+            if alias && let Some(address) = &node.advertise.peer {
+                node.node_alias = short_name(address).to_owned();
+            }
         }
         if metrics_addr {
             node.metrics_addr = node.addr;

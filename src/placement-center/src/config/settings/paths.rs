@@ -8,7 +8,7 @@ use crate::config::Invalid;
 use super::{Effective, Error};
 
 impl Effective {
-    /// Checks the data and log directories. Creates nothing that outlives the call.
+    /// Checks the data, log and backup directories. Creates nothing that outlives the call.
     ///
     /// # Errors
     /// The directory that cannot be used, and why.
@@ -17,7 +17,14 @@ impl Effective {
             ("data_path", &self.settings.node.data_path),
             ("log.log_path", &self.settings.log.path),
         ];
-        for (key, path) in directories {
+        let backups = self
+            .settings
+            .node
+            .backup
+            .path
+            .iter()
+            .map(|path| ("backup.path", path));
+        for (key, path) in directories.into_iter().chain(backups) {
             check_writable(path).map_err(|reason| {
                 self.located(Invalid {
                     key,
@@ -28,18 +35,33 @@ impl Effective {
                 })
             })?;
         }
+        self.check_backups_apart()?;
         self.check_logs_apart()
+    }
+
+    fn is_inside_data(&self, path: &Path) -> bool {
+        let paths = resolved(path).zip(resolved(&self.settings.node.data_path));
+        paths.is_some_and(|(path, data)| path.starts_with(data))
+    }
+
+    fn check_backups_apart(&self) -> Result<(), Error> {
+        match &self.settings.node.backup.path {
+            Some(path) if self.is_inside_data(path) => Err(self.located(Invalid {
+                key: "backup.path",
+                value: format!("{:?}", path.display().to_string()),
+                allowed:
+                    "it is inside data_path, which a restore must empty: choose another directory"
+                        .to_owned(),
+            })),
+            _ => Ok(()),
+        }
     }
 
     /// Rejects a log directory inside a new data directory: logs are opened first, and it must still be empty then.
     fn check_logs_apart(&self) -> Result<(), Error> {
         let (node, logs) = (&self.settings.node, &self.settings.log.path);
-        let is_inside = match (resolved(logs), resolved(&node.data_path)) {
-            (Some(logs), Some(data)) => logs.starts_with(data),
-            _ => false,
-        };
         // A formatted directory may hold other files, even before the node has an identity.
-        if !is_inside || node.data_path.join("FORMAT").exists() {
+        if !self.is_inside_data(logs) || node.data_path.join("FORMAT").exists() {
             return Ok(());
         }
         Err(self.located(Invalid {

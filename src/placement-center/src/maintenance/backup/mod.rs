@@ -6,10 +6,14 @@ mod destination;
 pub mod file;
 mod renewal;
 mod restore;
+mod schedule;
+mod series;
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use file::fuzz_file;
 pub use restore::{Plan, RestoreError, Restored, restore};
+pub(crate) use schedule::Schedule;
+pub use series::{PARTIAL_PREFIX, Series};
 
 #[cfg(test)]
 mod tests;

@@ -76,6 +76,7 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
         disk_bytes,
     );
     crate::maintenance::metrics::alarms(&mut page, &shared.raft);
+    crate::maintenance::metrics::backups(&mut page, &parts.config.backup, &parts.maintenance);
     leases(&mut page, parts.leases.published());
     brokers(&mut page, &shared.raft.published.placement, &parts.brokers);
     registry(&mut page, &shared.raft.published.registry);

@@ -247,4 +247,23 @@ pub const KEYS: &[Key] = keys! {
     "dns.clusters" => field!(Clusters, node.dns.clusters),
     /// How long resolvers may keep an answer, in seconds.
     "dns.ttl_seconds" => number!(node.dns.ttl_seconds: u32, 0..=3600),
+
+    /// Peer addresses of all servers, the same list on each, instead of node_id, nodes and join. The servers then
+    /// bootstrap, join and replace themselves.
+    "set.members" => field!(Addresses, node.set.members),
+    /// Whether the first of set.members creates a cluster when none of them has data.
+    "set.bootstrap" => field!(Switch, node.set.bootstrap),
+    /// Whether a stop waits until the quorum can spare this member; a second signal ends the wait.
+    "set.safe_stop" => field!(Switch, node.set.safe_stop),
+    /// If set, a new cluster starts with authentication enabled, and this user has the role root.
+    "set.admin" => field!(Text, node.set.admin),
+    /// File with the password of set.admin; without it, that user needs a certificate.
+    "set.admin_password_file" => field!(File, node.set.admin_password_file),
+
+    /// Directory for scheduled backups; without it, none are saved.
+    "backup.path" => field!(File, node.backup.path),
+    /// Age of the newest backup at which the next one is saved.
+    "backup.interval_ms" => millis!(node.backup.interval, 1000..=31_536_000_000),
+    /// Number of this cluster's backups that are kept.
+    "backup.keep" => number!(node.backup.keep: usize, 1..=100_000),
 };

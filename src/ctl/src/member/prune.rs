@@ -1,0 +1,61 @@
+//! `member prune`: removes the members that the scale-down of a set of containers has left behind.
+
+use std::time::Duration;
+
+use placement_center::members::MemberRef;
+use placement_center::set::{is_surplus, would_join_again};
+use rest::members::MembersView;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::Error;
+use crate::http::Client;
+use crate::http::response::Response;
+use crate::output::{Output, notify};
+
+/// This is enough for the surplus pods to stop, and for an election.
+const TIME_MAX: Duration = Duration::from_secs(240);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Retries until the cluster has no surplus member.
+pub async fn run(client: &Client, output: &Output, set: &str, count: usize) -> Result<(), Error> {
+    let deadline = Instant::now() + TIME_MAX;
+    let mut removed = Vec::new();
+    while !attempt(client, set, count, &mut removed).await {
+        if Instant::now() >= deadline {
+            return Err(Error::SurplusMembers(TIME_MAX));
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    let message = format!("the cluster has no member beyond {set}-{}", count - 1);
+    Ok(output.message(&json!({ "removed": removed }), &message)?)
+}
+
+/// Returns whether no surplus member is left. It tries all of them, because one removal may make another safe.
+async fn attempt(client: &Client, set: &str, count: usize, removed: &mut Vec<u64>) -> bool {
+    let Ok(view) = client
+        .get::<MembersView>("/v1/members")
+        .inspect_err(Error::print)
+    else {
+        return false;
+    };
+    let surplus = view
+        .members
+        .iter()
+        .filter(|member| is_surplus(set, count, &member.peer_address));
+    for member in surplus.clone() {
+        if would_join_again(&member.peer_address).await {
+            notify(&format!("waiting for {} to stop", member.peer_address));
+        } else if let Err(error) =
+            client.delete::<Response>(&super::path(&MemberRef::Id(member.id), ""))
+        {
+            error.print();
+        } else {
+            notify(&format!("member {} removed", member.id));
+            removed.push(member.id);
+        }
+    }
+    surplus
+        .map(|member| member.id)
+        .all(|id| removed.contains(&id))
+}

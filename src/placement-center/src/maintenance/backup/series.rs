@@ -1,0 +1,167 @@
+//! A series of backups in one directory, named `NAME-TIME.snap`, and its retention.
+//!
+//! Backups of another cluster id are neither counted nor deleted, because the running cluster may be an empty successor
+//! of the one that had the data. The same holds for files that fail verification.
+
+use super::file::Reader;
+use crate::clock::{seconds_since_epoch, unix_seconds};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, BufReader, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The prefix of a backup that is still being written.
+pub const PARTIAL_PREFIX: &str = ".saving-";
+/// A partial backup of this age was left behind by a killed process.
+const ABANDONED_SECONDS: u64 = 24 * 3600;
+
+/// The backups of one name in one directory. Its methods block on the disk.
+#[derive(Clone, Debug)]
+pub struct Series {
+    pub(super) directory: PathBuf,
+    name: String,
+}
+
+/// The result of a verification. It is cached in a hidden file, because it takes reading the whole backup.
+#[derive(Serialize, Deserialize)]
+struct Summary {
+    cluster_id: String,
+}
+
+impl Series {
+    /// A slash in `name` becomes an underscore.
+    pub fn new(directory: &Path, name: &str) -> Series {
+        Series {
+            directory: directory.to_owned(),
+            name: name.replace('/', "_"),
+        }
+    }
+
+    /// Deletes abandoned partial backups to make room, and returns the path for a backup that is taken now.
+    ///
+    /// # Errors
+    /// The directory cannot be read or changed.
+    pub fn prepare(&self) -> io::Result<PathBuf> {
+        let now = unix_seconds();
+        for entry in fs::read_dir(&self.directory)? {
+            let entry = entry?;
+            let modified = || entry.metadata()?.modified().map(seconds_since_epoch);
+            if entry
+                .file_name()
+                .to_string_lossy()
+                .starts_with(PARTIAL_PREFIX)
+                && modified().is_ok_and(|time| time + ABANDONED_SECONDS < now)
+            {
+                remove(&entry.path())?;
+            }
+        }
+        let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(now));
+        Ok(self.directory.join(format!(
+            "{}-{}.snap",
+            self.name,
+            time.to_string().replace(['-', ':'], "")
+        )))
+    }
+
+    /// Keeps the backup `new` and the newest others of its cluster, `keep` in all. Returns the deleted ones.
+    ///
+    /// # Errors
+    /// `new` is not intact, or the directory cannot be read or changed.
+    pub fn rotate(&self, new: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
+        let others = self
+            .of_cluster(cluster_of(new)?)?
+            .map(|(_, path)| path)
+            .filter(|path| path != new);
+        let surplus: Vec<PathBuf> = others.skip(keep.saturating_sub(1)).collect();
+        for path in &surplus {
+            remove(path)?;
+            remove(&summary_path(path))?;
+        }
+        Ok(surplus)
+    }
+
+    /// The intact backups of a cluster with their Unix times, newest first.
+    pub(super) fn of_cluster(
+        &self,
+        cluster_id: u64,
+    ) -> io::Result<impl Iterator<Item = (u64, PathBuf)>> {
+        let mut backups = Vec::new();
+        for entry in fs::read_dir(&self.directory)? {
+            let path = entry?.path();
+            backups.extend(self.time_of(&path).map(|time| (time, path)));
+        }
+        backups.sort();
+        Ok(backups
+            .into_iter()
+            .rev()
+            .filter(move |(_, path)| cluster_of(path).is_ok_and(|id| id == cluster_id)))
+    }
+
+    fn time_of(&self, path: &Path) -> Option<u64> {
+        let rest = path.file_name()?.to_str()?.strip_prefix(&self.name)?;
+        let mut letters = rest.strip_prefix('-')?.strip_suffix(".snap")?.chars();
+        let fill = |slot| {
+            if slot == '_' {
+                letters.next()
+            } else {
+                Some(slot)
+            }
+        };
+        let text: String = "____-__-_____:__:___"
+            .chars()
+            .map(fill)
+            .collect::<Option<_>>()?;
+        let time = humantime::parse_rfc3339(&text)
+            .ok()
+            .filter(|_| letters.next().is_none());
+        time.map(seconds_since_epoch)
+    }
+}
+
+fn summary_path(backup: &Path) -> PathBuf {
+    backup.with_file_name(format!(
+        ".{}.json",
+        backup.file_name().unwrap_or_default().display()
+    ))
+}
+
+/// The cluster id of an intact backup.
+fn cluster_of(backup: &Path) -> io::Result<u64> {
+    if let Some(id) = cached_cluster_of(backup) {
+        return Ok(id);
+    }
+    let verified = Reader::open(BufReader::new(File::open(backup)?)).and_then(Reader::finish);
+    let id = verified.map_err(io::Error::other)?.header.cluster_id;
+    // A full disk must not prevent the rotation, which makes room.
+    let _ = fs::write(
+        summary_path(backup),
+        serde_json::to_vec(&Summary {
+            cluster_id: format!("{id:016x}"),
+        })?,
+    );
+    Ok(id)
+}
+
+fn cached_cluster_of(backup: &Path) -> Option<u64> {
+    let changed = |path: &Path| {
+        fs::metadata(path)
+            .ok()
+            .map(|file| (file.ctime(), file.ctime_nsec()))
+    };
+    let path = summary_path(backup);
+    let summary: Summary = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
+    let is_current = changed(backup)? < changed(&path)?;
+    u64::from_str_radix(&summary.cluster_id, 16)
+        .ok()
+        .filter(|_| is_current)
+}
+
+/// Another member that shares the directory may have been faster.
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}

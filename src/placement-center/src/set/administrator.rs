@@ -1,0 +1,95 @@
+//! Bootstraps a cluster with authentication enabled, so that no client ever finds it open.
+
+use crate::auth::password::Password;
+use crate::auth::service::AuthService;
+use crate::config::{BackupConfig, Config, DnsConfig};
+use crate::monitoring::log_level::LogLevel;
+use crate::node::{Listeners, Node};
+use crate::raft::Deadline;
+use anyhow::{Context, Result, ensure};
+use protocol::placement::internal::v1::RoleOfUser;
+use protocol::placement::internal::v1::auth_change::Change;
+use state::auth::ROOT;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const PASSWORD_BYTES_MAX: u64 = 4096;
+/// The time for each step. It is generous, because nothing else waits.
+const STEP_TIME: Duration = Duration::from_secs(60);
+
+/// The password of `set.admin`. It is empty if that user has only a certificate.
+pub(super) fn password(config: &Config) -> Result<String> {
+    let Some(path) = &config.set.admin_password_file else {
+        let can_log_in = config.set.admin.is_empty() || config.tls.client.ca.is_some();
+        ensure!(
+            can_log_in,
+            "set.admin could never log in: it needs set.admin_password_file or tls.client_ca"
+        );
+        return Ok(String::new());
+    };
+    ensure!(
+        !config.set.admin.is_empty(),
+        "set.admin_password_file has no effect without set.admin"
+    );
+    let password = input::encoding::first_line(path, PASSWORD_BYTES_MAX);
+    let password = password.with_context(|| format!("read set.admin_password_file {path:?}"))?;
+    ensure!(
+        !password.is_empty(),
+        "the first line of set.admin_password_file {path:?} is empty"
+    );
+    Ok(password)
+}
+
+/// Creates the data directory of `config` with a server that listens on random loopback ports.
+pub(super) async fn bootstrap(
+    config: Config,
+    user: &str,
+    password: &str,
+    logging: Arc<dyn LogLevel>,
+) -> Result<()> {
+    let config = Config {
+        addr: Ipv4Addr::LOCALHOST.into(),
+        peer_addr: Ipv4Addr::LOCALHOST.into(),
+        grpc_port: 0,
+        http_port: 0,
+        peer_port: 0,
+        metrics_port: None,
+        dns: DnsConfig::default(),
+        backup: BackupConfig::default(),
+        ..config
+    };
+    let listeners = Listeners::bind(&config)?;
+    let node = Node::start(config, listeners, logging).await?;
+    node.ready(STEP_TIME).await?;
+    let enabled = enable(&node.auth, user, password).await;
+    node.shutdown(STEP_TIME).await?;
+    enabled
+}
+
+async fn enable(auth: &AuthService, user: &str, password: &str) -> Result<()> {
+    let deadline = Deadline::after(STEP_TIME);
+    // Authentication needs a user named root.
+    for user in BTreeSet::from([user, ROOT]) {
+        auth.add_user(
+            user.to_owned(),
+            Password::new(password.to_owned()),
+            deadline,
+        )
+        .await?;
+        let grant = Change::GrantRole(RoleOfUser {
+            user: user.to_owned(),
+            role: ROOT.to_owned(),
+        });
+        auth.change_users(
+            &format!("grant role {ROOT:?} to user {user:?}"),
+            grant,
+            deadline,
+        )
+        .await?;
+    }
+    Ok(auth
+        .change_users("enable authentication", Change::Enable(true), deadline)
+        .await?)
+}

@@ -1,0 +1,110 @@
+//! Asks the other servers of the set over their peer ports.
+
+use super::decide::Peer;
+use super::{SetMember, notices};
+use crate::node::inquiry::{Inquiry, Report, ServerState, encode};
+use anyhow::{Context, Result, bail, ensure};
+use futures::future::join_all;
+use replica::peer::{self, Settings};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The time for one server's response. The name lookup has its own limit.
+const RESPONSE_TIME: Duration = Duration::from_secs(4);
+/// The same for a response that waits for a membership change.
+const REMOVAL_TIME: Duration = Duration::from_secs(15);
+
+/// What one round of inquiries found out about a server.
+pub(super) struct Observation<'a> {
+    pub(super) address: &'a str,
+    pub(super) peer: Peer,
+    /// Why the server gave no usable response.
+    pub(super) failure: Option<String>,
+}
+
+impl SetMember {
+    /// Asks all of `addresses` but this server's, concurrently.
+    pub(super) async fn survey<'a>(
+        &self,
+        settings: &Settings,
+        addresses: &'a [String],
+    ) -> Vec<Observation<'a>> {
+        let mut inquiries = Vec::new();
+        for address in addresses.iter().filter(|address| **address != self.address) {
+            inquiries.push(async move {
+                let state = self.state_of(settings, address).await;
+                Observation {
+                    address,
+                    peer: *state.as_ref().unwrap_or(&Peer::Unknown),
+                    failure: state.err().map(|error| error.to_string()),
+                }
+            });
+        }
+        join_all(inquiries).await
+    }
+
+    async fn state_of(&self, settings: &Settings, address: &str) -> Result<Peer> {
+        let Some(report) = call(settings, address, None).await? else {
+            ensure!(self.pod.is_some(), "its version is older than 0.4.0");
+            return Ok(notices::state_of(address).await);
+        };
+        Ok(match report.state {
+            ServerState::Empty { first } if first == self.config.set.members[0] => Peer::Empty,
+            ServerState::Empty { first } => {
+                bail!("its set.members differs, and begins with {first}")
+            }
+            ServerState::Unready => Peer::Unknown,
+            ServerState::Ready => Peer::Ready,
+            ServerState::Stopping => Peer::Stopping,
+        })
+    }
+
+    /// Has the member at `through` remove the one that had this server's address, if there is one.
+    pub(super) async fn remove_predecessor(
+        &self,
+        settings: &Settings,
+        through: &str,
+    ) -> Result<()> {
+        match call(settings, through, Some(self.address.clone())).await? {
+            Some(Report {
+                refusal: Some(reason),
+                ..
+            }) => bail!(reason),
+            Some(_) => {}
+            // The join may work all the same, because there may be no predecessor.
+            None => {
+                if let Err(error) = notices::remove_member(through, &self.address).await {
+                    let alias = &self.config.node_alias;
+                    log::warn!(
+                        "{error:#}; if the join is refused, run: placement-ctl member remove {alias}"
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns `None` if the server proves the token but predates inquiries.
+async fn call(
+    settings: &Settings,
+    address: &str,
+    replaces: Option<String>,
+) -> Result<Option<Report>> {
+    let time = if replaces.is_some() {
+        REMOVAL_TIME
+    } else {
+        RESPONSE_TIME
+    };
+    let inquiry = encode(&Inquiry {
+        to: address.to_owned(),
+        replaces,
+    });
+    let sockets = network::lookup(address).await.context("not in DNS")?;
+    let response = timeout(time, Box::pin(peer::inquire(settings, &sockets, inquiry))).await;
+    let Ok(report) = serde_json::from_slice::<Report>(&response.context("no response")??) else {
+        return Ok(None);
+    };
+    ensure!(report.from == address, "{} responds there", report.from);
+    Ok(Some(report))
+}

@@ -1,0 +1,167 @@
+//! What containers exchange outside the peer port, with those that cannot use inquiries: probes, the chart's prune Job
+//! and a restore have no cluster token, and pods of version 0.3.0 know only plain HTTP. Those pods compare the texts of
+//! the notices, which therefore cannot change. No notice can make this version bootstrap a cluster.
+
+use super::SetMember;
+use super::decide::Peer;
+use super::pod::{GRPC_PORT, METRICS_PORT};
+use crate::config::host_of;
+use crate::members::MembersView;
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt, Empty, Full, Limited};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::future::{pending, ready};
+use std::io;
+use std::net::IpAddr;
+use std::process::Command;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+
+/// This port is open while a member waits until it may stop.
+const NOTICE_PORT: u16 = 8974;
+/// On the metrics port of a waiting server, this path succeeds if a backup may be restored.
+pub(super) const RESTORABLE: &str = "/restorable";
+const EXCHANGE_TIME: Duration = Duration::from_secs(3);
+const CONNECTIONS_MAX: usize = 16;
+const BODY_BYTES_MAX: usize = 16 << 10;
+
+/// Serves the metrics port of a container that has no cluster yet. It returns only if the port cannot be bound.
+pub(super) async fn serve_waiting(
+    member: &SetMember,
+    restore_blocker: &Mutex<Option<String>>,
+) -> io::Error {
+    if member.pod.is_none() {
+        return pending().await;
+    }
+    let host = host_of(&member.address);
+    let failure = |path: &str| match path {
+        RESTORABLE => restore_blocker.lock().clone(),
+        _ if member.volume.is_empty() => Some(format!("{host} has an empty volume")),
+        _ => Some(format!("{host} waits for a cluster")),
+    };
+    serve(member.config.metrics_addr, METRICS_PORT, failure).await
+}
+
+/// Announces that the member in a container has been told to stop.
+pub(super) async fn serve_stopping(member: &SetMember) -> Infallible {
+    if member.pod.is_some() {
+        let error = serve(member.config.addr, NOTICE_PORT, |_| {
+            Some(stop_notice(&member.address))
+        })
+        .await;
+        log::warn!("listen on port {NOTICE_PORT}: {error}");
+    }
+    pending().await
+}
+
+/// The notice names the member, because a cached DNS record may lead to another one.
+fn stop_notice(address: &str) -> String {
+    format!("{} is stopping", host_of(address))
+}
+
+async fn is_stopping(address: &str) -> bool {
+    get(address, NOTICE_PORT, "/")
+        .await
+        .is_some_and(|(_, text)| text == stop_notice(address))
+}
+
+/// Whether the container with this peer address would undo its removal: it runs, and has not been told to stop.
+pub async fn would_join_again(address: &str) -> bool {
+    get(address, METRICS_PORT, "/livez").await.is_some() && !is_stopping(address).await
+}
+
+/// The state of a pod of version 0.3.0.
+pub(super) async fn state_of(address: &str) -> Peer {
+    match get(address, METRICS_PORT, "/readyz").await {
+        Some((StatusCode::OK, _)) if is_stopping(address).await => Peer::Stopping,
+        Some((StatusCode::OK, _)) => Peer::Ready,
+        _ => Peer::Unknown,
+    }
+}
+
+/// Removes the member at `address` through a pod of version 0.3.0, with the credentials of `placement-ctl`. It is
+/// removed by its id, so that a cached DNS record cannot remove a member of another cluster.
+pub(super) async fn remove_member(through: &str, address: &str) -> Result<()> {
+    let endpoint = format!("--endpoint={}:{GRPC_PORT}", host_of(through));
+    let address = address.to_owned();
+    let run = move |words: &[&str]| {
+        let output = Command::new("placement-ctl")
+            .args([&endpoint, "--output=json", "member"])
+            .args(words)
+            .output();
+        let output = output.context("run placement-ctl")?;
+        ensure!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr).trim_end()
+        );
+        Ok(output.stdout)
+    };
+    let remove = move || {
+        let view: MembersView = serde_json::from_slice(&run(&["list"])?)?;
+        match view
+            .members
+            .iter()
+            .find(|member| member.peer_address == address)
+        {
+            Some(member) => run(&["remove", &member.id.to_string()]).map(drop),
+            None => Ok(()),
+        }
+    };
+    tokio::task::spawn_blocking(remove).await?
+}
+
+/// Responds with 503 and the text that `failure` returns for the path, or with 200 if it returns none.
+async fn serve(ip: IpAddr, port: u16, failure: impl Fn(&str) -> Option<String>) -> io::Error {
+    let listener = match TcpListener::bind((ip, port)).await {
+        Ok(listener) => listener,
+        Err(error) => return error,
+    };
+    let service = service_fn(|request: Request<_>| {
+        let (status, text) = match failure(request.uri().path()) {
+            Some(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
+            None => (StatusCode::OK, "ok".to_owned()),
+        };
+        ready(
+            Response::builder()
+                .status(status)
+                .body(Full::<Bytes>::from(text + "\n")),
+        )
+    });
+    let serving = network::serve(&listener, CONNECTIONS_MAX, |stream| async move {
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .serve_connection(TokioIo::new(stream), service);
+        let _ = timeout(EXCHANGE_TIME, connection).await;
+    });
+    match serving.await {}
+}
+
+/// The response from another port of the host in `address`, if there is one in time.
+pub(super) async fn get(address: &str, port: u16, path: &str) -> Option<(StatusCode, String)> {
+    let url = format!("http://{}:{port}{path}", host_of(address))
+        .parse()
+        .ok()?;
+    let client = Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
+    let exchange = async {
+        let (head, body) = client.get(url).await.ok()?.into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX)
+            .collect()
+            .await
+            .ok()?
+            .to_bytes();
+        Some((
+            head.status,
+            String::from_utf8_lossy(&body).trim_end().to_owned(),
+        ))
+    };
+    timeout(EXCHANGE_TIME, exchange).await.ok()?
+}

@@ -1,0 +1,200 @@
+//! Three servers with one configuration file, which bootstrap, replace themselves and stop safely.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use harness::process::{Process, Signal};
+use harness::server::START_DEADLINE;
+use harness::wait;
+use serde_json::Value;
+
+use super::host::{Host, printed, stop, succeed};
+
+const TLS: &str = "[tls]\npeer_cert = 'certs/set-peer.crt'\npeer_key = 'certs/set-peer.key'\n\
+                   peer_ca = 'certs/peer-ca.crt'\npeer_name = 'node-{id}.set.internal'";
+
+/// Three machines, each of which is a loopback address and a directory.
+struct Machines(Host);
+
+impl Machines {
+    fn new(lines: &str) -> Result<Machines> {
+        let host = Host::new()?;
+        let members = [1, 2, 3].map(|machine| format!("127.0.0.{machine}:{}", host.peer_port));
+        host.configure(&format!(
+            "cluster_token = 'a-token-for-tests-only'\n[set]\nmembers = {members:?}\n{lines}"
+        ))?;
+        Ok(Machines(host))
+    }
+
+    fn start(&self, machine: u8, flags: &str) -> Result<Process> {
+        let mut command = self.0.server();
+        let own = format!(
+            "--addr=127.0.0.{machine} --data-path={machine}/data --log-path=logs{machine} {flags}"
+        );
+        command.args(own.split_whitespace());
+        let output = self.0.path(&format!("{machine}.txt"));
+        fs::write(&output, "")?;
+        Process::spawn("placement-center", command, &output)
+    }
+
+    fn start_all(&self) -> Result<[Process; 3]> {
+        Ok([self.start(1, "")?, self.start(2, "")?, self.start(3, "")?])
+    }
+
+    /// Waits until there are three voters and none has the id `former`. Returns their ids, ordered by machine.
+    fn voters(&self, login: &str, former: Option<u64>) -> Result<Vec<u64>> {
+        wait::until("three voters", START_DEADLINE, || {
+            let listed = self
+                .0
+                .ctl(&format!("{login} -o json member list"))
+                .output()
+                .ok()?;
+            let mut members = serde_json::from_slice::<Value>(&listed.stdout).ok()?["members"]
+                .as_array()?
+                .clone();
+            members.retain(|member| member["role"] != "learner" && member["id"].as_u64() != former);
+            members.sort_by_key(|member| member["alias"].to_string());
+            (members.len() == 3).then(|| {
+                members
+                    .iter()
+                    .filter_map(|member| member["id"].as_u64())
+                    .collect()
+            })
+        })
+    }
+
+    /// Retries a command on the first machine until it succeeds.
+    fn ctl(&self, line: &str) -> Result<String> {
+        wait::until(line, START_DEADLINE, || succeed(&mut self.0.ctl(line)).ok())
+    }
+}
+
+fn await_output(server: &Process, text: &str) -> Result<()> {
+    let found = wait::until(text, START_DEADLINE, || {
+        server.printed().contains(text).then_some(())
+    });
+    found.map_err(|error| error.context(server.printed()))
+}
+
+#[test]
+fn set_bootstraps_with_authentication_and_replaces_a_wiped_member() -> Result<()> {
+    let machines = Machines::new(&format!(
+        "admin = 'ann'\nadmin_password_file = 'password'\n{TLS}"
+    ))?;
+    fs::write(machines.0.path("password"), "secret\n")?;
+    machines.0.share(&machines.0.path("password"), 0o640)?;
+    machines.ctl("cert init")?;
+    machines.ctl("cert issue set --host 127.0.0.1")?;
+    let [mut first, _second, _third] = machines.start_all()?;
+    let login = "--user ann:secret";
+    let before = machines.voters(login, None)?;
+    machines.ctl(&format!("{login} kv put color blue"))?;
+    assert!(printed(&machines.0.ctl("kv get color").output()?).contains("--user"));
+
+    first.kill()?;
+    fs::remove_dir_all(machines.0.path("1"))?;
+    let _first = machines.start(1, "")?;
+    assert_eq!(machines.voters(login, Some(before[0]))?[1..], before[1..]);
+    assert_eq!(
+        machines.ctl(&format!("{login} kv get color"))?.trim(),
+        "blue"
+    );
+    Ok(())
+}
+
+#[test]
+fn empty_server_with_another_token_or_list_prevents_a_bootstrap() -> Result<()> {
+    let machines = Machines::new("")?;
+    let port = machines.0.peer_port;
+    let first = machines.start(1, "")?;
+    let _second = machines.start(2, "")?;
+    for (flag, cause) in [
+        (
+            "--cluster-token=another-token-than-theirs".to_owned(),
+            "refused: cluster token mismatch",
+        ),
+        (
+            format!("--set-members=127.0.0.3:{port},127.0.0.1:{port}"),
+            "its set.members differs",
+        ),
+    ] {
+        let third = machines.start(3, &flag)?;
+        await_output(
+            &first,
+            &format!("may have data: 127.0.0.3; 127.0.0.3: {cause}"),
+        )?;
+        stop(third)?;
+    }
+    assert!(!machines.0.path("1/data").exists() && !machines.0.path("3/data").exists());
+    Ok(())
+}
+
+#[test]
+fn stop_waits_until_the_others_are_a_quorum() -> Result<()> {
+    let machines = Machines::new("safe_stop = true")?;
+    let [_first, mut second, mut third] = machines.start_all()?;
+    machines.voters("", None)?;
+    second.kill()?;
+    machines.ctl("kv put color red")?;
+    third.signal(Signal::Terminate)?;
+    await_output(&third, "not stopping until")?;
+    machines.ctl("kv put color blue")?;
+    let _second = machines.start(2, "")?;
+    assert!(third.wait(START_DEADLINE)?.success());
+    Ok(())
+}
+
+#[test]
+fn set_gathers_around_a_restored_backup_and_a_removed_member_joins_again() -> Result<()> {
+    let source = Host::new()?;
+    let _server = source.serve()?;
+    succeed(&mut source.ctl("kv put color blue"))?;
+    succeed(&mut source.ctl("snapshot save backup.snap"))?;
+    let machines = Machines::new("")?;
+    machines.0.volume("2", 0o2775)?;
+    machines.ctl(&format!(
+        "snapshot restore {} --data-path 2/data",
+        source.path("backup.snap").display()
+    ))?;
+    let _servers = machines.start_all()?;
+    let before = machines.voters("", None)?;
+    assert_eq!(machines.ctl("kv get color")?.trim(), "blue");
+
+    machines.ctl(&format!("member remove {}", before[2]))?;
+    machines.voters("", Some(before[2]))?;
+    assert!(machines.0.path("3/retired/identity").exists());
+    Ok(())
+}
+
+#[test]
+fn mistakes_in_a_set_are_named() -> Result<()> {
+    let machines = Machines::new("")?;
+    for (flags, cause) in [
+        (
+            "--addr=127.0.0.4",
+            "exactly one entry must lead to this server",
+        ),
+        ("--advertise-peer=127.0.0.4:1", "it must list this server"),
+        ("--set-members=127.0.0.1:1,127.0.0.1:1", "listed twice"),
+        ("--join=127.0.0.2:1", "leave out nodes and join"),
+        ("--set-members= --set-safe-stop", "no effect without it"),
+        ("--set-admin=ann", "could never log in"),
+        (
+            "--set-admin=ann --set-admin-password-file=missing",
+            "read set.admin_password_file",
+        ),
+        ("--backup-path=data/backups", "inside data_path"),
+    ] {
+        let output = machines
+            .0
+            .server()
+            .arg("--check-config")
+            .args(flags.split(' '))
+            .output()?;
+        ensure!(
+            output.status.code() == Some(2) && printed(&output).contains(cause),
+            "{flags}: {output:?}"
+        );
+    }
+    Ok(())
+}
