@@ -52,7 +52,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
-	demo-workers demo-workers-stop bench-agent
+	demo-workers demo-workers-stop bench-agent dns-test
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -220,6 +220,11 @@ postgres-test: needs-postgres test-programs
 lookup-test: ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
 lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs
 	@$(EXAMPLE_TESTS) tests/lookup/clients.py $(ARGS)
+
+dns-test: ## run CoreDNS, dnsmasq and HAProxy against a center through partitions, as root; installs them
+dns-test: needs-conda needs-redis needs-lookup test-programs
+	@bin/conda.sh "$(TARGET_DIR)/coredns" coredns
+	@export PATH="$$PATH:$(TARGET_DIR)/coredns/bin" && $(EXAMPLE_TESTS) tests/lookup/outages.py $(ARGS)
 
 agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas, on a busy machine and in pools
 	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ARGS),agent::long:: client::pool::)

@@ -104,6 +104,7 @@ missing_packages() {
     command -v mosquitto_pub >/dev/null || echo mosquitto-clients
   elif [ "$wanted" = lookup ]; then
     command -v haproxy >/dev/null || [ -x /usr/sbin/haproxy ] || echo haproxy
+    command -v dnsmasq >/dev/null || [ -x /usr/sbin/dnsmasq ] || echo dnsmasq-base
     command -v dig >/dev/null || echo bind9-dnsutils
     command -v protoc-gen-go >/dev/null || echo protoc-gen-go
   elif [ "$wanted" = lint ]; then
@@ -134,6 +135,8 @@ missing_packages() {
   # `chart` adds the dependencies of `make chart-test`.
   if [ "$wanted" = chart ]; then
     command -v bwrap >/dev/null || echo bubblewrap
+    command -v dig >/dev/null || echo bind9-dnsutils
+    # The pods of version 0.3.0 need it.
     command -v socat >/dev/null || echo socat
   fi
   # `installation` adds the dependencies of `make installation-test`.

@@ -106,13 +106,24 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# Only this release's pods reach the peer port. The two lists are as in an ingress rule's `from`.
+# Only this release's pods reach the peer port. The lists are as in an ingress rule's `from`.
 networkPolicy:
   enabled: false
   # Who reaches the client ports. Default: the pods of this namespace.
   clients: []
   # Who reaches the metrics port. Default: the pods of every namespace.
   metrics: []
+  # Who reaches the DNS port. Default: the pods of every namespace.
+  dns: []
+
+# With clusters, the Service NAME-dns answers lookups on port 53, without a login.
+dns:
+  # The broker clusters, such as ["redis:main"].
+  clusters: []
+  # A fixed address for the Service, because a forwarder cannot be given a name.
+  clusterIP: ""
+  # How long a member without a leader answers from its last known state.
+  staleSeconds: 0
 
 service:
   type: ClusterIP

@@ -26,6 +26,9 @@ program.per_shard = true
 program.command = ["sh", "-c", "echo 127.0.0.1:$0 >at-$PLACEMENT_NUMBER-$PLACEMENT_NODE; exec sleep 900", "{port}"]
 "#;
 
+/// A member waits a second for its leader before it drops a query.
+const DNS_TIME: Duration = Duration::from_secs(3);
+
 fn dns_settings(port: u16) -> String {
     format!("[dns]\nport = {port}\nclusters = [\"worker:main\"]\n")
 }
@@ -43,7 +46,7 @@ fn resolve(port: u16, name: &str) -> Result<(RCODE, Vec<u16>)> {
         false,
     ));
     let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0")?, [0; 512]);
-    socket.set_read_timeout(Some(DEADLINE))?;
+    socket.set_read_timeout(Some(DNS_TIME))?;
     socket.send_to(&query.build_bytes_vec()?, ("127.0.0.1", port))?;
     let length = socket.recv(&mut buffer)?;
     let response = Packet::parse(&buffer[..length])?;
@@ -270,7 +273,11 @@ fn first_address_waits_for_every_member_and_dns_for_a_quorum() -> Result<()> {
     )?;
     fleet.wait_for_state("jobs/0", "ready", "")?;
     (2..=3).try_for_each(|member| fleet.center.kill(member))?;
-    assert_eq!(resolve(dns, "0.jobs.leader")?.0, RCODE::ServerFailure);
+    let dropped = resolve(dns, "0.jobs.leader").unwrap_err();
+    assert_eq!(
+        dropped.downcast::<std::io::Error>()?.kind(),
+        std::io::ErrorKind::WouldBlock
+    );
     Ok(())
 }
 
@@ -372,6 +379,8 @@ fn health_checks_follow_the_role_and_the_lease() -> Result<()> {
                 .unwrap()
                 .contains("503")
         );
+        answers(leader, "GET /leased/leader/secret/0", "", "200")?;
+        answers(follower, "GET /leased/leader/secret/0", "", "503")?;
         answers(follower, "HEAD /follower/secret/0", "", "200")?;
         answers(leader, "GET /follower/secret/0", "", "503")?;
     }

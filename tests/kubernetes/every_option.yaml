@@ -34,3 +34,4 @@ affinity:
   nodeAffinity:
     requiredDuringSchedulingIgnoredDuringExecution:
       nodeSelectorTerms: [{matchExpressions: [{key: disk, operator: Exists}]}]
+dns: {clusters: ["redis:main", "mqtt:edge"], staleSeconds: 600}

@@ -117,6 +117,8 @@ class Rendering(unittest.TestCase):
             "extraEnv[0].name=MEMBER_COUNT": "extraEnv cannot set",
             "storage.size=20GB": "storage.size",
             "backup.size=1gb": "backup.size",
+            "dns.clusters={main}": "clusters",
+            "dns.clusters={redis:main},config.dns.port=53": "config.dns cannot set",
             "replicas=4": "replicas",
             "replica=3": "replica",
         }.items():
@@ -281,6 +283,18 @@ class Operations(unittest.TestCase):
         kubelet.unschedulable.clear()
         self.release.await_members(1)
         self.assertEqual(self.release.ctl("kv", "get", "a").strip(), "b")
+
+    def test_lookups_are_served(self) -> None:
+        self.install("--set=replicas=1,dns.clusters={redis:main}")
+        self.release.await_members(1)
+        (pod,) = self.release.pods().values()
+        (address,) = self.release.addresses()
+        ports = {(port["name"], port["protocol"]): port for port in pod.object["spec"]["containers"][0]["ports"]}
+        service = json.loads(run("kubectl", "get", "service", f"{NAME}-dns", "--output=json"))
+        targets = {port["protocol"]: port["targetPort"] for port in service["spec"]["ports"]}
+        for protocol, flag in {"UDP": "+notcp", "TCP": "+tcp"}.items():
+            number = ports[targets[protocol], protocol]["containerPort"]
+            self.assertIn(pod.name, run("dig", f"@{address}", f"-p{number}", flag, "placement.internal", "NS"))
 
     def test_wrong_cluster_domain_is_named(self) -> None:
         self.install("--set=clusterDomain=wrong.example")

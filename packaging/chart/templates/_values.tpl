@@ -37,6 +37,10 @@
 {{- fail (printf "%s is %q; expected a Kubernetes quantity, such as 20Gi" $key $size) -}}
 {{- end -}}
 {{- end -}}
+{{- $flags := include "placement-center.flags" (dict "prefix" "" "section" .Values.config) -}}
+{{- if and (.Values.dns).clusters (regexMatch "--dns-(addr|port|clusters|stale-ms)=" $flags) -}}
+{{- fail "with dns.clusters, config.dns cannot set addr, port, clusters or stale_ms: the chart decides them" -}}
+{{- end -}}
 {{- range .Values.extraEnv -}}
 {{- if regexMatch "^(MEMBER_.*|PLACEMENT_CENTER_(NODE_ID|NODES|JOIN|DATA_PATH|.*ADDR|.*_PORT))$" .name -}}
 {{- fail (printf "extraEnv cannot set %s: the chart decides it" .name) -}}

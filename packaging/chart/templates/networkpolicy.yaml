@@ -17,4 +17,8 @@ spec:
       ports: [{port: 8871}, {port: 8971}]
     - from: {{ .Values.networkPolicy.metrics | default (list (dict "namespaceSelector" dict)) | toJson }}
       ports: [{port: 8973}]
+    {{- if (.Values.dns).clusters }}
+    - from: {{ .Values.networkPolicy.dns | default (list (dict "namespaceSelector" dict)) | toJson }}
+      ports: [{port: 8853, protocol: UDP}, {port: 8853, protocol: TCP}]
+    {{- end }}
 {{- end }}

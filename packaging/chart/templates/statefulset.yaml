@@ -106,6 +106,14 @@ spec:
             - name: PLACEMENT_CENTER_TLS_PEER_NAME
               value: node-{id}.{{ include "placement-center.domain" . }}
             {{- end }}
+            {{- if (.Values.dns).clusters }}
+            - name: PLACEMENT_CENTER_DNS_PORT
+              value: "8853"
+            - name: PLACEMENT_CENTER_DNS_CLUSTERS
+              value: {{ join "," .Values.dns.clusters | quote }}
+            - name: PLACEMENT_CENTER_DNS_STALE_MS
+              value: "{{ int .Values.dns.staleSeconds }}s"
+            {{- end }}
             {{- include "placement-center.adminEnv" . | nindent 12 }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
@@ -116,6 +124,10 @@ spec:
             - {name: http, containerPort: 8971}
             - {name: metrics, containerPort: 8973}
             - {name: notice, containerPort: 8974}
+            {{- if (.Values.dns).clusters }}
+            - {name: dns, containerPort: 8853, protocol: UDP}
+            - {name: dns-tcp, containerPort: 8853, protocol: TCP}
+            {{- end }}
           # The metrics port needs neither a certificate nor a login. A pod may wait an hour for its cluster.
           startupProbe:
             httpGet: {path: /livez, port: metrics}

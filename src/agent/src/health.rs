@@ -10,8 +10,8 @@ use percent_encoding::percent_decode_str;
 use placement_client::cluster::ShardState;
 
 const TEXT: &str = "text/plain; charset=utf-8";
-const USAGE: &str =
-    "GET /leader/GROUP/N, /follower/GROUP/N, /isr/GROUP/N, /livez, /readyz or /metrics\n";
+const USAGE: &str = "GET /leader/GROUP/N, /follower/GROUP/N, /isr/GROUP/N, /livez, /readyz or /metrics; \
+                     with /leased in front, a kept role does not pass\n";
 
 /// Answers a request to `health_listen`.
 pub fn respond(request: &Parts, published: &Published) -> Answer {
@@ -20,7 +20,11 @@ pub fn respond(request: &Parts, published: &Published) -> Answer {
         return (StatusCode::METHOD_NOT_ALLOWED, TEXT, USAGE.to_owned());
     }
     let session = published.session();
-    let passes = match request.uri.path() {
+    let (path, may_serve) = match request.uri.path().strip_prefix("/leased") {
+        Some(path) => (path, !published.lease_remaining().is_zero()),
+        None => (request.uri.path(), published.allows_leading()),
+    };
+    let passes = match path {
         "/metrics" => {
             return (
                 StatusCode::OK,
@@ -29,7 +33,7 @@ pub fn respond(request: &Parts, published: &Published) -> Answer {
             );
         }
         "/livez" => true,
-        "/readyz" => published.allows_leading(),
+        "/readyz" => may_serve,
         path => {
             let Some((roles, name)) = shard_check(path) else {
                 return (StatusCode::NOT_FOUND, TEXT, USAGE.to_owned());
@@ -38,7 +42,7 @@ pub fn respond(request: &Parts, published: &Published) -> Answer {
                 let core = session.core();
                 Some(core.serving_role(core.shard(&name)?))
             });
-            published.allows_leading() && role.is_some_and(|it| roles.contains(&it))
+            may_serve && role.is_some_and(|it| roles.contains(&it))
         }
     };
     match passes {

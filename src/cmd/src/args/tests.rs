@@ -169,6 +169,7 @@ fn other_value(key: &Key) -> (String, String) {
         Kind::Members { .. } => ("{ 1 = \"a:1\", 7 = \"b:2\" }", "1=a:1,7=b:2"),
         Kind::Addresses { .. } => ("[\"a:1\", \"b:2\"]", "a:1, b:2"),
         Kind::Origins { .. } => ("[\"http://a\", \"http://b\"]", "http://a, http://b"),
+        Kind::Networks { .. } => ("[\"10.0.0.0/8\"]", "10.0.0.0/8"),
         Kind::Clusters { .. } => ("[\"a:b\", \"c:d\"]", "a:b, c:d"),
         Kind::Target { .. } => ("\"a:1\"", "a:1"),
         Kind::Token { .. } => ("\"fedcba9876543210\"", "fedcba9876543210"),

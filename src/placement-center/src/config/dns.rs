@@ -2,7 +2,9 @@
 
 use super::validate::invalid;
 use super::{Config, Invalid};
+use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 /// Leaves room for the names below the domain, within the 253 characters of DNS.
 const DOMAIN_BYTES_MAX: usize = 128;
@@ -21,6 +23,10 @@ pub struct DnsConfig {
     pub clusters: Vec<String>,
     /// How long resolvers may keep an answer, also a negative one.
     pub ttl_seconds: u32,
+    /// How long a member without a leader answers from its last known state.
+    pub stale: Duration,
+    /// The clients, besides those on loopback, that may get large UDP responses.
+    pub trusted_networks: Vec<IpNet>,
 }
 
 impl Default for DnsConfig {
@@ -31,6 +37,8 @@ impl Default for DnsConfig {
             domain: "placement.internal".to_owned(),
             clusters: Vec::new(),
             ttl_seconds: 1,
+            stale: Duration::ZERO,
+            trusted_networks: Vec::new(),
         }
     }
 }

@@ -44,6 +44,7 @@ impl Listener {
         tokio::select! {
             never = serve_datagrams(&self.udp, &server) => Err(never),
             never = network::serve(&self.tcp, CONNECTIONS_MAX, |stream| converse(stream, &server)) => Err(never),
+            never = server.freshness.track() => Err(never),
             () = stop.cancelled() => Ok(()),
         }
     }
@@ -60,7 +61,7 @@ async fn serve_datagrams(socket: &UdpSocket, server: &Server) -> Infallible {
                 let Ok((length, client)) = received else { continue };
                 let packet = buffer[..length].to_vec();
                 queries.push(async move {
-                    if let Some(response) = server.respond(&packet, Transport::Udp).await {
+                    if let Some(response) = server.respond(&packet, server.datagrams_to(client.ip())).await {
                         let _ = socket.send_to(&response, client).await;
                     }
                 });

@@ -3,12 +3,12 @@
 use super::names::{Meaning, Resource, Zone};
 use crate::config::check_reachable;
 use crate::placement::service::names::ClusterName;
-use simple_dns::rdata::{CNAME, OPT, RData, SOA, SRV};
+use simple_dns::rdata::{CNAME, NS, OPT, RData, SOA, SRV};
 use simple_dns::{
     CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE,
     header_buffer,
 };
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::net::IpAddr;
 
 const HEADER_BYTES: usize = 12;
@@ -16,18 +16,32 @@ const HEADER_BYTES: usize = 12;
 const PLAIN_BYTES_MAX: u16 = 512;
 /// The size of a query, and of a UDP response with EDNS. It needs no IP fragments.
 pub(super) const EDNS_BYTES_MAX: u16 = 1232;
+/// The size of a UDP response to a trusted client. It has room for [`TARGETS_MAX`] targets with usual names.
+const TRUSTED_BYTES_MAX: u16 = 32 << 10;
+const LABEL_BYTES_MAX: u8 = 63;
 /// Targets per response. This many of the longest fit a TCP message.
 pub(super) const TARGETS_MAX: usize = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transport {
     Udp,
+    /// The source of a datagram can be forged, so only listed networks are ever sent large ones.
+    TrustedUdp,
     Tcp,
+}
+
+/// What a query needs the targets of.
+pub(crate) enum Subject {
+    /// The members are the name servers of the zone.
+    Members,
+    Resource(ClusterName, Resource),
 }
 
 /// Where a replica or an instance is reached.
 pub(crate) struct Target {
     host: Host,
+    /// For a host name, this is empty until the name is resolved.
+    pub(super) addresses: Vec<IpAddr>,
     port: u16,
     weight: u16,
 }
@@ -47,11 +61,27 @@ impl Target {
             Ok(ip) => Host::Ip(ip),
             Err(_) => Host::Name(Name::new(host).ok()?.into_owned()),
         };
-        Some(Target {
+        Some(Target::new(host, port.parse().ok()?, weight))
+    }
+
+    fn new(host: Host, port: u16, weight: u16) -> Target {
+        let addresses = match host {
+            Host::Ip(ip) => vec![ip],
+            Host::Name(_) => Vec::new(),
+        };
+        Target {
             host,
-            port: port.parse().ok()?,
+            addresses,
+            port,
             weight,
-        })
+        }
+    }
+
+    pub(super) fn host_name(&self) -> Option<String> {
+        match &self.host {
+            Host::Ip(_) => None,
+            Host::Name(name) => Some(name.to_string()),
+        }
     }
 }
 
@@ -60,7 +90,50 @@ pub(crate) async fn respond(
     zone: &Zone,
     packet: &[u8],
     transport: Transport,
-    find: impl AsyncFnOnce(ClusterName, Resource) -> Result<Vec<Target>, RCODE>,
+    find: impl AsyncFnOnce(Subject) -> Result<Vec<Target>, RCODE>,
+) -> Option<Vec<u8>> {
+    let Some((offset, fields)) = type_and_class(packet) else {
+        return answer(zone, packet, transport, find).await;
+    };
+    let range = offset..offset + fields.len();
+    let mut known = packet.to_vec();
+    known[range.clone()].copy_from_slice(known_equivalent(fields).as_flattened());
+    let mut response = answer(zone, &known, transport, find).await?;
+    // A response is only a header, or repeats the question at the same place.
+    if let Some(repeated) = response.get_mut(range) {
+        repeated.copy_from_slice(&fields);
+    }
+    Some(response)
+}
+
+/// The offset and the bytes of the first question's type and class.
+fn type_and_class(packet: &[u8]) -> Option<(usize, [u8; 4])> {
+    let mut offset = HEADER_BYTES;
+    loop {
+        let length = *packet
+            .get(offset)
+            .filter(|length| **length <= LABEL_BYTES_MAX)?;
+        offset += 1 + usize::from(length);
+        if length == 0 {
+            return Some((offset, *packet[offset..].first_chunk()?));
+        }
+    }
+}
+
+/// An unknown type or class is no format error (RFC 3597), but simple-dns cannot parse it. This gives a type without
+/// records, or a class that is refused, in its place.
+fn known_equivalent(fields: [u8; 4]) -> [[u8; 2]; 2] {
+    let qtype =
+        QTYPE::try_from(u16::from_be_bytes([fields[0], fields[1]])).unwrap_or(TYPE::TXT.into());
+    let class = CLASS::try_from(u16::from_be_bytes([fields[2], fields[3]])).unwrap_or(CLASS::CH);
+    [u16::from(qtype), class as u16].map(u16::to_be_bytes)
+}
+
+async fn answer(
+    zone: &Zone,
+    packet: &[u8],
+    transport: Transport,
+    find: impl AsyncFnOnce(Subject) -> Result<Vec<Target>, RCODE>,
 ) -> Option<Vec<u8>> {
     let header = packet.get(..HEADER_BYTES)?;
     if header_buffer::has_flags(header, PacketFlag::RESPONSE).ok()? {
@@ -83,21 +156,24 @@ pub(crate) async fn respond(
     }
     response.questions.clone_from(&query.questions);
     let question = &query.questions[0];
-    let targets = match check(&query, packet).and_then(|()| zone.meaning(&question.qname)) {
-        Ok(Meaning::Resource(cluster, resource)) => find(cluster, resource).await,
-        Ok(Meaning::Address(ip)) if question.qtype != TYPE::SRV.into() => Ok(vec![Target {
-            host: Host::Ip(ip),
-            port: 0,
-            weight: 0,
-        }]),
-        Ok(Meaning::Apex) if question.qtype == TYPE::SOA.into() => {
+    let meaning = check(&query, packet).and_then(|()| zone.meaning(&question.qname));
+    let lists_members = matches!(meaning, Ok(Meaning::Apex)) && question.qtype == TYPE::NS.into();
+    let targets = match meaning {
+        Ok(Meaning::Resource(cluster, resource)) => {
+            find(Subject::Resource(cluster, resource)).await
+        }
+        Ok(Meaning::Address(ip)) if question.qtype != TYPE::SRV.into() => {
+            Ok(vec![Target::new(Host::Ip(ip), 0, 0)])
+        }
+        Ok(Meaning::Apex) if lists_members => find(Subject::Members).await,
+        Ok(Meaning::Apex) if matches!(question.qtype, QTYPE::TYPE(TYPE::SOA) | QTYPE::ANY) => {
             response.answers.push(start_of_authority(zone));
             Ok(Vec::new())
         }
         other => other.map(|_| Vec::new()),
     };
     match targets {
-        Ok(targets) => add_records(zone, question, &targets, &mut response),
+        Ok(targets) => add_records(zone, question, &targets, lists_members, &mut response),
         Err(code) => *response.rcode_mut() = code,
     }
     if matches!(response.rcode(), RCODE::NoError | RCODE::NameError) {
@@ -110,11 +186,10 @@ pub(crate) async fn respond(
                 .then(|| start_of_authority(zone)),
         );
     }
+    let accepted = query.opt().map_or(0, |opt| opt.udp_packet_size);
     let bytes_max = match transport {
-        Transport::Udp => query
-            .opt()
-            .map_or(0, |it| it.udp_packet_size)
-            .clamp(PLAIN_BYTES_MAX, EDNS_BYTES_MAX),
+        Transport::Udp => accepted.clamp(PLAIN_BYTES_MAX, EDNS_BYTES_MAX),
+        Transport::TrustedUdp => accepted.clamp(PLAIN_BYTES_MAX, TRUSTED_BYTES_MAX),
         Transport::Tcp => u16::MAX,
     };
     encode(response, bytes_max.into())
@@ -147,6 +222,7 @@ fn add_records<'a>(
     zone: &Zone,
     question: &Question<'a>,
     targets: &[Target],
+    lists_members: bool,
     response: &mut Packet<'a>,
 ) {
     let record =
@@ -158,36 +234,40 @@ fn add_records<'a>(
     // Most clients take the first record. The id of a query is random.
     let first = usize::from(response.id()) % targets.len().max(1);
     let rotated = targets[first..].iter().chain(&targets[..first]);
-    let (mut seen, mut alias) = (BTreeSet::new(), None);
-    for &Target {
-        ref host,
-        port,
-        weight,
-    } in rotated.take(TARGETS_MAX)
-    {
-        let (target, data) = match host {
-            Host::Ip(ip) => (zone.name_of(*ip), seen.insert(*ip).then(|| address(*ip))),
-            Host::Name(name) => (name.clone(), None),
+    let lists_names = lists_members || question.qtype == TYPE::SRV.into();
+    let mut seen = HashSet::new();
+    let mut alias = None;
+    for target in rotated.take(TARGETS_MAX) {
+        let name = match &target.host {
+            Host::Ip(ip) => zone.name_of(*ip),
+            Host::Name(name) => name.clone(),
         };
-        if question.qtype == TYPE::SRV.into() {
-            response
-                .additional_records
-                .extend(data.map(|it| record(&target, it)));
-            response.answers.push(record(
-                &question.qname,
-                RData::SRV(SRV {
-                    priority: 0,
-                    weight,
-                    port,
-                    target,
-                }),
-            ));
-        } else {
-            alias.get_or_insert(target);
-            let answer = data.map(|it| record(&question.qname, it));
+        let owner = if lists_names { &name } else { &question.qname };
+        let new = target
+            .addresses
+            .iter()
+            .filter(|ip| seen.insert((owner.clone(), **ip)));
+        let addresses = new.map(|ip| record(owner, address(*ip)));
+        if !lists_names {
             response
                 .answers
-                .extend(answer.filter(|it| it.match_qtype(question.qtype)));
+                .extend(addresses.filter(|answer| answer.match_qtype(question.qtype)));
+            alias.get_or_insert(name);
+            continue;
+        }
+        response.additional_records.extend(addresses);
+        let data = match lists_members {
+            true => RData::NS(NS(name)),
+            false => RData::SRV(SRV {
+                priority: 0,
+                weight: target.weight,
+                port: target.port,
+                target: name,
+            }),
+        };
+        // Members on one machine are one name server.
+        if !lists_members || response.answers.iter().all(|answer| answer.rdata != data) {
+            response.answers.push(record(&question.qname, data));
         }
     }
     // A name has addresses or one alias, never both.

@@ -1,5 +1,7 @@
 //! An authoritative DNS server for the addresses of shards and services. `docs/lookup.md` lists its names.
 
+mod freshness;
+mod hosts;
 mod listener;
 pub(crate) mod message;
 pub(crate) mod names;
@@ -15,34 +17,61 @@ use crate::placement::service::lookup::Located;
 use crate::placement::service::names::ClusterName;
 use crate::raft::Deadline;
 use crate::registry::service::Registry;
-use message::{Target, Transport};
+use freshness::{BARRIER_TIME, Freshness};
+use futures::future::join_all;
+use hosts::Hosts;
+use ipnet::IpNet;
+use message::{Subject, Target, Transport};
 use names::{Resource, Zone};
 use registry::entity::{Entry, Key};
 use simple_dns::RCODE;
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// Resolvers give up after about two seconds, and should get SERVFAIL in time to ask another member.
-const LOOKUP_TIME: Duration = Duration::from_secs(1);
 /// Instances that are read at a time.
 const PAGE: usize = 1_000;
 
 pub(crate) struct Server {
     zone: Zone,
     placement: Arc<Placement>,
+    freshness: Freshness,
+    hosts: Hosts,
+    trusted_networks: Vec<IpNet>,
 }
 
 impl Server {
     pub(crate) fn new(config: &DnsConfig, placement: Arc<Placement>) -> Server {
         Server {
             zone: Zone::new(config),
+            freshness: Freshness::new(Arc::clone(&placement.raft), config.stale),
+            hosts: Hosts::new(),
+            trusted_networks: config.trusted_networks.clone(),
             placement,
         }
     }
 
+    fn datagrams_to(&self, client: IpAddr) -> Transport {
+        let client = client.to_canonical();
+        match client.is_loopback()
+            || self
+                .trusted_networks
+                .iter()
+                .any(|network| network.contains(&client))
+        {
+            true => Transport::TrustedUdp,
+            false => Transport::Udp,
+        }
+    }
+
     /// The response to a packet; `None` to drop it.
+    ///
+    /// A member whose state is too old drops every query. A forwarder would pass SERVFAIL on to its client instead of
+    /// asking another member, and takes any response to its health check, even REFUSED, for a success.
     async fn respond(&self, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let find = async |cluster, resource| match self.find(&cluster, resource).await {
+        if !self.freshness.allows_answer().await {
+            return None;
+        }
+        let find = async |subject| match self.targets(subject).await {
             Ok(targets) => Ok(targets),
             Err(ServiceError::NotFound(_)) => Err(RCODE::NameError),
             Err(_) => Err(RCODE::ServerFailure),
@@ -50,13 +79,36 @@ impl Server {
         message::respond(&self.zone, packet, transport, find).await
     }
 
+    async fn targets(&self, subject: Subject) -> Result<Vec<Target>, ServiceError> {
+        let mut targets = match subject {
+            Subject::Resource(cluster, resource) => self.find(&cluster, resource).await?,
+            Subject::Members => {
+                let members = self.placement.raft.published.members.members();
+                members
+                    .iter()
+                    .filter_map(|member| Target::parse(member.client_urls.first()?, 0))
+                    .collect()
+            }
+        };
+        let mut lookups = Vec::new();
+        for target in &mut targets {
+            if let Some(host) = target.host_name() {
+                lookups.push(async move { target.addresses = self.hosts.addresses(host).await });
+            }
+        }
+        join_all(lookups).await;
+        Ok(targets)
+    }
+
     async fn find(
         &self,
         cluster: &ClusterName,
         resource: Resource,
     ) -> Result<Vec<Target>, ServiceError> {
-        self.placement.raft.check_integrity()?;
-        let services = self.placement.services(Deadline::after(LOOKUP_TIME));
+        let services = self
+            .placement
+            .services(Deadline::after(BARRIER_TIME))
+            .without_barrier();
         match resource {
             Resource::Shard {
                 group,

@@ -1,4 +1,4 @@
-use super::message::{Target, Transport, respond};
+use super::message::{Subject, Target, Transport, respond};
 use super::names::{Resource, Zone};
 use crate::config::DnsConfig;
 use futures::FutureExt;
@@ -33,8 +33,10 @@ fn ask(
         }),
         None,
     );
-    let find = async |_, resource| {
-        wanted = Some(resource);
+    let find = async |subject| {
+        if let Subject::Resource(_, resource) = subject {
+            wanted = Some(resource);
+        }
         Ok(addresses
             .iter()
             .filter_map(|it| Target::parse(it, 1))
@@ -59,6 +61,7 @@ fn answers(name: &str, kind: TYPE, addresses: &[&str]) -> Vec<String> {
             RData::AAAA(it) => Ipv6Addr::from(it.address).to_string(),
             RData::CNAME(it) => format!("alias {}", it.0),
             RData::SRV(it) => format!("{} {}", it.port, it.target),
+            RData::NS(server) => format!("server {}", server.0),
             other => panic!("{other:?}"),
         })
         .collect()
@@ -212,4 +215,64 @@ fn later_edns_version_gets_badvers_and_the_dnssec_flag_an_answer() {
         assert_eq!((response[3], response[7]), (0, count), "{version} {flags}");
         assert!(response.ends_with(&opt(code, 0, 0)), "{response:?}");
     }
+}
+
+#[test]
+fn every_type_and_class_is_answered_with_its_question() {
+    let valid = query(SHARD, TYPE::A);
+    let name = &valid[..valid.len() - 4];
+    let is_transfer = |number| [QTYPE::IXFR, QTYPE::AXFR].map(u16::from).contains(&number);
+    for number in (0..300).chain([0x8001, 0xff00, u16::MAX]) {
+        for (qtype, class, is_refused) in
+            [(number, 1, is_transfer(number)), (1, number, number != 1)]
+        {
+            let packet = [name, &qtype.to_be_bytes(), &class.to_be_bytes()].concat();
+            let response = ask(&packet, Transport::Udp, &["10.0.0.1:1"]).0.unwrap();
+            let code = if is_refused {
+                RCODE::Refused
+            } else {
+                RCODE::NoError
+            };
+            let count = u8::from(class == 1 && [1, 255].contains(&qtype));
+            assert_eq!(
+                (response[3], response[7]),
+                (code as u8, count),
+                "{qtype} {class}"
+            );
+            assert_eq!(response[12..packet.len()], packet[12..]);
+        }
+    }
+}
+
+#[test]
+fn apex_names_each_machine_of_a_member_once() {
+    let members = [
+        "http://10.0.0.1:1",
+        "http://10.0.0.1:2",
+        "https://b.example:1",
+    ];
+    assert_eq!(
+        answers("placement.internal", TYPE::NS, &members),
+        [
+            "server 0a000001.addr.placement.internal",
+            "server b.example"
+        ]
+    );
+}
+
+#[test]
+fn only_a_trusted_client_gets_a_large_datagram() {
+    let addresses: Vec<String> = (0..30).map(|number| format!("10.0.0.{number}:1")).collect();
+    let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
+    let mut packet = query(SHARD, TYPE::SRV);
+    // An OPT record that accepts 8192 bytes.
+    packet[11] = 1;
+    packet.extend([0, 0, 41, 32, 0, 0, 0, 0, 0, 0, 0]);
+    assert!(ask(&packet, Transport::Udp, &addresses).0.unwrap().len() <= 1232);
+    let large = ask(&packet, Transport::TrustedUdp, &addresses).0.unwrap();
+    let large = Packet::parse(&large).unwrap();
+    assert_eq!(
+        [large.answers.len(), large.additional_records.len()],
+        [30, 30]
+    );
 }

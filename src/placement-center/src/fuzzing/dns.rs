@@ -15,7 +15,7 @@ pub fn dns(bytes: &[u8]) {
     let mut pieces = super::pieces(bytes);
     let packet = pieces.next().unwrap_or_default();
     let targets = pieces.filter_map(|it| Target::parse(&String::from_utf8_lossy(it), 1));
-    let responding = respond(&zone, packet, Transport::Udp, async |_, _| {
+    let responding = respond(&zone, packet, Transport::Udp, async |_| {
         Ok(targets.collect())
     });
     if let Some(response) = responding.now_or_never().expect("nothing waits") {

@@ -78,6 +78,7 @@ fn value(key: &Key, settings: &mut Settings) -> Value {
         Kind::Addresses { field } | Kind::Origins { field } | Kind::Clusters { field } => {
             json!(field(settings))
         }
+        Kind::Networks { field } => field(settings).iter().map(ToString::to_string).collect(),
         Kind::Target { field } => json!(field(settings)),
         Kind::File { field } => json!(field(settings).as_ref().map(|path| path.to_string_lossy())),
         Kind::Token { field } => json!(field(settings).is_set()),
@@ -118,7 +119,10 @@ fn key_schema(key: &Key) -> Value {
         Kind::Members { .. } => {
             json!({ "type": "object", "propertyNames": string, "additionalProperties": string })
         }
-        Kind::Addresses { .. } | Kind::Origins { .. } | Kind::Clusters { .. } => {
+        Kind::Addresses { .. }
+        | Kind::Origins { .. }
+        | Kind::Clusters { .. }
+        | Kind::Networks { .. } => {
             json!({ "type": "array", "items": string })
         }
         Kind::Target { .. } | Kind::File { .. } => json!({ "type": ["string", "null"] }),

@@ -103,7 +103,10 @@ impl Reader<'_> {
             DeValue::Array(values)
                 if matches!(
                     key.kind,
-                    Kind::Addresses { .. } | Kind::Origins { .. } | Kind::Clusters { .. }
+                    Kind::Addresses { .. }
+                        | Kind::Origins { .. }
+                        | Kind::Clusters { .. }
+                        | Kind::Networks { .. }
                 ) =>
             {
                 texts(values)

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use crate::config::ClusterToken;
+use ipnet::IpNet;
 use log::LevelFilter;
 
 use super::quantity::Unit;
@@ -85,6 +86,10 @@ pub enum Kind {
     Clusters {
         field: fn(&mut Settings) -> &mut Vec<String>,
     },
+    /// A list of IP networks.
+    Networks {
+        field: fn(&mut Settings) -> &mut Vec<IpNet>,
+    },
     /// An optional `host:port`.
     Target {
         field: fn(&mut Settings) -> &mut Option<String>,
@@ -97,6 +102,13 @@ pub enum Kind {
     Token {
         field: fn(&mut Settings) -> &mut ClusterToken,
     },
+}
+
+/// A single address is a network too.
+fn network(text: &str) -> Option<IpNet> {
+    text.parse()
+        .ok()
+        .or_else(|| spelling::ip_address(text).map(IpNet::from))
 }
 
 impl Key {
@@ -161,6 +173,7 @@ impl Key {
             Kind::Addresses { .. } => "HOST:PORT,...",
             Kind::Origins { .. } => "ORIGIN,...",
             Kind::Clusters { .. } => "KIND:NAME,...",
+            Kind::Networks { .. } => "IP/BITS,...",
             Kind::Target { .. } => "HOST:PORT",
             Kind::File { .. } => "FILE",
             Kind::Token { .. } => "TOKEN",
@@ -192,6 +205,7 @@ impl Key {
             Kind::Clusters { .. } => {
                 "clusters: [\"kind:name\"] in the file, kind:name,kind:name elsewhere".to_owned()
             }
+Kind::Networks { .. } => { "networks: [\"10.0.0.0/24\"] in the file, 10.0.0.0/24,fd00::/8 elsewhere".to_owned() }
             Kind::Target { .. } => "host:port, or nothing".to_owned(),
             Kind::File { .. } => "a path without control characters, or nothing".to_owned(),
             Kind::Token { .. } => "text".to_owned(),
@@ -223,6 +237,9 @@ impl Key {
             Kind::Clusters { field } => {
                 each(raw, str::to_owned).map(|clusters| *field(settings) = clusters)
             }
+            Kind::Networks { field } => each(raw, str::to_owned)
+                .and_then(|texts| texts.iter().map(|text| network(text)).collect())
+                .map(|networks| *field(settings) = networks),
             Kind::Target { field } => raw.bare().map(|text| {
                 *field(settings) = (!text.is_empty()).then(|| spelling::host_port(text));
             }),
@@ -255,6 +272,10 @@ impl Key {
             Kind::Origins { field } | Kind::Clusters { field } => {
                 format!("{:?}", field(&mut settings))
             }
+            Kind::Networks { field } => format!(
+                "{:?}",
+                Vec::from_iter(field(&mut settings).iter().map(IpNet::to_string))
+            ),
             Kind::Target { field } => quoted(field(&mut settings).as_deref().unwrap_or_default()),
             Kind::File { field } => {
                 let path = field(&mut settings).clone().unwrap_or_default();

@@ -58,6 +58,7 @@ fn spellings(key: &Key) -> Vec<(String, String)> {
         )],
         Kind::Addresses { .. } => &[("http://a:1/, b:2,", "[\"a:1\", \"b:2\"]")],
         Kind::Origins { .. } => &[("https://Admin.example/", "[\"https://admin.example\"]")],
+        Kind::Networks { .. } => &[("10.0.0.1, fd00::/8", "[\"10.0.0.1/32\", \"fd00::/8\"]")],
         Kind::Clusters { .. } => &[("a:b, c:d,", "[\"a:b\", \"c:d\"]")],
         Kind::Target { .. } => &[("http://a:1", "\"a:1\""), (" a:1/ ", "\"a:1\"")],
         Kind::Text { .. } | Kind::Token { .. } => &[],

@@ -57,6 +57,7 @@ impl Placement {
         Services {
             placement: self,
             deadline,
+            is_linearizable: true,
         }
     }
 }
@@ -66,6 +67,7 @@ impl Placement {
 pub(crate) struct Services<'a> {
     placement: &'a Placement,
     deadline: Deadline,
+    is_linearizable: bool,
 }
 
 macro_rules! services {
@@ -95,10 +97,19 @@ services! {
 }
 
 impl<'a> Services<'a> {
+    /// Makes reads skip the read barrier, for a caller that has checked the age of the local state itself.
+    pub(crate) fn without_barrier(self) -> Services<'a> {
+        Services {
+            is_linearizable: false,
+            ..self
+        }
+    }
+
     pub(crate) fn store(self) -> store::Store<'a> {
         store::Store {
             raft: &self.placement.raft,
             members: &self.placement.members,
+            is_linearizable: self.is_linearizable,
             deadline: self.deadline,
         }
     }

@@ -46,6 +46,7 @@ replies! { Reply:
 pub(crate) struct Store<'a> {
     pub(crate) raft: &'a Raft,
     pub(super) members: &'a MembersService,
+    pub(super) is_linearizable: bool,
     pub(crate) deadline: Deadline,
 }
 
@@ -60,7 +61,9 @@ impl<'a> Store<'a> {
         self,
         read: impl FnOnce(&State) -> Result<T>,
     ) -> Result<Versioned<T>> {
-        self.raft.read_barrier(self.deadline).await?;
+        if self.is_linearizable {
+            self.raft.read_barrier(self.deadline).await?;
+        }
         (self.local()).read(|state| Ok((read(state)?, state.revision())))
     }
 

@@ -247,6 +247,10 @@ pub const KEYS: &[Key] = keys! {
     "dns.clusters" => field!(Clusters, node.dns.clusters),
     /// How long resolvers may keep an answer, in seconds.
     "dns.ttl_seconds" => number!(node.dns.ttl_seconds: u32, 0..=3600),
+    /// How long a member without a leader answers from its last known state; 0: not at all.
+    "dns.stale_ms" => millis!(node.dns.stale, 0..=604_800_000),
+    /// Clients that may get UDP responses of more than 1232 bytes, as HAProxy needs them. Loopback always may.
+    "dns.trusted_networks" => field!(Networks, node.dns.trusted_networks),
 
     /// Peer addresses of all servers, the same list on each, instead of node_id, nodes and join. The servers then
     /// bootstrap, join and replace themselves.
