@@ -110,6 +110,7 @@ pack_tar() {
     protos "$root/proto"
     examples "$root/example"
     copy packaging/placement-center.service "$root/systemd/placement-center.service"
+    copy packaging/placement-agent@.service "$root/systemd/placement-agent@.service"
     completions "$root/completions/placement-ctl.bash" "$root/completions/_placement-ctl" \
         "$root/completions/placement-ctl.fish"
     documents "$root"
@@ -135,6 +136,8 @@ pack_deb() {
     installed_configuration "$root/etc/placement-center/placement-center.toml"
     copy config/log4rs.yaml "$root/etc/placement-center/log4rs.yaml"
     copy packaging/placement-center.service "$root/usr/lib/systemd/system/placement-center.service"
+    copy packaging/placement-agent@.service "$root/usr/lib/systemd/system/placement-agent@.service"
+    mkdir "$root/etc/placement-agent"
     completions "$root/usr/share/bash-completion/completions/placement-ctl" \
         "$root/usr/share/zsh/vendor-completions/_placement-ctl" \
         "$root/usr/share/fish/vendor_completions.d/placement-ctl.fish"

@@ -37,7 +37,7 @@ layer() {
     mkdir "$work/root/package"
     cp "$package" "$work/root/package/placement-center.deb"
     cp "$0" "$work/root/package/test"
-    cp "$(dirname "$0")/../docs/backup.md" "$work/root/package/"
+    cp "$(dirname "$0")"/../docs/{backup,install}.md "$work/root/package/"
     ip link set lo up
     chroot "$work/root" /package/test --inside
     umount --recursive "$work"
@@ -87,22 +87,53 @@ rescue() {
     wait "$server" || fail "the rescued server ended with $?"
 }
 
+# Runs a worker with the user, the directory and the command of the template unit.
+run_agent() {
+    local settings user state agent output
+    output=$(systemd-analyze verify placement-agent@jobs.service 2>&1) || fail "systemd-analyze verify: $output"
+    [[ $output != *placement-agent* ]] || fail "systemd-analyze verify: $output"
+    settings=$(sed s/%i/jobs/ "${unit%/*}/placement-agent@.service")
+    user=$(sed -n 's/^User=//p' <<<"$settings")
+    state=/var/lib/$(sed -n 's/^StateDirectory=//p' <<<"$settings")
+    install --directory --owner="$user" --mode=700 "$state"
+    cat >/etc/placement-agent/jobs.toml <<END
+center = ["127.0.0.1:8871"]
+cluster = "worker:main"
+node = 1
+data = "$state"
+program = { command = ["sh", "-c", "touch $state/works; exec sleep 600"], per_shard = true }
+END
+    # shellcheck disable=SC2046 # deliberate word splitting
+    setpriv --reuid="$user" --regid="$user" --clear-groups $(sed -n 's/^ExecStart=//p' <<<"$settings") &
+    agent=$!
+    for _ in $(seq 600); do
+        [[ ! -e $state/works ]] || break
+        placement-ctl group create jobs --shards 1 --mode assignment >/dev/null 2>&1 || sleep 0.1
+    done
+    [[ -e $state/works ]] || fail "the agent did not start its worker"
+    placement-ctl group delete jobs >/dev/null
+    kill -TERM $agent
+    wait $agent || fail "the agent ended with $?"
+}
+
 inside() {
     local output
     dpkg --purge placement-center >/dev/null 2>&1 || true
     output=$(dpkg --install /package/placement-center.deb)
     [[ $output == *"installed but not started"* ]] || fail "the installation does not say what to do next: $output"
     getent passwd placement-center >/dev/null || fail "there is no user placement-center"
-    [[ ! -e $data ]] || fail "the installation bootstrapped a cluster"
+    [[ -z $(ls -A $data) ]] || fail "the installation bootstrapped a cluster"
     output=$(systemd-analyze verify "$unit" 2>&1) || fail "systemd-analyze verify: $output"
     [[ $output != *placement-center* ]] || fail "systemd-analyze verify: $output"
     output=$(systemd-analyze security --offline=true --threshold=20 "$unit" 2>&1) ||
         fail "the unit leaves the server too many rights: $output"
-    placement-center --conf "$etc" --check-config >/dev/null
+    output=$(grep '^runuser .* --check-config' /package/install.md)
+    $output >/dev/null || fail "the manual's check fails before the first start"
     [[ $(stat --format=%U:%G:%a "$etc") == root:placement-center:640 ]] || fail "others can read the cluster token"
 
     start
     placement-ctl kv put color blue >/dev/null
+    run_agent
     stop
     rescue
     [[ $(stat --format=%U "$data/identity") == placement-center ]] || fail "the data has the wrong owner"

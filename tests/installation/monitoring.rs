@@ -40,10 +40,14 @@ fn metrics(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// A server with a peer certificate, without which the certificate metrics are absent.
-fn node(dir: &TempDir) -> Result<Server> {
+/// Starts a server with a peer certificate, without which the certificate metrics are absent.
+fn node(dir: &TempDir, tls_keys: &str) -> Result<Server> {
     let path = |file: &str| dir.path().join(file).display().to_string();
-    for arguments in [&["init"][..], &["issue", "member", "1"]] {
+    for arguments in [
+        &["init"][..],
+        &["issue", "member", "1"],
+        &["issue", "client", "prometheus"],
+    ] {
         let mut command = Command::new(binary::placement_ctl()?);
         command
             .args(["cert", arguments[0], "--dir", &path("")])
@@ -51,18 +55,20 @@ fn node(dir: &TempDir) -> Result<Server> {
         printed(&command.output()?)?;
     }
     let [cert, key, ca] = ["node-1-peer.crt", "node-1-peer.key", "peer-ca.crt"].map(path);
-    let config = format!("[tls]\npeer_cert = {cert:?}\npeer_key = {key:?}\npeer_ca = {ca:?}\n");
+    let config =
+        format!("[tls]\npeer_cert = {cert:?}\npeer_key = {key:?}\npeer_ca = {ca:?}\n{tls_keys}");
     let options = Options {
         config,
         ..Options::default()
     };
-    Server::start(server::Kind::Center, options)
+    Server::begin(server::Kind::Center, options)
 }
 
 #[test]
 fn alerts_and_dashboard_use_existing_metrics() -> Result<()> {
     let dir = TempDir::new_in(binary::scratch()?)?;
-    let node = node(&dir)?;
+    let mut node = node(&dir, "")?;
+    node.ready()?;
     let page = ureq::get(format!("{}/metrics", node.http_url()))
         .call()?
         .body_mut()
@@ -106,13 +112,25 @@ fn alert_rules_pass_promtool() -> Result<()> {
 fn dashboard_queries_return_data_in_prometheus() -> Result<()> {
     binary::require_from("prometheus", "installation")?;
     let dir = TempDir::new_in(binary::scratch()?)?;
-    let node = node(&dir)?;
+    let [cert, key, ca] =
+        ["node-1.crt", "node-1.key", "client-ca.crt"].map(|name| dir.path().join(name));
+    let node = node(
+        &dir,
+        &format!("cert = {cert:?}\nkey = {key:?}\nclient_ca = {ca:?}\n"),
+    )?;
+    let manual = fs::read_to_string(binary::workspace().join("docs/monitoring.md"))?;
+    let example = manual
+        .split("```yaml\n")
+        .find(|block| block.contains("tls_config"));
+    let (scraping, _) = example
+        .and_then(|block| block.split_once("targets:"))
+        .context("the example with TLS")?;
     let [port] = harness::ports::several()?;
     let address = format!("127.0.0.1:{port}");
     let config = format!(
         "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
          rule_files: [{:?}]\n\
-         scrape_configs:\n  - job_name: placement-center\n    static_configs: [{{targets: [{:?}]}}]\n",
+         {scraping}targets: [{:?}]\n",
         file("alerts.yaml"),
         node.http_endpoint()
     );
