@@ -65,3 +65,18 @@ fn schedule_survives_a_restart_and_rotates_only_intact_backups_of_its_cluster() 
     succeed(&mut host.ctl("kv put color red"))?;
     host.volume("backups", 0o2775).map(drop)
 }
+
+#[test]
+fn empty_successor_with_the_same_cluster_id_displaces_no_backup() -> Result<()> {
+    let host = Host::new()?;
+    host.volume("backups", 0o2775)?;
+    let server = host.serve()?;
+    succeed(&mut host.ctl("kv put color blue"))?;
+    succeed(&mut host.ctl("snapshot save backups/prod-20000101T000000Z.snap"))?;
+    stop(server)?;
+    fs::remove_dir_all(host.path("data"))?;
+    let _server = host.serve()?;
+    succeed(&mut host.ctl("snapshot rotate backups prod 1"))?;
+    assert_eq!(intact(&host)?.len(), 2);
+    Ok(())
+}

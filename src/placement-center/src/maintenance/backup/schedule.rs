@@ -70,11 +70,7 @@ impl Schedule {
         let now = unix_seconds();
         let reading = self.on_disk(move |series| {
             fs::create_dir_all(&series.directory)?;
-            // A backup from a clock that was ahead must not suspend the schedule.
-            Ok(series
-                .of_cluster(cluster_id)?
-                .map(|(time, _)| time)
-                .find(|time| *time <= now))
+            series.newest(cluster_id, now)
         });
         let newest = reading.await.context("read the directory")?;
         *self.service.newest_backup.lock() = newest;

@@ -1,7 +1,7 @@
 //! A series of backups in one directory, named `NAME-TIME.snap`, and its retention.
 //!
-//! Backups of another cluster id are neither counted nor deleted, because the running cluster may be an empty successor
-//! of the one that had the data. The same holds for files that fail verification.
+//! Backups of another cluster id or of a higher revision are neither counted nor deleted, because the running cluster
+//! may be an empty successor of the one that had the data. The same holds for files that fail verification.
 
 use super::file::Reader;
 use crate::clock::{seconds_since_epoch, unix_seconds};
@@ -28,6 +28,7 @@ pub struct Series {
 #[derive(Serialize, Deserialize)]
 struct Summary {
     cluster_id: String,
+    revision: i64,
 }
 
 impl Series {
@@ -70,10 +71,14 @@ impl Series {
     /// # Errors
     /// `new` is not intact, or the directory cannot be read or changed.
     pub fn rotate(&self, new: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
-        let others = self
-            .of_cluster(cluster_of(new)?)?
-            .map(|(_, path)| path)
-            .filter(|path| path != new);
+        let own = summary(new)?;
+        let precedes = |path: &PathBuf| {
+            path != new
+                && summary(path).is_ok_and(|other| {
+                    other.cluster_id == own.cluster_id && other.revision <= own.revision
+                })
+        };
+        let others = self.list()?.map(|(_, path)| path).filter(precedes);
         let surplus: Vec<PathBuf> = others.skip(keep.saturating_sub(1)).collect();
         for path in &surplus {
             remove(path)?;
@@ -82,21 +87,27 @@ impl Series {
         Ok(surplus)
     }
 
-    /// The intact backups of a cluster with their Unix times, newest first.
-    pub(super) fn of_cluster(
-        &self,
-        cluster_id: u64,
-    ) -> io::Result<impl Iterator<Item = (u64, PathBuf)>> {
+    /// The Unix time of a cluster's newest intact backup. One from the future must not suspend a schedule, so it is
+    /// passed over.
+    pub(super) fn newest(&self, cluster_id: u64, now: u64) -> io::Result<Option<u64>> {
+        let is_own = |path: &Path| {
+            summary(path).is_ok_and(|backup| backup.cluster_id == format!("{cluster_id:016x}"))
+        };
+        Ok(self
+            .list()?
+            .find(|(time, path)| *time <= now && is_own(path))
+            .map(|(time, _)| time))
+    }
+
+    /// The files of the series with their Unix times, newest first.
+    fn list(&self) -> io::Result<impl Iterator<Item = (u64, PathBuf)>> {
         let mut backups = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let path = entry?.path();
             backups.extend(self.time_of(&path).map(|time| (time, path)));
         }
         backups.sort();
-        Ok(backups
-            .into_iter()
-            .rev()
-            .filter(move |(_, path)| cluster_of(path).is_ok_and(|id| id == cluster_id)))
+        Ok(backups.into_iter().rev())
     }
 
     fn time_of(&self, path: &Path) -> Option<u64> {
@@ -127,33 +138,31 @@ fn summary_path(backup: &Path) -> PathBuf {
     ))
 }
 
-/// The cluster id of an intact backup.
-fn cluster_of(backup: &Path) -> io::Result<u64> {
-    if let Some(id) = cached_cluster_of(backup) {
-        return Ok(id);
+/// Fails unless the backup is intact.
+fn summary(backup: &Path) -> io::Result<Summary> {
+    if let Some(summary) = cached_summary(backup) {
+        return Ok(summary);
     }
     let verified = Reader::open(BufReader::new(File::open(backup)?)).and_then(Reader::finish);
-    let id = verified.map_err(io::Error::other)?.header.cluster_id;
+    let header = verified.map_err(io::Error::other)?.header;
+    let summary = Summary {
+        cluster_id: format!("{:016x}", header.cluster_id),
+        revision: header.revision,
+    };
     // A full disk must not prevent the rotation, which makes room.
-    let _ = fs::write(
-        summary_path(backup),
-        serde_json::to_vec(&Summary {
-            cluster_id: format!("{id:016x}"),
-        })?,
-    );
-    Ok(id)
+    let _ = fs::write(summary_path(backup), serde_json::to_vec(&summary)?);
+    Ok(summary)
 }
 
-fn cached_cluster_of(backup: &Path) -> Option<u64> {
+fn cached_summary(backup: &Path) -> Option<Summary> {
     let changed = |path: &Path| {
         fs::metadata(path)
             .ok()
             .map(|file| (file.ctime(), file.ctime_nsec()))
     };
     let path = summary_path(backup);
-    let summary: Summary = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
     let is_current = changed(backup)? < changed(&path)?;
-    u64::from_str_radix(&summary.cluster_id, 16)
+    serde_json::from_slice(&fs::read(&path).ok()?)
         .ok()
         .filter(|_| is_current)
 }
