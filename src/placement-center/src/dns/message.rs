@@ -92,15 +92,11 @@ pub(crate) async fn respond(
     transport: Transport,
     find: impl AsyncFnOnce(Subject) -> Result<Vec<Target>, RCODE>,
 ) -> Option<Vec<u8>> {
-    let Some((offset, fields)) = type_and_class(packet) else {
-        return answer(zone, packet, transport, find).await;
-    };
-    let range = offset..offset + fields.len();
-    let mut known = packet.to_vec();
-    known[range.clone()].copy_from_slice(known_equivalent(fields).as_flattened());
-    let mut response = answer(zone, &known, transport, find).await?;
+    let mut response = answer(zone, &parsable(packet), transport, find).await?;
     // A response is only a header, or repeats the question at the same place.
-    if let Some(repeated) = response.get_mut(range) {
+    if let Some((offset, fields)) = type_and_class(packet)
+        && let Some(repeated) = response.get_mut(offset..offset + fields.len())
+    {
         repeated.copy_from_slice(&fields);
     }
     Some(response)
@@ -120,13 +116,19 @@ fn type_and_class(packet: &[u8]) -> Option<(usize, [u8; 4])> {
     }
 }
 
-/// An unknown type or class is no format error (RFC 3597), but simple-dns cannot parse it. This gives a type without
+/// An unknown type or class is no format error (RFC 3597), but simple-dns cannot parse it. This puts a type without
 /// records, or a class that is refused, in its place.
-fn known_equivalent(fields: [u8; 4]) -> [[u8; 2]; 2] {
-    let qtype =
-        QTYPE::try_from(u16::from_be_bytes([fields[0], fields[1]])).unwrap_or(TYPE::TXT.into());
-    let class = CLASS::try_from(u16::from_be_bytes([fields[2], fields[3]])).unwrap_or(CLASS::CH);
-    [u16::from(qtype), class as u16].map(u16::to_be_bytes)
+pub(crate) fn parsable(packet: &[u8]) -> Vec<u8> {
+    let mut packet = packet.to_vec();
+    if let Some((offset, fields)) = type_and_class(&packet) {
+        let qtype =
+            QTYPE::try_from(u16::from_be_bytes([fields[0], fields[1]])).unwrap_or(TYPE::TXT.into());
+        let class =
+            CLASS::try_from(u16::from_be_bytes([fields[2], fields[3]])).unwrap_or(CLASS::CH);
+        let known = [u16::from(qtype), class as u16].map(u16::to_be_bytes);
+        packet[offset..offset + fields.len()].copy_from_slice(known.as_flattened());
+    }
+    packet
 }
 
 async fn answer(
