@@ -121,6 +121,8 @@ fn every_key_can_be_given_by_every_layer() {
             "addr" => &["--insecure-listen"],
             "peer_addr" => &["--insecure-listen", "--advertise-peer=a:1", TOKEN],
             "nodes" | "join" => &[TOKEN],
+            "set.members" => &["--advertise-peer=a:1", TOKEN],
+            _ if key.section() == "set" => &["--set-members=127.0.0.1:8872"],
             "dns.port" => &["--dns-clusters=a:b"],
             "tls.cert" => &["--tls-key=k"],
             "tls.key" => &["--tls-cert=c"],

@@ -233,7 +233,12 @@ fn every_type_and_class_is_answered_with_its_question() {
             } else {
                 RCODE::NoError
             };
-            let count = u8::from(class == 1 && [1, 255].contains(&qtype));
+            let count = u8::from(
+                class == 1
+                    && [TYPE::A.into(), TYPE::SRV.into(), QTYPE::ANY]
+                        .map(u16::from)
+                        .contains(&qtype),
+            );
             assert_eq!(
                 (response[3], response[7]),
                 (code as u8, count),

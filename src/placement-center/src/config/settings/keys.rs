@@ -268,8 +268,7 @@ Kind::Networks { .. } => { "networks: [\"10.0.0.0/24\"] in the file, 10.0.0.0/24
             Kind::Level { field } => quoted(&field(&mut settings).to_string().to_lowercase()),
             Kind::Switch { field } => field(&mut settings).to_string(),
             Kind::Members { .. } => settings.node.nodes_text(),
-            Kind::Addresses { .. } => settings.node.join_text(),
-            Kind::Origins { field } | Kind::Clusters { field } => {
+            Kind::Addresses { field } | Kind::Origins { field } | Kind::Clusters { field } => {
                 format!("{:?}", field(&mut settings))
             }
             Kind::Networks { field } => format!(
