@@ -1,13 +1,14 @@
 //! `placement-ctl access`: shows, enables and disables authentication, and warns before brokers are locked out.
 
-use rest::auth::{Access, AccessView, UserView, Users};
+use rest::auth::{Access, AccessView, ClusterAccessChange, UserView, Users};
 use rest::brokers::{BrokerView, Brokers};
+use rest::clusters::{ClusterView, Clusters};
 use scheduler::entity::NodeState;
 
 use super::Error;
 use super::http::Client;
 use super::output::{Output, notify, table};
-use super::placement::{cluster_names, cluster_path};
+use super::placement::cluster_path;
 use super::prompt::confirmed;
 use super::user::arguments::AccessCommand;
 use crate::http::response::Response;
@@ -15,8 +16,8 @@ use crate::tables::cell;
 
 const PATH: &str = "/v1/access";
 
-/// Roles that may send heartbeats.
-const BROKER_ROLES: [&str; 2] = ["broker", "root"];
+/// The grants that allow heartbeats.
+const BROKER_GRANTS: [&str; 2] = ["broker", "admin"];
 
 /// Runs an `access` subcommand.
 pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<(), Error> {
@@ -38,6 +39,31 @@ pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<
     };
     let changed: Response = client.put(PATH, &Access { restricted })?;
     Ok(output.message(&changed, message(restricted))?)
+}
+
+/// Closes a cluster to users without a grant, or opens it.
+pub fn set_closed(
+    client: &Client,
+    output: &Output,
+    cluster: &str,
+    closed: bool,
+    force: bool,
+) -> Result<(), Error> {
+    let changed: Response = client.put(
+        &format!("{}/access", cluster_path(cluster)),
+        &ClusterAccessChange { closed, force },
+    )?;
+    if closed && !client.get::<AccessView>(PATH)?.restricted {
+        notify(
+            "warning: this has no effect until `placement-ctl access restrict` enables authentication",
+        );
+    }
+    let state = if closed {
+        "closed to users without a grant"
+    } else {
+        "open to every user"
+    };
+    Ok(output.message(&changed, &format!("cluster {cluster} is {state}"))?)
 }
 
 fn message(restricted: bool) -> &'static str {
@@ -71,12 +97,12 @@ fn warning(client: &Client) -> Result<Option<String>, Error> {
 fn brokers_at_risk(client: &Client) -> Result<Vec<Vec<String>>, Error> {
     let Users { users } = client.get("/v1/users")?;
     let mut rows = Vec::new();
-    for cluster in cluster_names(client)? {
-        let all: Brokers = client.get(&format!("{}/nodes", cluster_path(&cluster)))?;
+    for cluster in client.get::<Clusters>("/v1/clusters")?.clusters {
+        let all: Brokers = client.get(&format!("{}/nodes", cluster_path(&cluster.cluster)))?;
         rows.extend(all.nodes.iter().filter_map(|broker| {
-            let reason = risk(broker, &users)?;
+            let reason = risk(&cluster, broker, &users)?;
             Some(vec![
-                cluster.clone(),
+                cluster.cluster.clone(),
                 cell(&broker.id),
                 cell(&broker.alias),
                 reason,
@@ -87,7 +113,7 @@ fn brokers_at_risk(client: &Client) -> Result<Vec<Vec<String>>, Error> {
 }
 
 /// Why a broker may be locked out; `None` if it is not running or its user may send heartbeats.
-fn risk(broker: &BrokerView, users: &[UserView]) -> Option<String> {
+fn risk(cluster: &ClusterView, broker: &BrokerView, users: &[UserView]) -> Option<String> {
     if broker.state == NodeState::Fenced || broker.state == NodeState::Removed {
         return None;
     }
@@ -100,7 +126,16 @@ fn risk(broker: &BrokerView, users: &[UserView]) -> Option<String> {
     let Some(user) = users.iter().find(|user| user.name == *name) else {
         return Some(format!("its user {name} does not exist"));
     };
-    let mut roles = user.roles.iter().map(String::as_str);
-    let is_allowed = roles.any(|role| BROKER_ROLES.contains(&role));
-    (!is_allowed).then(|| format!("its user {name} lacks the role broker"))
+    let has_role = |role: &str| user.roles.iter().any(|own| own == role);
+    let is_granted = user
+        .clusters
+        .get(&cluster.cluster)
+        .is_some_and(|access| BROKER_GRANTS.contains(&access.as_str()));
+    let is_allowed = is_granted || has_role("root") || has_role("broker") && !cluster.closed;
+    let missing = if cluster.closed {
+        "broker access to this closed cluster"
+    } else {
+        "the role broker"
+    };
+    (!is_allowed).then(|| format!("its user {name} lacks {missing}"))
 }

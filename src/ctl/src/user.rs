@@ -76,15 +76,12 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
     match command {
         RoleCommand::List => {
             let roles: Response<Roles> = client.get("/v1/roles")?;
-            output.print(&roles, |roles| {
-                let rows = roles.roles.iter().flat_map(permissions);
-                table(&ROLE_COLUMNS, rows)
-            })?;
+            output.print(&roles, |roles| role_tables(&roles.roles))?;
             Ok(())
         }
         RoleCommand::Show { role } => {
             let role: Response<RoleView> = client.get(&format!("/v1/roles/{}", segment(role)))?;
-            Ok(output.print(&role, |role| table(&ROLE_COLUMNS, permissions(role)))?)
+            Ok(output.print(&role, |role| role_tables(std::slice::from_ref(role)))?)
         }
         RoleCommand::Add { role } => {
             let added = client.post("/v1/roles", &NewRole { name: role.clone() })?;
@@ -99,6 +96,25 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
             let path = format!("{}&access={access}", permission(role, keys));
             let granted = client.put(&path, NO_BODY)?;
             done(output, &granted, format!("role {role} may {access}"))
+        }
+        RoleCommand::GrantCluster { role, access, name } => {
+            let granted = client.put(
+                &format!("{}?access={access}", cluster_of(role, name)),
+                NO_BODY,
+            )?;
+            done(
+                output,
+                &granted,
+                format!("role {role} has {access} access to cluster {name}"),
+            )
+        }
+        RoleCommand::RevokeCluster { role, name } => {
+            let revoked = client.delete(&cluster_of(role, name))?;
+            done(
+                output,
+                &revoked,
+                format!("grant of role {role} on cluster {name} revoked"),
+            )
         }
         RoleCommand::Revoke { role, keys } => {
             let revoked = client.delete(&permission(role, keys))?;
@@ -133,6 +149,24 @@ fn read_new_password(user: &str, new: &NewPassword) -> Result<String, Error> {
     }
 }
 
+/// The roles' permissions on keys, and below them their grants on clusters, if they have any.
+fn role_tables(roles: &[RoleView]) -> String {
+    let keys = table(&ROLE_COLUMNS, roles.iter().flat_map(permissions));
+    let grants = roles.iter().flat_map(|role| {
+        role.clusters
+            .iter()
+            .map(|(cluster, access)| vec![role.name.clone(), cell(access), cell(cluster)])
+    });
+    let grants: Vec<_> = grants.collect();
+    if grants.is_empty() {
+        return keys;
+    }
+    format!(
+        "{keys}\n\n{}",
+        table(&["ROLE", "ACCESS", "CLUSTER"], grants)
+    )
+}
+
 /// A row for each permission of a role, or one that shows that it has none.
 fn permissions(role: &RoleView) -> Vec<Vec<String>> {
     let name = role.name.clone();
@@ -163,6 +197,10 @@ fn key_text(key: &Key) -> String {
 /// A name as one segment of a path.
 pub fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
+}
+
+fn cluster_of(role: &str, cluster: &str) -> String {
+    format!("/v1/roles/{}/clusters/{}", segment(role), segment(cluster))
 }
 
 fn role_of(user: &str, role: &str) -> String {

@@ -202,7 +202,7 @@ pub struct HealthReport {
 
 impl Command {
     /// The cluster that the command affects; meaningless for `Expire`.
-    pub(crate) fn cluster(&self) -> ClusterId {
+    pub fn cluster(&self) -> ClusterId {
         match self {
             Command::Acquire(bid) => bid.cluster,
             Command::Register(registration) => registration.cluster,
@@ -222,6 +222,19 @@ impl Command {
         }
     }
 
+    /// The instance that the command registers or removes.
+    pub fn instance(&self) -> Option<EntryKey> {
+        let (Command::Register(Registration { service, id, .. })
+        | Command::Unregister { service, id, .. }) = self
+        else {
+            return None;
+        };
+        Some(EntryKey {
+            cluster: self.cluster(),
+            key: Key::Instance(service.clone(), id.clone()),
+        })
+    }
+
     /// The owner that the caller acts as, which must be alive.
     pub fn owner(&self) -> Option<Owner> {
         match self {
@@ -236,15 +249,8 @@ impl Command {
     pub fn acts_for(&self, state: &State) -> Option<(ClusterId, Owner)> {
         let owner = match self {
             Command::Release { holder, .. } => Some(holder.owner),
-            Command::Unregister {
-                cluster,
-                service,
-                id,
-                ..
-            } => {
-                let key = Key::Instance(service.clone(), id.clone());
-                let cluster = *cluster;
-                match state.get(&EntryKey { cluster, key }).map(|entry| &**entry) {
+            Command::Unregister { .. } => {
+                match state.get(&self.instance()?).map(|entry| &**entry) {
                     Some(Entry::Instance(instance)) => instance.owner,
                     _ => None,
                 }

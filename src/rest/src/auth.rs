@@ -2,6 +2,7 @@
 
 use crate::key::Key;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Whether authentication is enabled.
@@ -32,6 +33,9 @@ pub struct UserView {
     pub roles: Vec<String>,
     /// Without a password, the user can authenticate only with a certificate or a JWT.
     pub has_password: bool,
+    /// The highest access that its roles grant, by cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub clusters: BTreeMap<String, String>,
 }
 
 /// A user name and password.
@@ -59,6 +63,9 @@ pub struct Roles {
 pub struct RoleView {
     pub name: String,
     pub permissions: Vec<PermissionView>,
+    /// `read`, `registry`, `broker` or `admin`, by cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub clusters: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -81,4 +88,14 @@ pub struct PermissionView {
 #[serde(deny_unknown_fields)]
 pub struct NewRole {
     pub name: String,
+}
+
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterAccessChange {
+    /// Whether only users with a grant can use the cluster.
+    pub closed: bool,
+    /// Close it even if that locks out running brokers.
+    #[serde(default)]
+    pub force: bool,
 }

@@ -23,6 +23,11 @@ pub struct ClusterView {
     pub limits: Limits,
     #[schema(value_type = Balance)]
     pub balance: Open<Balance>,
+    /// Whether only users with a grant can use it.
+    #[serde(default)]
+    pub closed: bool,
+    /// The access of the user who asks: `read`, `registry`, `broker` or `admin`.
+    pub access: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

@@ -96,6 +96,23 @@ pub enum ClusterCommand {
         #[arg(value_name = "KIND:NAME")]
         name: NewCluster,
     },
+    /// Close a cluster to every user without a grant; see `role grant-cluster`
+    #[command(after_help = "Example:\n  placement-ctl cluster close redis:shop")]
+    Close {
+        /// The cluster, which need not exist yet
+        #[arg(value_name = "KIND:NAME")]
+        name: String,
+        /// Close it even if that locks out running brokers
+        #[arg(long)]
+        force: bool,
+    },
+    /// Open a closed cluster to every user
+    #[command(after_help = "Example:\n  placement-ctl cluster open redis:shop")]
+    Open {
+        /// The cluster
+        #[arg(value_name = "KIND:NAME")]
+        name: String,
+    },
     /// Delete an empty cluster
     #[command(after_help = "Example:\n  placement-ctl cluster delete mqtt:typo")]
     Delete {

@@ -184,6 +184,12 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
             let changed = client.put(&path, &Balancing { balance })?;
             cluster_api.done(&changed, &format!("balance mode set to {}", cell(&balance)))?;
         }
+        ClusterCommand::Close { name, force } => {
+            crate::access::set_closed(client, output, name, true, *force)?
+        }
+        ClusterCommand::Open { name } => {
+            crate::access::set_closed(client, output, name, false, false)?
+        }
         ClusterCommand::Delete { name, force } => {
             // No default: the only cluster may not be the intended one.
             let name = name.as_ref().or(client.cluster.as_ref());

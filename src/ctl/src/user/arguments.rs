@@ -121,6 +121,27 @@ pub enum RoleCommand {
         #[command(flatten)]
         keys: Keys,
     },
+    /// Grant a role access to a cluster of brokers, in place of its earlier grant there
+    #[command(after_help = "Example:\n  placement-ctl role grant-cluster shop admin redis:shop")]
+    GrantCluster {
+        /// Role name
+        role: String,
+        /// Level of access; each includes those before it
+        #[arg(value_parser = ["read", "registry", "broker", "admin"])]
+        access: String,
+        /// The cluster, which need not exist yet
+        #[arg(value_name = "KIND:NAME")]
+        name: String,
+    },
+    /// Revoke a role's grant on a cluster of brokers
+    #[command(after_help = "Example:\n  placement-ctl role revoke-cluster shop redis:shop")]
+    RevokeCluster {
+        /// Role name
+        role: String,
+        /// The cluster
+        #[arg(value_name = "KIND:NAME")]
+        name: String,
+    },
     /// Revoke the permission for exactly these keys
     #[command(after_help = "Example:\n  placement-ctl role revoke app --prefix app/")]
     Revoke {

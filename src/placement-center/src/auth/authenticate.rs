@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, header};
-use state::auth::{Author, Rejection, Rule};
+use state::auth::{Author, ClusterAccess, Rejection, Rule};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -47,11 +47,8 @@ impl AuthService {
         headers: &HeaderMap,
         client: &Client,
     ) -> Result<Arc<Caller>, ServiceError> {
-        let mut caller = Caller {
-            author: None,
-            rule,
-            client: client.clone(),
-        };
+        let mut caller =
+            Caller::anonymous(Arc::clone(&self.raft.published.auth), rule, client.clone());
         if rule == Rule::Public || !self.raft.auth().is_enforced() {
             return Ok(Arc::new(caller));
         }
@@ -59,7 +56,7 @@ impl AuthService {
         let known = deadline.within(&self.raft.abort, self.raft.auth().known());
         if !known.await.map_err(not_applied)?.is_enabled() {
             self.confirm_auth_disabled(rule, deadline).await?;
-            if !self.users()?.is_enabled() {
+            if !self.raft.users()?.is_enabled() {
                 return Ok(Arc::new(caller));
             }
         }
@@ -93,8 +90,11 @@ impl AuthService {
         let Some(since) = self.raft.auth().stale_since() else {
             return Ok(());
         };
-        let can_use_local_state =
-            || self.is_member() && (rule != Rule::Root || self.is_isolated(since));
+        let can_use_local_state = || {
+            self.is_member()
+                && (!matches!(rule, Rule::Root | Rule::Cluster(ClusterAccess::Admin))
+                    || self.is_isolated(since))
+        };
         if can_use_local_state() {
             return Ok(());
         }

@@ -93,7 +93,7 @@ impl Auth for Grpc<AuthService> {
         request: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
         let (call, AuthStatusRequest {}) = Call::etcd(&self.frontend, Rpc::AuthStatus, request)?;
-        let users = self.service.users();
+        let users = self.raft.users();
         call.finish_etcd(users.map(|users| AuthStatusResponse {
             header: self.header(),
             enabled: users.is_enabled(),

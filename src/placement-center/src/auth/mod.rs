@@ -1,6 +1,7 @@
 //! Users, roles and authentication: logins, passwords and signed tokens. Permissions are checked in `state::auth`.
 
 pub(crate) mod authenticate;
+mod clusters;
 pub mod grpc;
 pub(crate) mod http;
 pub(crate) mod jwt;

@@ -1,6 +1,6 @@
 //! The user that a request would have if authentication were enabled. It is only reported and grants nothing.
 
-use crate::raft::Caller;
+use crate::raft::{Caller, Client};
 use state::auth::NAME_BYTES_MAX;
 use tonic::metadata::MetadataMap;
 
@@ -11,16 +11,15 @@ const PLACEHOLDER: &str = "user-";
 /// Returns the authenticated user of the current request. With authentication disabled, returns the unverified name
 /// in the placeholder token or, without a token, in the client certificate. `None` if there is no login.
 pub fn presented_user(metadata: &MetadataMap) -> Option<String> {
-    let caller = Caller::current();
-    presented(caller.as_deref()?, metadata)
+    presented(Caller::user(), &Caller::current()?.client, metadata)
 }
 
-fn presented(caller: &Caller, metadata: &MetadataMap) -> Option<String> {
-    if let Some(author) = &caller.author {
-        return Some(author.user.clone());
+fn presented(user: Option<String>, client: &Client, metadata: &MetadataMap) -> Option<String> {
+    if user.is_some() {
+        return user;
     }
     let Some(token) = metadata.get(super::authenticate::TOKEN) else {
-        return Some(caller.client.certificate_name.as_ref()?.as_str().to_owned());
+        return Some(client.certificate_name.as_ref()?.as_str().to_owned());
     };
     let digits = token.to_str().ok()?.strip_prefix(PLACEHOLDER)?;
     if !(1..=2 * NAME_BYTES_MAX).contains(&digits.len()) {
@@ -34,23 +33,13 @@ fn presented(caller: &Caller, metadata: &MetadataMap) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Client;
-    use state::auth::{Author, Rule};
 
     fn user(author: Option<&str>, token: Option<&str>) -> Option<String> {
-        let caller = Caller {
-            author: author.map(|user| Author {
-                user: user.to_owned(),
-                auth_revision: 1,
-            }),
-            rule: Rule::Broker,
-            client: Client::default(),
-        };
         let mut metadata = MetadataMap::new();
         if let Some(token) = token {
             metadata.insert("token", token.parse().expect("ASCII"));
         }
-        presented(&caller, &metadata)
+        presented(author.map(str::to_owned), &Client::default(), &metadata)
     }
 
     #[test]

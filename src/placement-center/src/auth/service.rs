@@ -5,6 +5,7 @@ use super::password::Passwords;
 use super::password::{Password, PasswordsError};
 use crate::audit::{audit_change, audit_result};
 use crate::error::ServiceError;
+use crate::members::service::MembersService;
 use crate::raft::Deadline;
 use crate::raft::Raft;
 use protocol::placement::internal::v1::auth_change::Change;
@@ -19,6 +20,7 @@ const NEWEST_INDEX: u64 = u64::MAX;
 /// Logs users in, and changes users and roles.
 pub(crate) struct AuthService {
     pub(crate) raft: Arc<Raft>,
+    pub(crate) members: Arc<MembersService>,
     pub(crate) passwords: Passwords,
     /// The token signing keys, if configured.
     pub(crate) jwt: Option<Jwt>,
@@ -80,7 +82,7 @@ impl AuthService {
         name: String,
         password: Password,
     ) -> Result<Author, ServiceError> {
-        let state = self.users()?;
+        let state = self.raft.users()?;
         let hash = state.user(&name).and_then(|user| user.password_hash());
         match self.passwords.check(password, hash).await? {
             true => Ok(Author {
@@ -92,21 +94,13 @@ impl AuthService {
         }
     }
 
-    /// Users and roles as this member knows them.
-    ///
-    /// # Errors
-    /// [`Rejection::Loading`].
-    pub(crate) fn users(&self) -> Result<Arc<State>, ServiceError> {
-        Ok(self.raft.auth().state().ok_or(Rejection::Loading)?)
-    }
-
     /// Users and roles as of all changes that were acknowledged.
     ///
     /// # Errors
     /// As for [`Raft::read_barrier`], and [`Rejection::Loading`].
     pub(crate) async fn read_users(&self, deadline: Deadline) -> Result<Arc<State>, ServiceError> {
         self.raft.read_barrier(deadline).await?;
-        self.users()
+        self.raft.users()
     }
 
     /// Adds a user. Without a password it cannot log in, and authenticates only by certificate.
@@ -175,7 +169,11 @@ impl AuthService {
         audit_change(&what, self.write_change(change, deadline)).await
     }
 
-    async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
+    pub(super) async fn write_change(
+        &self,
+        change: Change,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
         self.raft
             .propose(machine::encode_auth(change), deadline)
             .await

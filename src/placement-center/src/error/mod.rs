@@ -109,6 +109,8 @@ pub enum ServiceError {
     },
     /// Authentication or authorization failed, or a change of users and roles was rejected.
     Auth(auth::Rejection),
+    /// The user lacks access to a cluster or a broker, for this reason.
+    Denied(String),
     /// An administrative request failed.
     Admin(AdminError),
     /// There is no downgrade to cancel.
@@ -213,6 +215,10 @@ impl ServiceError {
             }
             ServiceError::Behind { leader } => behind(*leader),
             ServiceError::Auth(refusal) => access::access(*refusal),
+            ServiceError::Denied(reason) => ErrorInfo {
+                message: format!("permission denied: {reason}").into(),
+                ..access::access(auth::Rejection::PermissionDenied)
+            },
             ServiceError::Admin(error) => administration::administration(error),
             ServiceError::NoDowngrade => administration::no_downgrade(),
             ServiceError::NotLeading => administration::not_leading(),

@@ -18,6 +18,7 @@ use futures::{Stream, stream};
 use http::{HeaderMap, StatusCode, Uri};
 use rest::status::EventView;
 use serde_json::{Value, json};
+use state::auth::ClusterAccess;
 use state::placement::Entry;
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -226,8 +227,10 @@ impl Reader {
                 return None;
             }
             self.revisions.mark_unchanged();
+            let before = self.after;
             self.gather();
-            if !self.ready.is_empty() {
+            // A page may hold only events that this reader cannot see.
+            if !self.ready.is_empty() || self.after > before {
                 continue;
             }
             if !self.follows {
@@ -283,7 +286,14 @@ impl Reader {
         }
         self.has_begun = true;
         self.after = page.revision;
-        let entries = page.entries.iter();
+        let may_read = |entry: &&Entry| {
+            self.caller.as_ref().is_some_and(|caller| {
+                caller
+                    .access(&entry.cluster)
+                    .is_ok_and(|access| access >= ClusterAccess::Read)
+            })
+        };
+        let entries = page.entries.iter().filter(may_read);
         let events = entries.map(|entry| event(Some(entry.revision), &to_json(entry)));
         self.ready.extend(events);
     }

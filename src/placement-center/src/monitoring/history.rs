@@ -5,7 +5,7 @@ use super::Shared;
 use crate::members::{MemberStats, NodeStatus};
 use crate::placement::service::Placement;
 use crate::placement::service::names::{ClusterName, full_name};
-use crate::raft::Deadline;
+use crate::raft::{Caller, Deadline};
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
 use crate::server::http::reference::{Api, about};
@@ -102,7 +102,12 @@ pub(crate) fn routes() -> Api<Shared> {
 
 async fn history(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusHistory>, ApiError> {
     Query::parse(&uri, &[])?;
-    let samples = shared.service.history.read(Instant::now());
+    let mut samples = shared.service.history.read(Instant::now());
+    for sample in &mut samples {
+        sample
+            .peak_permille
+            .retain(|cluster, _| Caller::may_read(cluster));
+    }
     Ok(Json(StatusHistory { samples }))
 }
 

@@ -70,14 +70,16 @@ pub(crate) struct Services {
 impl Services {
     pub(crate) fn new(config: &Config, parts: Parts) -> Services {
         let raft = || Arc::clone(&parts.raft);
-        let auth = Arc::new(AuthService {
-            raft: raft(),
-            passwords: Passwords::default(),
-            jwt: parts.jwt,
-        });
+
         let members = Arc::new(MembersService {
             raft: raft(),
             admin: Arc::clone(&parts.admin),
+        });
+        let auth = Arc::new(AuthService {
+            members: Arc::clone(&members),
+            raft: raft(),
+            passwords: Passwords::default(),
+            jwt: parts.jwt,
         });
         let lease = Arc::new(LeaseService {
             raft: raft(),

@@ -1,7 +1,7 @@
 //! Authentication and authorization of requests. With authentication disabled, a request costs one relaxed load here.
 //!
 //! Access is checked in three places. Each RPC and route has a rule, which is checked when the headers arrive and
-//! again when the message does. A read declares the permissions it needs and is authorized when it takes its view of
+//! again when the message does, and against a cluster when its name is looked up. A read declares the permissions it needs and is authorized when it takes its view of
 //! the store. A command carries its author and is authorized by every member on apply; this module only attaches the
 //! author.
 
@@ -30,6 +30,14 @@ impl Raft {
     /// Users and roles.
     pub(crate) fn auth(&self) -> &state::auth::AuthReader {
         &self.published.auth
+    }
+
+    /// Users and roles as this member knows them.
+    ///
+    /// # Errors
+    /// [`Rejection::Loading`].
+    pub(crate) fn users(&self) -> Result<Arc<state::auth::State>, ServiceError> {
+        Ok(self.auth().state().ok_or(Rejection::Loading)?)
     }
 
     /// Returns the permissions that the current caller needs for `operation`.
@@ -106,7 +114,11 @@ impl Raft {
             return Ok(true);
         }
         let user = state.identify(caller.and_then(|caller| caller.author.as_ref()))?;
-        Ok(rule.admits(user))
+        let cluster = caller.and_then(|caller| caller.cluster.lock().clone());
+        Ok(match (rule, cluster) {
+            (Rule::Cluster(needed), Some(cluster)) => state.access(user, &cluster) >= needed,
+            _ => rule.admits(user),
+        })
     }
 
     /// Attaches the caller to a command as its author, if needed. Commands that are trusted when unsigned always get an

@@ -3,8 +3,10 @@
 //! It is a task-local rather than an argument so that no code path can omit it: a request that reaches the store by an
 //! unforeseen path has no caller and is rejected.
 
+use crate::error::ServiceError;
 use crate::tls::ClientName;
-use state::auth::{Author, Rule};
+use parking_lot::Mutex;
+use state::auth::{AuthReader, Author, ClusterAccess, Rejection, Rule, access_name};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +22,6 @@ pub struct Client {
 }
 
 /// The identity and origin of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The authenticated user, if any.
     pub author: Option<Author>,
@@ -28,6 +29,9 @@ pub struct Caller {
     pub rule: Rule,
     /// Where the request came from.
     pub client: Client,
+    auth: Arc<AuthReader>,
+    /// The cluster that the request was admitted to. A stream ends when its user loses access to it.
+    pub(super) cluster: Mutex<Option<String>>,
 }
 
 tokio::task_local! {
@@ -35,6 +39,65 @@ tokio::task_local! {
 }
 
 impl Caller {
+    /// A caller that is not authenticated yet.
+    pub(crate) fn anonymous(auth: Arc<AuthReader>, rule: Rule, client: Client) -> Caller {
+        Caller {
+            author: None,
+            rule,
+            client,
+            auth,
+            cluster: Mutex::default(),
+        }
+    }
+
+    /// The caller's access to a cluster, given as `kind:name`.
+    pub(crate) fn access(&self, cluster: &str) -> Result<ClusterAccess, Rejection> {
+        if !self.auth.is_enforced() || self.rule == Rule::Public {
+            return Ok(ClusterAccess::Admin);
+        }
+        let state = self.auth.state().ok_or(Rejection::Loading)?;
+        if !state.is_enabled() {
+            return Ok(ClusterAccess::Admin);
+        }
+        Ok(state.access(state.identify(self.author.as_ref())?, cluster))
+    }
+
+    /// Like [`Caller::access`], for the running task. The member's own tasks may do everything.
+    pub(crate) fn current_access(cluster: &str) -> Result<ClusterAccess, Rejection> {
+        Caller::current().map_or(Ok(ClusterAccess::Admin), |caller| caller.access(cluster))
+    }
+
+    /// Whether a list may show a cluster to the current caller.
+    pub(crate) fn may_read(cluster: &str) -> bool {
+        Caller::current_access(cluster).is_ok_and(|access| access >= ClusterAccess::Read)
+    }
+
+    /// The authenticated user of the running task.
+    pub(crate) fn user() -> Option<String> {
+        Some(Caller::current()?.author.as_ref()?.user.clone())
+    }
+
+    /// Checks the rule of the current request against the cluster that it names.
+    pub(crate) fn admit_to(kind: &str, name: &str) -> Result<(), ServiceError> {
+        let Some(caller) = Caller::current().filter(|caller| caller.auth.is_enforced()) else {
+            return Ok(());
+        };
+        let cluster = format!("{kind}:{name}");
+        let needed = match caller.rule {
+            Rule::Cluster(needed) => needed,
+            Rule::Public | Rule::User | Rule::Root => ClusterAccess::Read,
+        };
+        if caller.access(&cluster)? < needed {
+            let user = Caller::user().unwrap_or_default();
+            let needed = access_name(needed);
+            return Err(ServiceError::Denied(format!(
+                "user {user:?} lacks {needed} access to cluster {cluster:?}"
+            )));
+        }
+        *caller.cluster.lock() = Some(cluster);
+        Ok(())
+    }
+
     /// The caller of the running task; `None` outside a request.
     pub fn current() -> Option<Arc<Caller>> {
         CALLER.try_with(Arc::clone).ok()

@@ -21,13 +21,13 @@ pub use needs::{AccessRequest, Need, needs};
 pub use ranges::{Ranges, Span};
 pub use reader::AuthReader;
 pub use rejection::Rejection;
-pub use rule::Rule;
+pub use rule::{ACCESS_NAMES, Rule, access_name};
 pub use state::{LeaseKeys, State, User};
 pub use store::Store;
 pub use tokens::{SKEW_SECONDS, TOKEN_TTL_DEFAULT, Token, Tokens};
 
 pub use protocol::authpb::Permission;
-pub use protocol::placement::internal::v1::Author;
+pub use protocol::placement::internal::v1::{Author, ClusterAccess};
 
 use storage::Family;
 

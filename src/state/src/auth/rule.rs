@@ -1,9 +1,17 @@
-//! Per-endpoint access rules, independent of the keys in a request.
+//! Per-endpoint access rules, independent of the keys in a request, and a user's access to clusters of brokers.
 
-use super::User;
+use super::{ClusterAccess, State, User};
 
-/// The role that may call the broker RPCs of the placement service.
+/// The role that may run brokers in every open cluster.
 const BROKER: &str = "broker";
+
+/// The names of the levels of [`ClusterAccess`], in ascending order.
+pub const ACCESS_NAMES: [&str; 5] = ["none", "read", "registry", "broker", "admin"];
+
+/// The name of a level in the API.
+pub fn access_name(access: ClusterAccess) -> &'static str {
+    ACCESS_NAMES[access as usize]
+}
 
 /// The callers allowed to use an RPC or HTTP route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,19 +20,68 @@ pub enum Rule {
     Public,
     /// Any authenticated user, subject to key permissions.
     User,
-    /// Users with the role `broker` or `root`.
-    Broker,
+    /// Users with this access to the cluster that the request names.
+    Cluster(ClusterAccess),
     /// Users with the role `root`.
     Root,
 }
 
 impl Rule {
-    /// Whether the rule admits `user`.
+    /// Whether the rule admits `user`, as far as that is known before the request names its cluster.
     pub fn admits(self, user: &User) -> bool {
         match self {
             Rule::Public | Rule::User => true,
-            Rule::Broker => user.has_role(BROKER) || user.is_root(),
+            Rule::Cluster(needed) => {
+                user.access_to(None, false) >= needed
+                    || user.grants().any(|(_, granted)| granted >= needed)
+            }
             Rule::Root => user.is_root(),
         }
+    }
+}
+
+impl User {
+    /// The highest access that the user's roles grant, by cluster.
+    pub fn grants(&self) -> impl Iterator<Item = (&str, ClusterAccess)> {
+        self.clusters
+            .iter()
+            .map(|(cluster, access)| (cluster.as_str(), *access))
+    }
+
+    /// The user's access to a cluster, given as `kind:name`; with `None`, to one for which it has no grant.
+    pub fn access_to(&self, cluster: Option<&str>, is_closed: bool) -> ClusterAccess {
+        let without_grant = if self.is_root() {
+            ClusterAccess::Admin
+        } else if is_closed {
+            ClusterAccess::None
+        } else if self.has_role(BROKER) {
+            ClusterAccess::Broker
+        } else {
+            ClusterAccess::Registry
+        };
+        let granted = cluster.and_then(|cluster| self.clusters.get(cluster));
+        granted.map_or(without_grant, |granted| without_grant.max(*granted))
+    }
+}
+
+impl State {
+    /// Whether only users with a grant can use a cluster, given as `kind:name`.
+    pub fn is_closed(&self, cluster: &str) -> bool {
+        self.closed_clusters.contains(cluster)
+    }
+
+    /// A user's access to a cluster, given as `kind:name`.
+    pub fn access(&self, user: &User, cluster: &str) -> ClusterAccess {
+        user.access_to(Some(cluster), self.is_closed(cluster))
+    }
+
+    /// The grants of a role, by cluster.
+    pub fn grants(&self, role: &str) -> impl Iterator<Item = (&str, ClusterAccess)> {
+        let grants = self
+            .roles
+            .get(role)
+            .into_iter()
+            .flat_map(|role| &role.clusters);
+        grants.map(|grant| (grant.cluster.as_str(), grant.access()))
     }
 }

@@ -1,10 +1,10 @@
 //! An immutable snapshot of users and roles, and authorization against it.
 
-use super::{Author, Need, Permission, ROOT, Ranges, Rejection, Span};
+use super::{Author, ClusterAccess, Need, Permission, ROOT, Ranges, Rejection, Span};
 use bytes::Bytes;
 use protocol::authpb::permission::Type;
 use protocol::placement::internal::v1::{RoleRecord, UserRecord};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Finds the keys attached to a lease.
@@ -17,6 +17,7 @@ pub struct State {
     pub(super) revision: u64,
     pub(super) users: BTreeMap<String, Arc<User>>,
     pub(super) roles: BTreeMap<String, RoleRecord>,
+    pub(super) closed_clusters: BTreeSet<String>,
 }
 
 /// A user and its effective permissions.
@@ -25,6 +26,7 @@ pub struct User {
     pub(super) record: UserRecord,
     readable: Ranges,
     writable: Ranges,
+    pub(super) clusters: BTreeMap<String, ClusterAccess>,
 }
 
 impl User {
@@ -39,7 +41,18 @@ impl User {
                 .filter_map(|permission| Span::new(&permission.key, &permission.range_end))
                 .collect()
         };
+        let mut clusters = BTreeMap::<String, ClusterAccess>::new();
+        for grant in record
+            .roles
+            .iter()
+            .filter_map(|role| roles.get(role))
+            .flat_map(|role| &role.clusters)
+        {
+            let highest = clusters.entry(grant.cluster.clone()).or_default();
+            *highest = grant.access().max(*highest);
+        }
         User {
+            clusters,
             readable: satisfies(Type::Read),
             writable: satisfies(Type::Write),
             record,

@@ -2,12 +2,14 @@
 
 use super::state::{State, User};
 use super::{
-    AUTH, AuthReader, Author, LeaseKeys, NAME_BYTES_MAX, Need, Permission, ROOT, Rejection, Span,
+    AUTH, AuthReader, Author, ClusterAccess, LeaseKeys, NAME_BYTES_MAX, Need, Permission, ROOT,
+    Rejection, Span,
 };
 use prost::Message;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{
-    AuthChange, AuthSettings, PermissionOfRole, RoleOfUser, RoleRecord, UserRecord,
+    AuthChange, AuthSettings, ClusterGrantOfRole, PermissionOfRole, RoleOfUser, RoleRecord,
+    UserRecord,
 };
 use std::sync::Arc;
 use storage::{ApplyBatch, Error, Order, Read, Result};
@@ -49,6 +51,7 @@ impl Store {
                 _ if key == SETTINGS => {
                     let settings = AuthSettings::decode(value).map_err(corrupt)?;
                     (state.enabled, state.revision) = (settings.enabled, settings.revision);
+                    state.closed_clusters = settings.closed_clusters.into_iter().collect();
                 }
                 _ => {
                     return Err(Error::Corrupt(
@@ -91,6 +94,12 @@ impl Store {
         user.is_ok_and(User::is_root)
     }
 
+    /// Whether `author` may administer a cluster, given as `kind:name`.
+    pub fn administers(&self, author: &Author, cluster: &str) -> bool {
+        let user = self.state.identify(Some(author));
+        user.is_ok_and(|user| self.state.access(user, cluster) == ClusterAccess::Admin)
+    }
+
     /// Checks that `author` satisfies all of `needs`.
     ///
     /// # Errors
@@ -124,6 +133,17 @@ impl Store {
             Some(Change::DeleteRole(name)) => self.delete_role(name, batch),
             Some(Change::GrantPermission(grant)) => self.grant_permission(grant, batch),
             Some(Change::RevokePermission(grant)) => self.revoke_permission(grant, batch),
+            Some(Change::GrantCluster(grant)) => self.grant_cluster(grant, batch),
+            Some(Change::CloseCluster(cluster)) => {
+                self.state_mut().closed_clusters.insert(cluster.clone());
+                self.bump_revision(batch);
+                Ok(())
+            }
+            Some(Change::OpenCluster(cluster)) => {
+                self.state_mut().closed_clusters.remove(cluster);
+                self.bump_revision(batch);
+                Ok(())
+            }
             Some(Change::Login(_)) => Ok(()),
             None => Err(Rejection::InvalidManagement),
         }
@@ -219,7 +239,7 @@ impl Store {
         }
         let role = RoleRecord {
             name: name.to_owned(),
-            permissions: Vec::new(),
+            ..RoleRecord::default()
         };
         self.put_role(role, batch);
         self.bump_revision(batch);
@@ -285,6 +305,27 @@ impl Store {
         Ok(())
     }
 
+    fn grant_cluster(
+        &mut self,
+        change: &ClusterGrantOfRole,
+        batch: &mut ApplyBatch<'_>,
+    ) -> ChangeResult {
+        let grant = change.grant.clone().ok_or(Rejection::PermissionNotGiven)?;
+        let mut role = self.role(&change.role)?;
+        let position = role
+            .clusters
+            .binary_search_by(|own| own.cluster.cmp(&grant.cluster));
+        match (position, grant.access()) {
+            (Ok(index), ClusterAccess::None) => drop(role.clusters.remove(index)),
+            (Err(_), ClusterAccess::None) => return Err(Rejection::PermissionNotGranted),
+            (Ok(index), _) => role.clusters[index] = grant,
+            (Err(index), _) => role.clusters.insert(index, grant),
+        }
+        self.put_role(role, batch);
+        self.bump_revision(batch);
+        Ok(())
+    }
+
     fn state_mut(&mut self) -> &mut State {
         Arc::make_mut(&mut self.state)
     }
@@ -342,6 +383,7 @@ impl Store {
         let settings = AuthSettings {
             enabled: self.state.enabled,
             revision: self.state.revision,
+            closed_clusters: self.state.closed_clusters.iter().cloned().collect(),
         };
         batch.put(AUTH, SETTINGS, &settings.encode_to_vec());
     }

@@ -45,15 +45,32 @@ impl Machine {
     pub(super) fn apply_registry(
         &mut self,
         command: &[u8],
+        format: u8,
         author: Option<&Author>,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<RegistryReply, MachineError> {
-        let user = self.restricted_user(author);
+        let administers = |cluster| {
+            let name = self.published.placement.read(|state| {
+                state
+                    .cluster(cluster)
+                    .map(|cluster| format!("{}:{}", cluster.kind, cluster.name))
+            });
+            author
+                .zip(name)
+                .is_some_and(|(author, name)| self.auth.administers(author, &name))
+        };
+        let issuer = registry::Issuer {
+            restricted: self.restricted_user(author),
+            recorded: author
+                .filter(|_| format >= crate::placement::TAGGED_FORMAT)
+                .map(|author| author.user.as_str()),
+            administers: &administers,
+        };
         let leases = &self.leases;
         let lives = |lease| leases.exists(lease);
         let turn = turn(context, &lives);
-        self.registry.apply(&turn, command, user, batch)
+        self.registry.apply(&turn, command, &issuer, batch)
     }
 
     /// Whether `author` may do something that can cost a lease its registry entries (names, locks, instances). That

@@ -161,6 +161,7 @@ impl StateMachine for Machine {
         if bump::moves_revisions(&command) {
             return self.move_revisions(&command, context.index, batch);
         }
+        let format = Machine::data_format(&command);
         let (header, command) = decode(command)?;
         let CommandHeader {
             author,
@@ -218,6 +219,7 @@ impl StateMachine for Machine {
             )?),
             command::Command::Registry(command) => Reply::RegistryReply(self.apply_registry(
                 &command,
+                format,
                 author.as_ref(),
                 context,
                 batch,

@@ -12,6 +12,7 @@ mod store;
 pub use follow::{Follower, Part, Payload, RegistryFilter};
 pub use health_checks::{DueCheck, HealthCheckSchedule};
 pub use history::Delta;
+pub use owners::Issuer;
 pub use reader::RegistryReader;
 pub use store::{Store, raise_revision};
 
@@ -20,7 +21,7 @@ use bytes::Bytes;
 use registry::{Command, Reply};
 use storage::Family;
 
-/// The counters, one row per registry entry, and one per owner that belongs to a user.
+/// The counters, one row per registry entry, and one per owner or ownerless instance that belongs to a user.
 const REGISTRY: Family = Family("registry");
 
 /// The column families of this state machine.

@@ -1,6 +1,6 @@
 //! The single writer of the registry state: applies commands, persists their changes, and reloads after a snapshot.
 
-use super::owners::{OWNERS, Owners};
+use super::owners::{INSTANCES, Issuer, OWNERS, Owners};
 use super::{REGISTRY, RegistryReader, RegistryReply};
 use crate::versioned::{DecodeError, decode, encode};
 use consensus::{ApplyContext, MachineError};
@@ -41,7 +41,7 @@ impl Store {
         Arc::clone(&self.published)
     }
 
-    /// Applies an encoded command on behalf of `user`. `None` may act for any owner.
+    /// Applies an encoded command on behalf of `issuer`.
     ///
     /// # Errors
     /// If the command cannot be decoded because a newer version wrote it.
@@ -49,23 +49,46 @@ impl Store {
         &mut self,
         turn: &CommandContext<'_>,
         command: &[u8],
-        user: Option<&str>,
+        issuer: &Issuer<'_>,
         batch: &mut ApplyBatch<'_>,
     ) -> std::result::Result<RegistryReply, MachineError> {
         let command: Command = decode(command)
             .map_err(|error| MachineError::Command(format!("of coordination: {error}")))?;
-        let (acts_for, revision) = self
-            .published
-            .read(|state| (command.acts_for(state), state.revision()));
-        if acts_for.is_some_and(|(cluster, owner)| !self.owners.admits(user, cluster, owner)) {
+        if !self.admits(issuer, &command) {
+            let revision = self.published.read(State::revision);
             let reply = Reply::Refused(Rejection::NotYours);
             return Ok(RegistryReply { reply, revision });
         }
+        let is_new =
+            |instance: &EntryKey| self.published.read(|state| state.get(instance).is_none());
+        let ownerless = command
+            .instance()
+            .filter(|instance| command.owner().is_none() && is_new(instance));
         let (reply, revision) = self.change(batch, |state| {
             let outcome = state.apply(turn, command);
             ((outcome.reply, state.revision()), outcome.events)
         });
+        if let (Reply::Registered(_), Some(instance), Some(user)) =
+            (&reply, ownerless, issuer.recorded)
+            && !user.is_empty()
+        {
+            self.owners.add_instance(instance, user, batch);
+        }
         Ok(RegistryReply { reply, revision })
+    }
+
+    fn admits(&self, issuer: &Issuer<'_>, command: &Command) -> bool {
+        let user = issuer.restricted;
+        let acts_for = self.published.read(|state| command.acts_for(state));
+        let is_own = acts_for
+            .is_none_or(|(cluster, owner)| self.owners.admits(user, cluster, owner))
+            && command
+                .instance()
+                .is_none_or(|instance| self.owners.admits_to_instance(user, &instance));
+        // A lease belongs to no cluster, so a cluster's administrator can remove its entries but cannot add any.
+        is_own
+            || !matches!(command.owner(), Some(Owner::Lease(_)))
+                && (issuer.administers)(command.cluster())
     }
 
     /// Records that `user` was granted a lease.
@@ -162,7 +185,10 @@ impl Store {
             let key = encode(&event.entry_key);
             match &event.after {
                 Some(entry) => batch.put(REGISTRY, &key, &encode(&**entry)),
-                None => batch.delete(REGISTRY, &key),
+                None => {
+                    batch.delete(REGISTRY, &key);
+                    self.owners.remove_instance(&event.entry_key, batch);
+                }
             }
         }
         if !events.is_empty() {
@@ -217,7 +243,7 @@ fn load<R: Read>(reader: &R) -> Result<(State, Owners)> {
     while let Some((key, value)) = cursor.entry() {
         if key == COUNTERS {
             counters = decode(value).map_err(corrupt)?;
-        } else if key.first() == Some(&OWNERS) {
+        } else if matches!(key.first(), Some(&(OWNERS | INSTANCES))) {
             owners.load(key, value).map_err(corrupt)?;
         } else {
             let place: EntryKey = decode(key).map_err(corrupt)?;

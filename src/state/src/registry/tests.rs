@@ -59,7 +59,8 @@ impl Rig {
 
     fn apply(&mut self, command: &Command) -> RegistryReply {
         let bytes = encode_command(command);
-        let answered = self.turn(|store, turn, batch| store.apply(turn, &bytes, None, batch));
+        let answered =
+            self.turn(|store, turn, batch| store.apply(turn, &bytes, &issuer(None), batch));
         answered.expect("a command of this version")
     }
 
@@ -175,6 +176,14 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+fn issuer(user: Option<&str>) -> Issuer<'_> {
+    Issuer {
+        restricted: user,
+        recorded: user,
+        administers: &|_| false,
+    }
+}
+
 #[test]
 fn stored_state_matches_memory() {
     let mut rig = Rig::new();
@@ -268,7 +277,8 @@ fn user_cannot_act_for_another_users_owner() {
     let mut rig = Rig::new();
     let apply_as = |rig: &mut Rig, command: &Command, user: Option<&str>| {
         let bytes = encode_command(command);
-        let answered = rig.turn(|store, turn, batch| store.apply(turn, &bytes, user, batch));
+        let answered =
+            rig.turn(|store, turn, batch| store.apply(turn, &bytes, &issuer(user), batch));
         answered.expect("a command of this version").reply
     };
     let refused = Reply::Refused(registry::Rejection::NotYours);

@@ -1,5 +1,6 @@
 //! The REST API of users and roles.
 
+mod clusters;
 pub(crate) mod roles;
 pub(crate) mod users;
 
@@ -15,7 +16,9 @@ use std::sync::Arc;
 type Shared = Http<AuthService>;
 
 pub(crate) fn routes() -> Api<Shared> {
-    users::routes().merge(roles::routes())
+    users::routes()
+        .merge(roles::routes())
+        .merge(clusters::routes())
 }
 
 impl Shared {

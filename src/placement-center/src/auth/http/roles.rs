@@ -106,7 +106,7 @@ async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Roles>, A
     let users = shared.users().await?;
     let roles = users
         .roles()
-        .filter_map(|role| Some(role_view(role, &users.permissions(role)?)));
+        .filter_map(|role| Some(role_view(&users, role, &users.permissions(role)?)));
     let roles = roles.collect();
     Ok(Json(Roles { roles }))
 }
@@ -119,10 +119,10 @@ async fn one(
     let users = shared.users().await?;
     let permissions = users.permissions(&role);
     let permissions = permissions.ok_or(ServiceError::Auth(Rejection::RoleNotFound))?;
-    Ok(Json(role_view(&role, &permissions)))
+    Ok(Json(role_view(&users, &role, &permissions)))
 }
 
-fn role_view(role: &str, permissions: &[Permission]) -> RoleView {
+fn role_view(users: &state::auth::State, role: &str, permissions: &[Permission]) -> RoleView {
     let permissions = permissions.iter().map(|permission| {
         let Permission { key, range_end, .. } = permission;
         let known = ACCESS
@@ -138,6 +138,7 @@ fn role_view(role: &str, permissions: &[Permission]) -> RoleView {
     RoleView {
         name: role.to_owned(),
         permissions: permissions.collect(),
+        clusters: super::clusters::grants_view(users.grants(role)),
     }
 }
 

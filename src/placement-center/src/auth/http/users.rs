@@ -90,7 +90,7 @@ struct Token {
     token: String,
 }
 
-/// The user or role that was changed.
+/// The user, role or cluster that was changed.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Named {
     pub(super) name: String,
@@ -178,6 +178,7 @@ fn user_view(name: &str, user: &User) -> UserView {
     UserView {
         name: name.to_owned(),
         roles: user.roles().to_vec(),
+        clusters: super::clusters::grants_view(user.grants()),
         has_password: user.password_hash().is_some(),
     }
 }

@@ -155,7 +155,7 @@ impl Server {
             &node.raft,
             &Arc::new(MembersService { raft, admin }),
         );
-        let routes = routes().with_state(administration).into_router();
+        let routes = routes().with_state(administration).into_bare_router();
         let router = guarded(routes, limits);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");

@@ -55,6 +55,7 @@ async fn next(
             None
         }
         Err(status) => {
+            heartbeats.call.audit_denial(&status);
             heartbeats.call.end(status.code());
             Some((Err(status), None))
         }
@@ -81,14 +82,22 @@ impl HeartbeatStream {
         &mut self,
         request: HeartbeatRequest,
     ) -> Result<HeartbeatResponse, ServiceError> {
-        match self.placement.raft.reauthorize() {
+        let is_loading = match self.placement.raft.reauthorize() {
+            Ok(()) => false,
             // Users and roles are unavailable while a snapshot is installed. Brokers must keep their leases meanwhile.
-            Ok(()) | Err(auth::Rejection::Loading) => {}
+            Err(auth::Rejection::Loading) => true,
             Err(rejection) => return Err(rejection.into()),
-        }
+        };
         let deadline = Deadline::after(self.placement.raft.limits.request_timeout);
         let services = self.placement.services(deadline);
-        if request.session.is_some() {
+        let is_same = |(named, known): (&wire::Session, Session)| named.epoch == known.epoch;
+        let keeps_session = is_loading
+            && request
+                .session
+                .as_ref()
+                .zip(self.session)
+                .is_some_and(is_same);
+        if request.session.is_some() && !keeps_session {
             let name = translate::session_from(request.session)?;
             self.session = Some(services.store().session(&name).await?);
         }

@@ -21,6 +21,7 @@ mod shards;
 
 use super::service::names::full_name;
 use super::service::{Page, Placement, Services, clusters};
+use crate::raft::Caller;
 use crate::server::http::Http;
 use crate::server::http::decode::Query;
 use crate::server::http::error::ApiError;
@@ -179,9 +180,14 @@ pub(crate) fn next_page(uri: &Uri, after: &str) -> String {
     format!("{}?{}", uri.path(), query.join("&"))
 }
 
-fn cluster_view(summary: clusters::Summary) -> ClusterView {
+fn cluster_view(users: &state::auth::State, summary: clusters::Summary) -> ClusterView {
+    let cluster = full_name(&summary.cluster);
     ClusterView {
-        cluster: full_name(&summary.cluster),
+        closed: users.is_closed(&cluster),
+        access: Caller::current_access(&cluster)
+            .ok()
+            .map(|access| state::auth::access_name(access).to_owned()),
+        cluster,
         id: summary.cluster.id,
         uuid: summary.uuid,
         nodes: summary.brokers,
@@ -195,7 +201,11 @@ fn cluster_view(summary: clusters::Summary) -> ClusterView {
 async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Clusters>, ApiError> {
     Query::parse(&uri, &[])?;
     let (summaries, _) = shared.services().clusters().list().await?;
-    let clusters = summaries.into_iter().map(cluster_view).collect();
+    let users = shared.raft.users()?;
+    let clusters = summaries
+        .into_iter()
+        .map(|summary| cluster_view(&users, summary))
+        .collect();
     Ok(Json(Clusters { clusters }))
 }
 
@@ -206,7 +216,7 @@ async fn one(
 ) -> Result<Json<ClusterView>, ApiError> {
     Query::parse(&uri, &[])?;
     let summary = shared.services().clusters().get(&cluster(name)?).await?;
-    Ok(Json(cluster_view(summary)))
+    Ok(Json(cluster_view(&*shared.raft.users()?, summary)))
 }
 
 async fn create(

@@ -1,10 +1,11 @@
 //! Clusters, their limits and their broker configuration.
 
 use super::leader::Leader;
-use super::names::{ClusterName, check_cluster};
+use super::names::{ClusterName, check_cluster, full_name};
 use super::store::{Store, VERSIONS_TIMEOUT};
 use super::{Result, Versioned};
 use crate::audit::{audit_change, wording};
+use crate::raft::Caller;
 use scheduler::entity::*;
 use scheduler::{
     Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, ShardCounts, State,
@@ -42,6 +43,7 @@ impl Clusters<'_> {
         let what = format!("create cluster {:?}", format!("{kind}:{name}"));
         let creating = async {
             check_cluster(&kind, &name)?;
+            self.store.read(|_| Caller::admit_to(&kind, &name)).await?;
             let (id, revision) = self
                 .store
                 .propose(Command::CreateCluster { name, kind })
@@ -94,7 +96,13 @@ impl Clusters<'_> {
     }
 
     pub(crate) async fn list(self) -> Result<Versioned<Vec<Summary>>> {
-        let read = |state: &State| Ok(state.clusters().map(summarizer(state)).collect());
+        let read = |state: &State| {
+            Ok(state
+                .clusters()
+                .filter(|cluster| Caller::may_read(&full_name(cluster)))
+                .map(summarizer(state))
+                .collect())
+        };
         self.store.read(read).await
     }
 

@@ -13,6 +13,7 @@ pub(crate) mod load;
 pub(crate) mod lookup;
 pub(crate) mod moves;
 pub(crate) mod names;
+mod ownership;
 pub(crate) mod planning;
 pub(crate) mod plans;
 pub(crate) mod readiness;

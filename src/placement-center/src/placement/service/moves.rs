@@ -5,8 +5,9 @@ use super::names::{ClusterName, ShardName, is_in_cluster, missing};
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::audit_change;
+use crate::raft::Caller;
 use scheduler::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
-use scheduler::{Command, Constraint, MoveRequest, NewPlan, Rejection, State};
+use scheduler::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, State};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Moves<'a> {
@@ -104,6 +105,16 @@ impl Moves<'_> {
         let cancelling = async {
             if let Some(cluster) = cluster {
                 self.get(cluster, operator, |_, _| ()).await?;
+            } else {
+                let admit = |state: &State| {
+                    let group = state
+                        .operator(operator)
+                        .and_then(|operator| state.group(operator.shard.group));
+                    let cluster = group.and_then(|group| state.cluster(group.cluster));
+                    let cluster = cluster.ok_or(Rejection::Unknown(Missing::Operator(operator)))?;
+                    Caller::admit_to(&cluster.kind, &cluster.name)
+                };
+                self.store.read(admit).await?;
             }
             self.store
                 .change(Command::CancelOperator { operator, reason })

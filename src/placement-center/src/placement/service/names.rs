@@ -2,6 +2,7 @@
 
 use super::Result;
 use crate::error::ServiceError;
+use crate::raft::Caller;
 use scheduler::State;
 use scheduler::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
 use std::fmt;
@@ -26,7 +27,19 @@ impl ClusterName {
         Ok(ClusterName::Full { kind, name })
     }
 
+    /// Looks up the cluster, and checks the caller's access to it. Every request that names a cluster comes through here.
     pub(super) fn find<'a>(&self, state: &'a State) -> Result<&'a Cluster> {
+        let found = self.resolve(state);
+        match (&found, self) {
+            (Ok(Cluster { kind, name, .. }), _) | (_, ClusterName::Full { kind, name }) => {
+                Caller::admit_to(kind, name)?
+            }
+            (Err(_), ClusterName::Text(_)) => {}
+        }
+        found
+    }
+
+    fn resolve<'a>(&self, state: &'a State) -> Result<&'a Cluster> {
         let text = match self {
             ClusterName::Text(text) => text,
             ClusterName::Full { kind, name } => {
@@ -38,7 +51,9 @@ impl ClusterName {
         if let Some(cluster) = with_kind.and_then(|(kind, name)| state.cluster_named(kind, name)) {
             return Ok(cluster);
         }
-        let mut same = state.clusters().filter(|cluster| cluster.name == *text);
+        let mut same = state
+            .clusters()
+            .filter(|cluster| cluster.name == *text && Caller::may_read(&full_name(cluster)));
         match (same.next(), same.next()) {
             (Some(cluster), None) => Ok(cluster),
             (None, _) => Err(missing(self)),
@@ -55,6 +70,17 @@ impl fmt::Display for ClusterName {
         let (ClusterName::Full { name, .. } | ClusterName::Text(name)) = self;
         write!(f, "cluster {name:?}")
     }
+}
+
+/// Validates `kind:name`. The cluster need not exist.
+pub(crate) fn check_full_name(cluster: &str) -> Result<()> {
+    let parts = cluster
+        .split_once(':')
+        .filter(|(_, name)| name.len() <= state::auth::NAME_BYTES_MAX);
+    let (kind, name) = parts.ok_or(ServiceError::Invalid(
+        "write the cluster as KIND:NAME, with a name of at most 256 bytes",
+    ))?;
+    check_cluster(kind, name)
 }
 
 pub(super) fn check_cluster(kind: &str, name: &str) -> Result<()> {

@@ -5,7 +5,9 @@ use super::clusters::Clusters;
 use super::leader::Leader;
 use super::names::{ClusterName, SessionName, is_in_cluster};
 use super::store::{Dependents, Store};
+use crate::audit::Line;
 use crate::error::ServiceError;
+use crate::raft::Caller;
 use scheduler::entity::{Caps, ClusterId, IdentityClaim, Liveness, NodeEpoch, NodeId, NodeKey};
 use scheduler::{Command, Rejection, Session, State};
 use std::time::Duration;
@@ -58,6 +60,10 @@ impl Registration<'_> {
         };
         // A broker whose data belongs elsewhere is refused before its registration can create a cluster.
         if let Some(claim) = &claim {
+            if let Some(cluster) = found {
+                self.store
+                    .authorize_registration(NodeKey { cluster, node }, &claim.directory)?;
+            }
             if let Some(cluster) = found.filter(|_| !claim.cluster_uuid.is_empty()) {
                 // So that a rejection can name the UUID to adopt.
                 self.clusters.ensure_uuid(cluster).await?;
@@ -117,12 +123,26 @@ impl Registration<'_> {
         })
     }
 
-    pub(crate) async fn request_shutdown(self, session: &SessionName) -> Result<Shutdown> {
-        let session = self.store.session(session).await?;
+    pub(crate) async fn request_shutdown(self, name: &SessionName) -> Result<Shutdown> {
+        let session = self.store.session(name).await?;
+        let line = self
+            .store
+            .local()
+            .read(|state| is_audited(state, session.node))
+            .then(|| {
+                Line::begin(&format!(
+                    "shut down node {} of {}",
+                    name.broker, name.cluster
+                ))
+            });
         let requesting = self
             .store
             .propose::<Dependents>(Command::RequestShutdown(session));
-        let (dependents, revision) = requesting.await?;
+        let requested = requesting.await;
+        if let Some(line) = line {
+            line.end(requested.as_ref());
+        }
+        let (dependents, revision) = requested?;
         let is_free = dependents.leaders == 0 && dependents.in_sync == 0;
         // The command is applied. If the others' progress cannot be read now, the broker retries.
         let may_stop =
@@ -175,4 +195,16 @@ impl Registration<'_> {
             }
         }
     }
+}
+
+/// Whether a shutdown request is audited. Repeated ones are not, nor is the routine exit of an ephemeral worker.
+fn is_audited(state: &State, key: NodeKey) -> bool {
+    let is_own = Caller::user().is_none_or(|user| {
+        state
+            .node_identity(key)
+            .is_some_and(|identity| identity.user == user)
+    });
+    state
+        .node(key)
+        .is_some_and(|broker| !(broker.stopping || broker.is_ephemeral && is_own))
 }

@@ -97,13 +97,15 @@ impl<'a> Store<'a> {
         if matches!(cluster, Err(ServiceError::NotFound(_))) {
             self.local().note_unknown_broker();
         }
-        Ok(Session {
+        let session = Session {
             node: NodeKey {
                 cluster: cluster?,
                 node: name.broker,
             },
             epoch: name.epoch,
-        })
+        };
+        self.authorize_session(session).await?;
+        Ok(session)
     }
 
     pub(super) async fn shard(self, name: &ShardName) -> Result<ShardId> {
@@ -154,9 +156,7 @@ impl<'a> Store<'a> {
     /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. That needs data
     /// format 3. Without it the request goes on, and the next one tries again.
     pub(super) async fn enforce_caps(self, leader: Leader<'_>, cluster: ClusterId, added: u32) {
-        let may_raise = leader.config.failover_raises_format
-            || self.format().is_ok_and(|format| format >= TAGGED_FORMAT);
-        if may_raise
+        if self.may_raise_format(leader)
             && self
                 .local()
                 .read(|state| state.may_exceed_caps(cluster, added))
@@ -228,6 +228,12 @@ impl<'a> Store<'a> {
     /// The data format of this member's state.
     pub(super) fn format(self) -> Result<u8> {
         self.raft.state.format().map_err(ServiceError::internal)
+    }
+
+    /// Whether a request that can do without data format 3 may use it.
+    pub(crate) fn may_raise_format(self, leader: Leader<'_>) -> bool {
+        leader.config.failover_raises_format
+            || self.format().is_ok_and(|format| format >= TAGGED_FORMAT)
     }
 
     /// Whether every member is known to read a data format.

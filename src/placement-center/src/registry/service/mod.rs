@@ -12,11 +12,15 @@ use crate::placement::service::leader::Leader;
 use crate::placement::service::names::{ClusterName, missing};
 use crate::placement::service::store::Store;
 use crate::placement::service::{Result, Services, Versioned};
+use crate::raft::Caller;
 use crate::raft::reply::{FromReply, replies, typed};
 use filter::{Filter, Kind, Page};
-use registry::entity::{Claim, ClusterId, Entry, EntryKey, Key};
+use registry::entity::{Claim, ClusterId, Entry, EntryKey, Key, Owner};
 use registry::{Command, Reply};
+use scheduler::Session;
+use scheduler::entity::NodeKey;
 use state::machine;
+use state::placement::TAGGED_FORMAT;
 use state::registry::{RegistryReader, RegistryReply};
 use std::sync::Arc;
 
@@ -107,12 +111,35 @@ impl<'a> Registry<'a> {
     /// # Errors
     /// [`ServiceError::Registry`] if the command is rejected, which changes nothing; otherwise as for any write.
     async fn propose<T: FromReply<Reply>>(self, command: Command) -> Result<Versioned<T>> {
-        let (raft, encoded) = (self.store.raft, machine::encode_registry(&command));
+        if let Some((cluster, Owner::Node(node, epoch))) =
+            self.local().read(|state| command.acts_for(state))
+        {
+            // The registry checks this too, but knows no user for a broker that registered while access was open.
+            self.store
+                .authorize_session(Session {
+                    node: NodeKey { cluster, node },
+                    epoch,
+                })
+                .await?;
+        }
+        let raft = self.store.raft;
+        let mut encoded = machine::encode_registry(&command);
+        if self.records_user(&command).await {
+            encoded = machine::with_format(TAGGED_FORMAT, &encoded);
+        }
         let RegistryReply { reply, revision } = raft.propose(encoded, self.store.deadline).await?;
         match reply {
             Reply::Refused(rejection) => Err(ServiceError::Registry(rejection)),
             reply => Ok((typed(reply)?, revision)),
         }
+    }
+
+    /// Whether the command registers an instance that belongs to the caller, which needs data format 3.
+    async fn records_user(self, command: &Command) -> bool {
+        matches!(command, Command::Register(instance) if instance.owner.is_none())
+            && Caller::user().is_some()
+            && self.store.may_raise_format(self.leader)
+            && self.store.may_use_format(TAGGED_FORMAT).await
     }
 
     /// Proposes a command for a cluster, and audits it as `what` if that is given.

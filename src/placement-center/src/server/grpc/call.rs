@@ -1,12 +1,14 @@
 //! The lifecycle of one RPC: deadline, preconditions and metrics.
 
 use super::rpc::Rpc;
+use crate::audit::audit_result;
 use crate::error::ServiceError;
 use crate::error::{LEADER_ADDRESS_METADATA, LEADER_METADATA};
 use crate::memory::Account;
 use crate::raft::Deadline;
 use crate::server::Frontend;
 use http::HeaderName;
+use state::auth::{ClusterAccess, Rule};
 use std::sync::Arc;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
@@ -130,10 +132,27 @@ impl Call {
 
     /// Ends a call whose error is already a `Status`.
     pub(crate) fn finish<T>(mut self, result: Result<T, Status>) -> Result<Response<T>, Status> {
+        if let Err(status) = &result {
+            self.audit_denial(status);
+        }
         self.end(result.as_ref().err().map_or(Code::Ok, Status::code));
         result
             .map(Response::new)
             .map_err(|status| self.with_leader_address(status))
+    }
+
+    /// Audits a denied call of a broker or of a user of the registry. Most of these are not audited otherwise.
+    pub(crate) fn audit_denial(&self, status: &Status) {
+        let is_program = matches!(
+            self.rpc.rule(),
+            Rule::Cluster(ClusterAccess::Registry | ClusterAccess::Broker)
+        );
+        if is_program && status.code() == Code::PermissionDenied {
+            audit_result(
+                &format_args!("/{}/{}", self.rpc.service(), self.rpc.method()),
+                Err::<(), _>(status.message()),
+            );
+        }
     }
 
     /// Adds the leader's client URL to a status that carries the leader's id.

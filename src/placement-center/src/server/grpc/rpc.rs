@@ -1,13 +1,22 @@
-//! The table of all RPCs: path, access rule and kind. Metrics are labelled from it. A test checks it against the .proto
-//! files, and a path that is not listed requires `root`.
+//! The one table of access rules, for gRPC, the gateway and REST. A row has an RPC, its rule, its kind, and the ids of
+//! the REST operations that do the same. Metrics are labelled from it. Tests check it against the .proto files and the
+//! routes, and whatever is not listed requires `root`.
 
-use state::auth::Rule;
+use state::auth::{ClusterAccess, Rule};
+
+const PUBLIC: Rule = Rule::Public;
+const USER: Rule = Rule::User;
+const READ: Rule = Rule::Cluster(ClusterAccess::Read);
+const REGISTRY: Rule = Rule::Cluster(ClusterAccess::Registry);
+const BROKER: Rule = Rule::Cluster(ClusterAccess::Broker);
+const ADMIN: Rule = Rule::Cluster(ClusterAccess::Admin);
+const ROOT: Rule = Rule::Root;
 
 /// How an RPC behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Unary,
-    /// Unary, for `root`, and read-only. A denied call is not audited, so that a polling client cannot fill the log.
+    /// Unary, for administrators, and read-only. A denied call is not audited, so that a polling client cannot fill the log.
     Query,
     /// Unary, but may wait for another client. It does not count against the limit of requests per connection.
     Waiting,
@@ -16,7 +25,19 @@ pub(crate) enum Kind {
 }
 
 macro_rules! rpcs {
-    ($($service:literal { $($method:ident: $rule:ident, $kind:ident;)* })*) => {
+    (
+        $($service:literal { $($method:ident: $rule:ident, $kind:ident $(, $($operation:ident)+)?;)* })*
+        REST only { $($rest_rule:ident: $($rest_operation:ident)+;)* }
+    ) => {
+        /// The access rule of the REST operation with this id.
+        pub(crate) fn operation_rule(id: &str) -> Option<Rule> {
+            match id {
+                $($($($(stringify!($operation))|+ => Some($rule),)?)*)*
+                $($(stringify!($rest_operation))|+ => Some($rest_rule),)*
+                _ => None,
+            }
+        }
+
         /// An RPC, named as in its .proto file.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Rpc {
@@ -24,7 +45,7 @@ macro_rules! rpcs {
         }
 
         /// Service, method, rule and kind, in the order of [`Rpc`].
-        const TABLE: &[(&str, &str, Rule, Kind)] = &[$($(($service, stringify!($method), Rule::$rule, Kind::$kind),)*)*];
+        const TABLE: &[(&str, &str, Rule, Kind)] = &[$($(($service, stringify!($method), $rule, Kind::$kind),)*)*];
 
         impl Rpc {
             pub(crate) const ALL: [Rpc; TABLE.len()] = [$($(Rpc::$method,)*)*];
@@ -41,155 +62,167 @@ macro_rules! rpcs {
 
 rpcs! {
     "etcdserverpb.KV" {
-        Range: User, Unary;
-        Put: User, Unary;
-        Txn: User, Unary;
-        DeleteRange: User, Unary;
-        RangeStream: User, ServerStream;
-        Compact: Root, Unary;
+        Range: USER, Unary, list_keys get_key;
+        Put: USER, Unary, put_key;
+        Txn: USER, Unary;
+        DeleteRange: USER, Unary, delete_keys delete_key;
+        RangeStream: USER, ServerStream;
+        Compact: ROOT, Unary;
     }
     "placement.v1.KvService" {
-        Get: User, Unary;
-        Set: User, Unary;
-        Delete: User, Unary;
-        Exists: User, Unary;
-        ListPrefix: User, Unary;
-        Pipeline: User, BidiStream;
+        Get: USER, Unary;
+        Set: USER, Unary;
+        Delete: USER, Unary;
+        Exists: USER, Unary;
+        ListPrefix: USER, Unary;
+        Pipeline: USER, BidiStream;
     }
     "etcdserverpb.Watch" {
-        Watch: User, BidiStream;
+        Watch: USER, BidiStream, watch_keys;
     }
     "etcdserverpb.Lease" {
-        LeaseGrant: User, Unary;
-        LeaseRevoke: User, Unary;
-        LeaseKeepAlive: User, BidiStream;
-        LeaseTimeToLive: User, Unary;
-        LeaseLeases: User, Unary;
+        LeaseGrant: USER, Unary, grant_lease;
+        LeaseRevoke: USER, Unary, revoke_lease;
+        LeaseKeepAlive: USER, BidiStream, renew_lease;
+        LeaseTimeToLive: USER, Unary, get_lease;
+        LeaseLeases: USER, Unary;
     }
     "v3lockpb.Lock" {
-        Lock: User, Waiting;
-        Unlock: User, Unary;
+        Lock: USER, Waiting;
+        Unlock: USER, Unary;
     }
     "v3electionpb.Election" {
-        Campaign: User, Waiting;
-        Proclaim: User, Unary;
-        Leader: User, Unary;
-        Observe: User, ServerStream;
-        Resign: User, Unary;
+        Campaign: USER, Waiting;
+        Proclaim: USER, Unary;
+        Leader: USER, Unary;
+        Observe: USER, ServerStream;
+        Resign: USER, Unary;
     }
     "placement.v1.PlacementService" {
-        RegisterNode: Broker, Unary;
-        Heartbeat: Broker, BidiStream;
-        RequestShutdown: Broker, Unary;
-        WatchCluster: User, ServerStream;
-        ReportIsr: Broker, Unary;
-        ReportReplica: Broker, Unary;
-        ReportLogEnds: Broker, Unary;
-        ReportStrayReplicas: Broker, Unary;
-        ReportRecovered: Broker, Unary;
-        GetConfig: User, Unary;
-        GetApiLevel: User, Unary;
-        ListClusters: User, Unary;
-        ListNodes: User, Unary;
-        GetGroup: User, Unary;
-        ListGroups: User, Unary;
-        GetShard: User, Unary;
-        ListShards: User, Unary;
-        LocateKey: User, Unary;
-        LocateOwner: User, Unary;
-        ListOperators: User, Unary;
-        ExplainShard: User, Unary;
-        ListPlans: User, Unary;
-        GetPlan: User, Unary;
-        CreateCluster: Root, Unary;
-        SetLimits: Root, Unary;
-        UnregisterNode: Root, Unary;
-        UpdateNode: Root, Unary;
-        CreateGroup: Root, Unary;
-        UpdateGroup: Root, Unary;
-        DeleteGroup: Root, Unary;
-        TransferLeader: Root, Unary;
-        RecoverShard: Root, Unary;
-        MoveReplica: Root, Unary;
-        CancelOperator: Root, Unary;
-        SetConfig: Root, Unary;
-        DeleteCluster: Root, Unary;
-        SetBalance: Root, Unary;
-        Simulate: Root, Query;
-        MakePlan: Root, Unary;
-        ApprovePlan: Root, Unary;
-        CancelPlan: Root, Unary;
-        RevertPlan: Root, Unary;
+        RegisterNode: BROKER, Unary;
+        Heartbeat: BROKER, BidiStream;
+        RequestShutdown: BROKER, Unary;
+        WatchCluster: READ, ServerStream;
+        ReportIsr: BROKER, Unary;
+        ReportReplica: BROKER, Unary;
+        ReportLogEnds: BROKER, Unary;
+        ReportStrayReplicas: BROKER, Unary;
+        ReportRecovered: BROKER, Unary;
+        GetConfig: READ, Unary, get_settings;
+        GetApiLevel: USER, Unary;
+        ListClusters: USER, Unary, list_clusters;
+        ListNodes: READ, Unary, list_nodes get_node;
+        GetGroup: READ, Unary, get_group;
+        ListGroups: READ, Unary, list_groups;
+        GetShard: READ, Unary, get_shard;
+        ListShards: READ, Unary, list_shards;
+        LocateKey: READ, Unary, locate_key;
+        LocateOwner: READ, Unary, find_owners;
+        ListOperators: READ, Unary, list_operators get_operator;
+        ExplainShard: READ, Unary, explain_shard;
+        ListPlans: READ, Unary, list_plans;
+        GetPlan: READ, Unary, get_plan;
+        CreateCluster: ADMIN, Unary, create_cluster;
+        SetLimits: ADMIN, Unary, set_limits change_limits;
+        UnregisterNode: ADMIN, Unary, remove_node;
+        UpdateNode: ADMIN, Unary, change_node mark_node begin_maintenance end_maintenance;
+        CreateGroup: ADMIN, Unary, create_group;
+        UpdateGroup: ADMIN, Unary, change_group;
+        DeleteGroup: ADMIN, Unary, delete_group;
+        TransferLeader: ADMIN, Unary, transfer_shard;
+        RecoverShard: ADMIN, Unary, recover_shard recover_shards;
+        MoveReplica: ADMIN, Unary, move_copy;
+        CancelOperator: ADMIN, Unary, cancel_operator;
+        SetConfig: ADMIN, Unary, change_settings;
+        DeleteCluster: ADMIN, Unary, delete_cluster;
+        SetBalance: ADMIN, Unary, set_balance;
+        Simulate: ADMIN, Query, simulate;
+        MakePlan: ADMIN, Unary, make_plan;
+        ApprovePlan: ADMIN, Unary, approve_plan;
+        CancelPlan: ADMIN, Unary, cancel_plan;
+        RevertPlan: ADMIN, Unary, revert_plan;
     }
     "placement.v1.SchedulingService" {
-        ReportLoad: Broker, Unary;
-        GetRules: User, Unary;
-        GetLoad: User, Unary;
-        GetPlanLoad: User, Unary;
-        CreateGroupWithRules: Root, Unary;
-        SetRules: Root, Unary;
-        SetLoadSettings: Root, Unary;
-        SimulateLoad: Root, Query;
+        ReportLoad: BROKER, Unary;
+        GetRules: READ, Unary;
+        GetLoad: READ, Unary, get_load;
+        GetPlanLoad: READ, Unary;
+        CreateGroupWithRules: ADMIN, Unary;
+        SetRules: ADMIN, Unary, set_rules;
+        SetLoadSettings: ADMIN, Unary, change_load_settings;
+        SimulateLoad: ADMIN, Query;
     }
     "placement.v1.ShardService" {
-        ReportShards: Broker, Unary;
-        Locate: User, Unary;
-        WatchLeaders: User, ServerStream;
+        ReportShards: BROKER, Unary;
+        Locate: READ, Unary;
+        WatchLeaders: READ, ServerStream, list_leaders watch_leaders;
     }
     "placement.v1.CoordinationService" {
-        Acquire: User, Waiting;
-        Release: User, Unary;
-        RegisterInstance: User, Unary;
-        UnregisterInstance: User, Unary;
-        AddCounter: User, Unary;
-        Acknowledge: User, Unary;
-        ListRegistry: User, Unary;
-        WatchRegistry: User, ServerStream;
-        SetService: Root, Unary;
-        Publish: Root, Unary;
-        StartRestart: Root, Unary;
-        StopRestart: Root, Unary;
+        Acquire: REGISTRY, Waiting, take_name take_lock take_election;
+        Release: REGISTRY, Unary, free_name free_lock free_election;
+        RegisterInstance: REGISTRY, Unary, register_instance;
+        UnregisterInstance: REGISTRY, Unary, unregister_instance;
+        AddCounter: REGISTRY, Unary, add_to_counter;
+        Acknowledge: REGISTRY, Unary;
+        ListRegistry: READ, Unary, list_names get_name list_locks get_lock list_elections get_election
+            list_services get_service list_instances list_counters get_counter list_broadcasts get_broadcast
+            list_restarts get_restart;
+        WatchRegistry: READ, ServerStream;
+        SetService: ADMIN, Unary, set_service;
+        Publish: ADMIN, Unary, publish;
+        StartRestart: ADMIN, Unary, start_restart;
+        StopRestart: ADMIN, Unary, stop_restart;
     }
     "etcdserverpb.Cluster" {
-        MemberList: User, Unary;
-        MemberAdd: Root, Unary;
-        MemberRemove: Root, Unary;
-        MemberUpdate: Root, Unary;
-        MemberPromote: Root, Unary;
+        MemberList: USER, Unary, list_members get_member;
+        MemberAdd: ROOT, Unary, add_member;
+        MemberRemove: ROOT, Unary, remove_member;
+        MemberUpdate: ROOT, Unary;
+        MemberPromote: ROOT, Unary, promote_member demote_member;
     }
     "etcdserverpb.Maintenance" {
-        Alarm: User, Unary;
-        Status: User, Unary;
-        Defragment: Root, Unary;
-        Hash: Root, Query;
-        HashKV: Root, Query;
-        Snapshot: Root, ServerStream;
-        MoveLeader: Root, Unary;
-        Downgrade: Root, Unary;
+        Alarm: USER, Unary;
+        Status: USER, Unary, get_status get_leader;
+        Defragment: ROOT, Unary;
+        Hash: ROOT, Query;
+        HashKV: ROOT, Query;
+        Snapshot: ROOT, ServerStream, get_backup;
+        MoveLeader: ROOT, Unary, transfer_leadership;
+        Downgrade: ROOT, Unary;
     }
     "etcdserverpb.Auth" {
-        Authenticate: Public, Unary;
-        AuthStatus: Public, Unary;
-        AuthEnable: Root, Unary;
-        AuthDisable: Root, Unary;
-        UserGet: User, Unary;
-        RoleGet: User, Unary;
-        UserAdd: Root, Unary;
-        UserList: Root, Query;
-        UserDelete: Root, Unary;
-        UserChangePassword: Root, Unary;
-        UserGrantRole: Root, Unary;
-        UserRevokeRole: Root, Unary;
-        RoleAdd: Root, Unary;
-        RoleList: Root, Query;
-        RoleDelete: Root, Unary;
-        RoleGrantPermission: Root, Unary;
-        RoleRevokePermission: Root, Unary;
+        Authenticate: PUBLIC, Unary, log_in;
+        AuthStatus: PUBLIC, Unary, get_access;
+        AuthEnable: ROOT, Unary, set_access;
+        AuthDisable: ROOT, Unary;
+        UserGet: USER, Unary;
+        RoleGet: USER, Unary;
+        UserAdd: ROOT, Unary, add_user;
+        UserList: ROOT, Query, list_users get_user;
+        UserDelete: ROOT, Unary, delete_user;
+        UserChangePassword: ROOT, Unary, set_password;
+        UserGrantRole: ROOT, Unary, grant_role;
+        UserRevokeRole: ROOT, Unary, revoke_role;
+        RoleAdd: ROOT, Unary, add_role;
+        RoleList: ROOT, Query, list_roles get_role;
+        RoleDelete: ROOT, Unary, delete_role;
+        RoleGrantPermission: ROOT, Unary, grant_permission grant_cluster;
+        RoleRevokePermission: ROOT, Unary, revoke_permission revoke_cluster;
+    }
+    REST only {
+        // Probes and metrics collectors have no user.
+        PUBLIC: get_health get_liveness get_liveness_check get_readiness get_readiness_check get_metrics;
+        PUBLIC: get_version get_openapi;
+        USER: get_status_history follow_events check_member;
+        READ: get_cluster get_cluster_health list_intents preview_recovery;
+        ROOT: list_audit get_config get_log_level set_log_level raise_data_format set_cluster_access;
+        // Unlike `LeaseLeases`, it shows the leases of other users.
+        ROOT: list_leases;
     }
 }
 
 /// The standard gRPC services, which need no user and have no metrics.
-const PUBLIC: [&str; 4] = [
+const STANDARD: [&str; 4] = [
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
@@ -205,13 +238,17 @@ impl Rpc {
         TABLE[self as usize].1
     }
 
+    pub(crate) fn rule(self) -> Rule {
+        TABLE[self as usize].2
+    }
+
     pub(crate) fn kind(self) -> Kind {
         TABLE[self as usize].3
     }
 
     /// Whether a broker or a lease would expire while the RPC waits for memory.
     pub(crate) fn keeps_alive(self) -> bool {
-        self == Rpc::LeaseKeepAlive || TABLE[self as usize].2 == Rule::Broker
+        self == Rpc::LeaseKeepAlive || self.rule() == BROKER
     }
 
     /// The value of the metric label `grpc_type`.
@@ -232,8 +269,8 @@ pub(super) fn kind(path: &str) -> Kind {
 /// The access rule of the RPC at `path`.
 pub(super) fn rule(path: &str) -> Rule {
     match Rpc::from_path(path) {
-        Some(rpc) => TABLE[rpc as usize].2,
-        None if PUBLIC.contains(&path) => Rule::Public,
+        Some(rpc) => rpc.rule(),
+        None if STANDARD.contains(&path) => Rule::Public,
         None => Rule::Root,
     }
 }
@@ -256,13 +293,13 @@ mod tests {
             for service in pool.services() {
                 for method in service.methods() {
                     let path = format!("/{}/{}", service.full_name(), method.name());
-                    let is_listed = Rpc::from_path(&path).is_some() || PUBLIC.contains(&&*path);
+                    let is_listed = Rpc::from_path(&path).is_some() || STANDARD.contains(&&*path);
                     assert!(is_listed, "{path}: add it to the table");
                     count += 1;
                 }
             }
         }
-        assert_eq!(count, TABLE.len() + PUBLIC.len());
+        assert_eq!(count, TABLE.len() + STANDARD.len());
     }
 
     #[test]

@@ -10,92 +10,15 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
 use state::auth::Rejection;
-use state::auth::Rule::{self, Public, Root, User};
+use state::auth::Rule;
+use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Each route with its rule for reads and its rule for other methods. Unlisted routes require `root`.
-const TABLE: &[(&str, Rule, Rule)] = &[
-    ("/v1/kv/{*key}", User, User),
-    ("/v1/kv", User, User),
-    ("/v1/kv/", User, User),
-    ("/v1/watch", User, Root),
-    // For probes and metrics collectors, which have no user.
-    ("/health", Public, Root),
-    ("/livez", Public, Root),
-    ("/livez/{check}", Public, Root),
-    ("/readyz", Public, Root),
-    ("/readyz/{check}", Public, Root),
-    ("/version", Public, Root),
-    // Describes the API and contains no data.
-    ("/v1/openapi.json", Public, Root),
-    // The console's files are not secret, and are needed to sign in.
-    ("/", Public, Root),
-    ("/console/{*file}", Public, Root),
-    ("/metrics", Public, Root),
-    ("/v1/status", User, Root),
-    ("/v1/status/history", User, Root),
-    ("/v1/events", User, Root),
-    ("/v1/members", User, Root),
-    ("/v1/members/{member}", User, Root),
-    ("/v1/members/{member}/check", User, Root),
-    ("/v1/leader", User, Root),
-    // Revoking a lease deletes its keys, so the permissions on those keys apply.
-    ("/v1/leases/{lease}", User, User),
-    ("/v1/leases/{lease}/renew", Root, User),
-    // Every user may grant a lease; the list would reveal those of others.
-    ("/v1/leases", Root, User),
-    // Changing brokers and shards requires `root`, so routes that only write are not listed.
-    ("/v1/clusters", User, Root),
-    ("/v1/clusters/{cluster}", User, Root),
-    ("/v1/clusters/{cluster}/health", User, Root),
-    ("/v1/clusters/{cluster}/intents", User, Root),
-    ("/v1/clusters/{cluster}/load", User, Root),
-    ("/v1/clusters/{cluster}/recovery", User, Root),
-    ("/v1/clusters/{cluster}/nodes", User, Root),
-    ("/v1/clusters/{cluster}/nodes/{node}", User, Root),
-    ("/v1/clusters/{cluster}/groups", User, Root),
-    ("/v1/clusters/{cluster}/groups/{group}", User, Root),
-    ("/v1/clusters/{cluster}/groups/{group}/locate", User, Root),
-    ("/v1/clusters/{cluster}/groups/{group}/leaders", User, Root),
-    (
-        "/v1/clusters/{cluster}/groups/{group}/leaders/watch",
-        User,
-        Root,
-    ),
-    ("/v1/clusters/{cluster}/shards", User, Root),
-    ("/v1/clusters/{cluster}/shards/{group}/{number}", User, Root),
-    (
-        "/v1/clusters/{cluster}/shards/{group}/{number}/explain",
-        User,
-        Root,
-    ),
-    ("/v1/clusters/{cluster}/owners", User, Root),
-    ("/v1/clusters/{cluster}/operators", User, Root),
-    ("/v1/clusters/{cluster}/operators/{operator}", User, Root),
-    ("/v1/clusters/{cluster}/plans", User, Root),
-    ("/v1/clusters/{cluster}/plans/{plan}", User, Root),
-    ("/v1/clusters/{cluster}/config", User, Root),
-    ("/v1/clusters/{cluster}/names", User, Root),
-    ("/v1/clusters/{cluster}/names/{name}", User, Root),
-    ("/v1/clusters/{cluster}/locks", User, Root),
-    ("/v1/clusters/{cluster}/locks/{name}", User, Root),
-    ("/v1/clusters/{cluster}/elections", User, Root),
-    ("/v1/clusters/{cluster}/elections/{name}", User, Root),
-    ("/v1/clusters/{cluster}/services", User, Root),
-    ("/v1/clusters/{cluster}/services/{name}", User, Root),
-    ("/v1/clusters/{cluster}/counters", User, Root),
-    ("/v1/clusters/{cluster}/counters/{name}", User, Root),
-    ("/v1/clusters/{cluster}/broadcasts", User, Root),
-    ("/v1/clusters/{cluster}/broadcasts/{name}", User, Root),
-    ("/v1/clusters/{cluster}/restarts", User, Root),
-    ("/v1/clusters/{cluster}/restarts/{name}", User, Root),
-    (
-        "/v1/clusters/{cluster}/services/{name}/instances",
-        User,
-        Root,
-    ),
-    ("/v1/login", Root, Public),
-    ("/v1/access", Public, Root),
+/// The routes outside the API. The console's files are not secret, and are needed to sign in.
+const PAGES: [(&str, Rule); 3] = [
+    ("/", Rule::Public),
+    ("/console/{*file}", Rule::Public),
+    ("/v1/kv/", Rule::User),
 ];
 
 /// Prefixes of the routes that a corrupt member rejects, and whose reads wait for memory.
@@ -104,12 +27,23 @@ const DATA_ROUTES: [&str; 4] = ["/v1/kv", "/v1/watch", "/v1/leases", "/v1/cluste
 /// The header by which browser scripts conventionally identify their requests.
 const SCRIPT_HEADER: &str = "x-requested-with";
 
-pub(super) fn rule(method: &Method, route: Option<&str>) -> Rule {
-    let row = TABLE.iter().find(|(listed, ..)| Some(*listed) == route);
-    row.map_or(Root, |(_, read, other)| match *method {
-        Method::GET | Method::HEAD => *read,
-        _ => *other,
-    })
+/// The access rules of the API's routes, by method and path.
+pub(super) type Rules = HashMap<Method, HashMap<String, Rule>>;
+
+fn rule(rules: &Rules, method: &Method, route: &str) -> Rule {
+    let method = if method == Method::HEAD {
+        &Method::GET
+    } else {
+        method
+    };
+    let of_api = rules.get(method).and_then(|routes| routes.get(route));
+    let of_page = || {
+        PAGES
+            .iter()
+            .find(|(page, _)| *page == route)
+            .map(|(_, rule)| rule)
+    };
+    *of_api.or_else(of_page).unwrap_or(&Rule::Root)
 }
 
 /// Authorizes a request again once its body has arrived, which may be long after its headers.
@@ -124,13 +58,13 @@ impl Reauthorizer {
 
 /// Middleware that authorizes the request and serves it as its user.
 pub(super) async fn admit(
-    State(frontend): State<Arc<Frontend>>,
+    State((frontend, rules)): State<(Arc<Frontend>, Arc<Rules>)>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let extensions = request.extensions();
     let route = extensions.get::<MatchedPath>().map(MatchedPath::as_str);
-    let rule = rule(request.method(), route);
+    let rule = rule(&rules, request.method(), route.unwrap_or_default());
     let is_data = route.is_some_and(|route| DATA_ROUTES.iter().any(|data| route.starts_with(data)));
     let client = extensions.get::<Client>().cloned().unwrap_or_default();
     let reads = [Method::GET, Method::HEAD].contains(request.method());
@@ -185,21 +119,9 @@ mod tests {
 
     #[test]
     fn unlisted_routes_require_root() {
-        for route in [
-            None,
-            Some("/v1/config"),
-            Some("/v1/backup"),
-            Some("/v1/users"),
-            Some("/v1/kv2"),
-        ] {
-            assert_eq!(rule(&Method::GET, route), Root, "{route:?}");
-        }
-        assert_eq!(rule(&Method::GET, Some("/health")), Public);
-        assert_eq!(rule(&Method::POST, Some("/health")), Root);
-        assert_eq!(rule(&Method::DELETE, Some("/v1/members/{member}")), Root);
-        assert_eq!(rule(&Method::PUT, Some("/v1/kv/{*key}")), User);
-        let node = Some("/v1/clusters/{cluster}/nodes/{node}");
-        assert_eq!(rule(&Method::GET, node), User);
-        assert_eq!(rule(&Method::PATCH, node), Root);
+        let rules = Rules::from([(Method::GET, [("/health".to_owned(), Rule::Public)].into())]);
+        assert_eq!(rule(&rules, &Method::HEAD, "/health"), Rule::Public);
+        assert_eq!(rule(&rules, &Method::POST, "/health"), Rule::Root);
+        assert_eq!(rule(&rules, &Method::GET, "/v1/kv2"), Rule::Root);
     }
 }

@@ -33,11 +33,14 @@ use std::sync::Arc;
 
 /// Serves the documented routes of `api`, the undocumented `pages` and the console, behind the access checks.
 pub(crate) fn router(frontend: &Arc<Frontend>, limits: Limits, api: Api, pages: Router) -> Router {
-    let routes = api
-        .into_router()
+    let (routes, rules) = api.into_router();
+    let routes = routes
         .merge(pages)
         .merge(console::routes())
-        .layer(from_fn_with_state(Arc::clone(frontend), access::admit))
+        .layer(from_fn_with_state(
+            (Arc::clone(frontend), Arc::new(rules)),
+            access::admit,
+        ))
         // Must be inside the next layer, which handles CORS preflights: no route has an OPTIONS method.
         .method_not_allowed_fallback(layers::method_not_allowed)
         .layer(from_fn_with_state(

@@ -4,10 +4,9 @@ use super::about::{RouteDoc, Schemas, refer, register};
 use super::parameter::PATH_PARAMETERS;
 use super::{Operation, Parameter, Values};
 use crate::VERSION;
-use crate::server::http::access;
 use http::Method;
 use serde_json::{Map, Value, json};
-use state::auth::Rule;
+use state::auth::{Rule, access_name};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ABOUT: &str = "The REST API of a placement center: keys and values, shard placement and administration. \
@@ -171,17 +170,18 @@ fn openapi_path(path: &str) -> String {
 
 fn describe(operation: &Operation) -> Value {
     let about = &operation.about;
-    let rule = access::rule(&operation.method, Some(&operation.path));
-    let (requirement, security) = match rule {
-        Rule::Public => ("", json!([])),
-        Rule::User => (
-            " Requires any user.",
-            json!([{ "password": [] }, { "token": [] }]),
-        ),
-        Rule::Broker | Rule::Root => (
-            " Requires `root`.",
-            json!([{ "password": [] }, { "token": [] }]),
-        ),
+    let rule = operation.rule();
+    let requirement = match rule {
+        Rule::Public => String::new(),
+        Rule::User => " Requires any user.".to_owned(),
+        Rule::Cluster(access) => {
+            format!(" Requires `{}` access to the cluster.", access_name(access))
+        }
+        Rule::Root => " Requires `root`.".to_owned(),
+    };
+    let security = match rule {
+        Rule::Public => json!([]),
+        _ => json!([{ "password": [] }, { "token": [] }]),
     };
     let summary = about
         .text

@@ -10,13 +10,16 @@ mod tests;
 pub(crate) use about::{RouteDoc, about};
 pub(crate) use parameter::{Parameter, Values};
 
+use super::access::Rules;
 use super::condition;
+use crate::server::grpc::rpc::operation_rule;
 use axum::Router;
 use axum::handler::Handler;
 use axum::middleware::from_fn;
 use axum::routing::{MethodFilter, get, on};
 use bytes::Bytes;
 use http::{Method, header};
+use state::auth::Rule;
 use std::sync::{Arc, LazyLock};
 
 /// The path of the document.
@@ -36,6 +39,12 @@ struct Operation {
     method: Method,
     path: String,
     about: RouteDoc,
+}
+
+impl Operation {
+    fn rule(&self) -> Rule {
+        operation_rule(&self.about.id).unwrap_or(Rule::Root)
+    }
 }
 
 impl<S: Clone + Send + Sync + 'static> Api<S> {
@@ -139,8 +148,8 @@ impl Api {
         self.router
     }
 
-    /// The routes, plus one that serves the document.
-    pub(crate) fn into_router(mut self) -> Router {
+    /// The routes, plus one that serves the document, and their access rules.
+    pub(super) fn into_router(mut self) -> (Router, Rules) {
         let text = "Returns this OpenAPI document.";
         self.operations.push(Operation {
             section: "node",
@@ -148,10 +157,17 @@ impl Api {
             path: PATH.to_owned(),
             about: about("get_openapi", text).returns_any(200, "application/json"),
         });
+        let mut rules = Rules::new();
+        for operation in &self.operations {
+            rules
+                .entry(operation.method.clone())
+                .or_default()
+                .insert(operation.path.clone(), operation.rule());
+        }
         let write = move || Bytes::from(document::write(&self.operations).to_string());
         let document = Arc::new(LazyLock::new(write));
         let kind = [(header::CONTENT_TYPE, "application/json")];
         let serve = async move || (kind, Bytes::clone(&document));
-        self.router.route(PATH, get(serve))
+        (self.router.route(PATH, get(serve)), rules)
     }
 }
