@@ -110,6 +110,7 @@ fn table() -> Vec<Expected> {
         (ServiceError::Stopping(NotApplied), Unavailable, "etcdserver: server stopped", 503, "stopping", NotApplied, None),
         (ServiceError::Stopping(Outcome::Unknown), Unavailable, "etcdserver: server stopped", 503, "stopping", Outcome::Unknown, None),
         (ServiceError::SweepPending, DeadlineExceeded, "etcdserver: compaction is applied, but the compacted versions are still being removed", 504, "sweep_pending", Applied, None),
+        (ServiceError::Denied("why".to_owned()), PermissionDenied, "etcdserver: permission denied: why", 403, "permission_denied", NotApplied, None),
         (ServiceError::Store, Internal, "etcdserver: the local store could not be read", 500, "store_failed", NotApplied, None),
         (ServiceError::NoSigningKey, Unimplemented, "etcdserver: this member signs no tokens: log in at another one", 501, "not_supported", NotApplied, None),
         (ServiceError::internal("a secret cause"), Internal, "etcdserver: internal error", 500, "internal", Outcome::Unknown, None),
@@ -191,6 +192,7 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::TimedOut(_) => "timed out",
         ServiceError::Stopping(_) => "stopping",
         ServiceError::SweepPending => "sweep pending",
+        ServiceError::Denied(_) => "denied",
         ServiceError::Store => "store",
         ServiceError::NoSigningKey => "no signing key",
         ServiceError::Internal(_) => "internal",
@@ -198,7 +200,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 80;
+const KINDS: usize = 81;
 
 #[test]
 fn every_error_matches_the_table() {

@@ -2,3 +2,4 @@
 
 mod grpc;
 pub(crate) mod http;
+mod teams;
