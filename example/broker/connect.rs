@@ -1,7 +1,6 @@
 //! Flags for connecting to the placement center.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -42,19 +41,16 @@ impl Connect {
     pub fn client(self) -> Result<Client> {
         let mut options = Options::new(self.center).deadline(CALL_TIMEOUT);
         if let Some((user, file)) = self.user.zip(self.password_file) {
-            options = options.user(user, read(&file)?.lines().next().unwrap_or_default());
+            options = options
+                .user_from_file(user, &file)
+                .with_context(|| format!("read {}", file.display()))?;
         }
         if let Some(ca_file) = self.cacert {
-            let mut tls = Tls::new(read(&ca_file)?);
-            if let Some((certificate, key)) = self.cert.zip(self.key) {
-                tls = tls.identity(read(&certificate)?, read(&key)?);
-            }
-            options = options.tls(tls);
+            options = options.tls(Tls::from_files(
+                &ca_file,
+                self.cert.as_deref().zip(self.key.as_deref()),
+            )?);
         }
         Ok(options.client()?)
     }
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
 }

@@ -13,7 +13,10 @@ const DIRECTION: [(&str, &[&str]); 17] = [
     ("network", &[]),
     ("input", &[]),
     ("wire", &["protocol"]),
-    ("placement-client", &["network", "protocol", "wire"]),
+    (
+        "placement-client",
+        &["input", "network", "protocol", "wire"],
+    ),
     ("registry", &["scheduler"]),
     ("consensus", &["storage"]),
     ("replica", &["consensus", "network", "protocol", "storage"]),

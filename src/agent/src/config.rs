@@ -369,19 +369,18 @@ impl Config {
     pub fn client(&self) -> Result<Client, Error> {
         let mut options = Options::new(&self.center).deadline(CALL_TIMEOUT);
         if let Some(files) = &self.tls {
-            let mut tls = Tls::new(read(&files.ca)?);
-            if let Some((cert, key)) = files.cert.as_ref().zip(files.key.as_ref()) {
-                tls = tls.identity(read(cert)?, read(key)?);
-            }
+            let identity = files.cert.as_deref().zip(files.key.as_deref());
+            let mut tls = Tls::from_files(&files.ca, identity)
+                .map_err(Error::system("read the TLS files"))?;
             if let Some(name) = &files.server_name {
                 tls = tls.server_name(name);
             }
             options = options.tls(tls);
         }
         if let Some(login) = &self.login {
-            let password = encoding::first_line(&login.password_file, FILE_BYTES_MAX)
+            options = options
+                .user_from_file(&login.user, &login.password_file)
                 .map_err(|error| Error::file(&login.password_file, error))?;
-            options = options.user(&login.user, &password);
         }
         Ok(options.client()?)
     }

@@ -15,7 +15,10 @@ pub fn install() {
 
 impl Log for Stderr {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.level() <= Level::Info && metadata.target().starts_with("agent")
+        metadata.level() <= Level::Info
+            && ["agent", "placement_client"]
+                .iter()
+                .any(|own| metadata.target().starts_with(own))
     }
 
     fn log(&self, record: &Record<'_>) {

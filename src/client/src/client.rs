@@ -343,9 +343,23 @@ impl Client {
         let call =
             |channel, request| async move { AuthClient::new(channel).authenticate(request).await };
         let no_token = Token::default();
-        let pending = self
+        let mut pending = self
             .attempts(CallOptions::IDEMPOTENT, end, &no_token, &message, &call)
             .await;
+        let last = login.last_request();
+        match &pending {
+            Ok(_) => login.remember(message),
+            // The file has a password that is not in effect yet.
+            Err(Failed::Fatal(Error::Refused {
+                code: Code::InvalidArgument,
+                ..
+            })) if last != message => {
+                pending = self
+                    .attempts(CallOptions::IDEMPOTENT, end, &no_token, &last, &call)
+                    .await;
+            }
+            Err(_) => {}
+        }
         let token = match pending {
             Ok((_, response)) => {
                 let token = response.token.parse::<MetadataValue<Ascii>>();

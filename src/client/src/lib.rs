@@ -7,6 +7,7 @@ pub mod balance;
 pub mod broker;
 mod client;
 pub mod cluster;
+mod credential_files;
 mod election;
 mod endpoint;
 mod error;

@@ -1,15 +1,19 @@
 //! The client's credentials and auth token. The center drops idle tokens, and all tokens when it restarts, so the
 //! client logs in again whenever its token is rejected.
 
+use crate::credential_files::{FILE_BYTES_MAX, lasting};
 use protocol::etcdserverpb::AuthenticateRequest;
 use std::fmt;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 /// Credentials and the current token. `Debug` omits the secrets.
 pub struct Login {
     name: String,
-    password: String,
+    /// The first password, or the last one that the center has accepted.
+    password: Mutex<String>,
+    password_file: Option<PathBuf>,
     token: Mutex<Token>,
     /// Held during a login, so concurrent requests share one.
     pub(crate) lock: tokio::sync::Mutex<()>,
@@ -35,18 +39,51 @@ impl Login {
     pub fn new(name: String, password: String) -> Login {
         Login {
             name,
-            password,
+            password: Mutex::new(password),
+            password_file: None,
             token: Mutex::default(),
             lock: tokio::sync::Mutex::default(),
         }
     }
 
+    /// Reads the password from this file for each login.
+    #[must_use]
+    pub fn renewed_from(self, password_file: &Path) -> Login {
+        Login {
+            password_file: lasting(password_file),
+            ..self
+        }
+    }
+
     /// The request that logs in.
     pub fn request(&self) -> AuthenticateRequest {
+        let read = self
+            .password_file
+            .as_ref()
+            .and_then(|path| input::encoding::first_line(path, FILE_BYTES_MAX).ok());
+        match read.filter(|password| !password.is_empty()) {
+            Some(password) => AuthenticateRequest {
+                name: self.name.clone(),
+                password,
+            },
+            None => self.last_request(),
+        }
+    }
+
+    /// The request that has logged in last.
+    pub(crate) fn last_request(&self) -> AuthenticateRequest {
         AuthenticateRequest {
             name: self.name.clone(),
-            password: self.password.clone(),
+            password: self
+                .password
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .clone(),
         }
+    }
+
+    pub(crate) fn remember(&self, accepted: AuthenticateRequest) {
+        *self.password.lock().unwrap_or_else(PoisonError::into_inner) = accepted.password;
     }
 
     /// Adds the newest token to a request's metadata.
@@ -83,7 +120,10 @@ impl Login {
 
 impl Clone for Login {
     fn clone(&self) -> Login {
-        Login::new(self.name.clone(), self.password.clone())
+        Login {
+            password_file: self.password_file.clone(),
+            ..Login::new(self.name.clone(), self.last_request().password)
+        }
     }
 }
 

@@ -1,12 +1,15 @@
 //! Client options.
 
 use crate::client::Client;
+use crate::credential_files::{FILE_BYTES_MAX, Paths, Pem, TlsFiles, lasting, read};
 use crate::endpoint::Address;
 use crate::login::Login;
 use crate::members::{Member, Members};
 use crate::{Error, random};
 use network::Connector;
 use std::io;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Default request deadline. Covers a leader election with time to spare.
@@ -48,8 +51,8 @@ pub struct Options {
 /// Trusted CAs and an optional client certificate, all in PEM. `Debug` hides the contents.
 #[derive(Clone)]
 pub struct Tls {
-    authorities: Vec<u8>,
-    identity: Option<(Vec<u8>, Vec<u8>)>,
+    pem: Pem,
+    paths: Paths,
     server_name: Option<String>,
 }
 
@@ -63,18 +66,36 @@ impl Tls {
     /// Trusts members whose certificates are signed by these CAs.
     pub fn new(authorities: impl Into<Vec<u8>>) -> Tls {
         Tls {
-            authorities: authorities.into(),
-            identity: None,
+            pem: Pem {
+                authorities: authorities.into(),
+                identity: None,
+            },
+            paths: Paths::default(),
             server_name: None,
         }
     }
 
-    /// Presents a client certificate. With authentication enabled, its name can identify the user.
-    pub fn identity(self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Tls {
-        Tls {
-            identity: Some((certificate.into(), key.into())),
-            ..self
+    /// Reads the CAs and, optionally, a client certificate and its key. The files are read again for each connection,
+    /// so they can be renewed while the client runs. While they are unusable, their last usable contents stay in
+    /// effect.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub fn from_files(authorities: &Path, identity: Option<(&Path, &Path)>) -> io::Result<Tls> {
+        let mut tls = Tls::new(read(authorities)?);
+        tls.paths.authorities = lasting(authorities);
+        if let Some((certificate, key)) = identity {
+            tls = tls.identity(read(certificate)?, read(key)?);
+            tls.paths.identity = lasting(certificate).zip(lasting(key));
         }
+        Ok(tls)
+    }
+
+    /// Presents a client certificate. With authentication enabled, its name can identify the user.
+    pub fn identity(mut self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Tls {
+        self.pem.identity = Some((certificate.into(), key.into()));
+        self.paths.identity = None;
+        self
     }
 
     /// Expects this name in members' certificates instead of the host of their address.
@@ -88,18 +109,23 @@ impl Tls {
 
 /// The TLS configuration of a connection.
 pub fn tls_config(tls: &Tls) -> io::Result<network::ClientConfig> {
-    let identity = tls.identity.as_ref();
-    let identity = identity.map(|(certificate, key)| (&certificate[..], &key[..]));
-    network::tls::client_config(&tls.authorities, identity)
+    tls.pem.config()
 }
 
 /// Connects to `host:port` within `time`.
 pub fn connector(address: &str, tls: Option<&Tls>, time: Duration) -> io::Result<Connector> {
     let connector = Connector::new(address, time);
-    match tls {
-        Some(tls) => connector.tls(tls_config(tls)?, tls.server_name.as_deref()),
-        None => Ok(connector),
-    }
+    let Some(tls) = tls else {
+        return Ok(connector);
+    };
+    let connector = connector.tls(tls_config(tls)?, tls.server_name.as_deref())?;
+    Ok(match &tls.paths {
+        Paths {
+            authorities: None,
+            identity: None,
+        } => connector,
+        paths => connector.renewed_by(Arc::new(TlsFiles::new(paths.clone(), tls.pem.clone()))),
+    })
 }
 
 impl Options {
@@ -132,6 +158,24 @@ impl Options {
             login: Some(Login::new(name.into(), password.into())),
             ..self
         }
+    }
+
+    /// Like [`Options::user`], with the password in the first line of a file that is read again for each login. If the
+    /// center refuses a new password, the client tries the last one, so the file can be replaced before the password is
+    /// changed.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn user_from_file(
+        self,
+        name: impl Into<String>,
+        password_file: &Path,
+    ) -> io::Result<Options> {
+        let password = input::encoding::first_line(password_file, FILE_BYTES_MAX)?;
+        Ok(Options {
+            login: Some(Login::new(name.into(), password).renewed_from(password_file)),
+            ..self
+        })
     }
 
     /// Creates the client. It connects on the first request.

@@ -88,7 +88,13 @@ impl LoginArguments {
             (Some(password), None) => password.clone(),
             (_, file) => password(file, &format!("Password of {}: ", user.name))?,
         };
-        Ok(Some(Login::new(user.name.clone(), password)))
+        let login = Login::new(user.name.clone(), password);
+        Ok(Some(match self.password_file.as_deref() {
+            Some(file) if file != Path::new("-") && !file.starts_with("/dev") => {
+                login.renewed_from(file)
+            }
+            _ => login,
+        }))
     }
 }
 

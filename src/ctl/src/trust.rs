@@ -4,7 +4,6 @@ use std::env;
 use std::path::PathBuf;
 
 use clap::Args;
-use input::encoding;
 use placement_client::Tls;
 
 use super::Error;
@@ -62,16 +61,15 @@ pub fn read_files(
     cert: Option<PathBuf>,
     key: Option<PathBuf>,
 ) -> Result<Option<Tls>, Error> {
-    let read = |path: PathBuf| {
-        encoding::read_bytes(&path, PEM_BYTES_MAX)
-            .map_err(|error| Error::Trust(format!("{}: {error}", path.display())))
+    let read = |ca, identity| {
+        Tls::from_files(ca, identity)
+            .map(Some)
+            .map_err(|error| Error::Trust(error.to_string()))
     };
-    let reason = match (cacert, cert, key) {
+    let reason = match (cacert.as_deref(), cert.as_deref(), key.as_deref()) {
         (None, None, None) => return Ok(None),
-        (Some(ca), None, None) => return Ok(Some(Tls::new(read(ca)?))),
-        (Some(ca), Some(cert), Some(key)) => {
-            return Ok(Some(Tls::new(read(ca)?).identity(read(cert)?, read(key)?)));
-        }
+        (Some(ca), None, None) => return read(ca, None),
+        (Some(ca), Some(cert), Some(key)) => return read(ca, Some((cert, key))),
         (None, Some(_), Some(_)) => "a client certificate requires the server's CA certificate",
         _ => "a certificate and its key must be given together",
     };

@@ -32,7 +32,17 @@ pub struct Connector {
     address: String,
     time: Duration,
     tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+    renewal: Option<Arc<dyn Renewal>>,
     rejections: Arc<Mutex<Rejections>>,
+}
+
+/// The source of a TLS configuration that can change.
+pub trait Renewal: std::fmt::Debug + Send + Sync {
+    /// The configuration for a new connection. May block.
+    ///
+    /// # Errors
+    /// Why there is none.
+    fn current(&self) -> io::Result<ClientConfig>;
 }
 
 /// With TLS 1.3 a server rejects a client certificate after the client has finished its handshake. By then the
@@ -52,6 +62,7 @@ impl Connector {
             address: address.to_owned(),
             time,
             tls: None,
+            renewal: None,
             rejections: Arc::default(),
         }
     }
@@ -66,6 +77,13 @@ impl Connector {
         config.alpn_protocols = vec![HTTP_2.to_vec()];
         self.tls = Some((Arc::new(config), name));
         Ok(self)
+    }
+
+    /// Takes the TLS configuration of each connection from `renewal`.
+    #[must_use]
+    pub fn renewed_by(mut self, renewal: Arc<dyn Renewal>) -> Connector {
+        self.renewal = Some(renewal);
+        self
     }
 
     /// The endpoint to use this connector with.
@@ -109,7 +127,13 @@ impl Connector {
         stream.set_nodelay(true)?;
         let stream: Pin<Box<dyn Stream>> = match self.tls {
             None => Box::pin(stream),
-            Some((config, name)) => {
+            Some((mut config, name)) => {
+                if let Some(renewal) = self.renewal {
+                    let mut renewed =
+                        tokio::task::spawn_blocking(move || renewal.current()).await??;
+                    renewed.alpn_protocols.clone_from(&config.alpn_protocols);
+                    config = Arc::new(renewed);
+                }
                 let handshake = TlsConnector::from(config).connect(name, stream);
                 let stream = timeout(self.time, handshake).await.map_err(|_| {
                     let reason = format!("no TLS handshake within {:?}", self.time);

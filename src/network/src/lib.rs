@@ -8,7 +8,7 @@ mod host;
 pub mod tls;
 
 pub use accept::serve;
-pub use channel::Connector;
+pub use channel::{Connector, Renewal};
 pub use dial::{connect, lookup};
 pub use host::cannot_be_rebound;
 pub use rustls::ClientConfig;

@@ -4,6 +4,7 @@ import math
 import os
 import threading
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 from typing import Self
 
 from . import _arguments as check
@@ -13,9 +14,9 @@ from ._keys import Condition, Item, Listing, Operation, TxnResult, item, txn_res
 from ._lease import Lease
 from ._lock import Lock
 from ._lookup import LeaderTable, Location
+from ._login import Login
 from ._member import Member, Tls
 from ._pb.etcd import rpc_pb2 as pb
-from ._pb.etcd.auth_pb2 import AuthenticateRequest
 from ._pb.placement.v1.shards_pb2 import WatchLeadersRequest
 from ._transport import Transport
 from ._watch import Watch
@@ -39,17 +40,16 @@ class Client:
         user: str | None = None,
         password: str | None = None,
         timeout: float = 10,
+        password_file: str | Path | None = None,
     ) -> None:
         names = endpoints.split(",") if isinstance(endpoints, str) else endpoints
         if not isinstance(tls, Tls | None):
             raise InvalidError(f"tls must be a Tls, not {type(tls).__name__}")
-        if (user, password) != (None, None) and not (user and isinstance(user, str) and isinstance(password, str)):
-            raise InvalidError("a login needs both user and password, as str")
+        login = Login(user, password, password_file) if (user, password, password_file) != (None, None, None) else None
         if cluster is not None:
             check.cluster(cluster)
         if not isinstance(names, Iterable) or not (members := [Member(str(it).strip(), tls) for it in names]):
             raise InvalidError("at least one endpoint is needed, as HOST:PORT")
-        login = AuthenticateRequest(name=user, password=password) if user else None
         self._transport = Transport(members, login, check.seconds("timeout", timeout))
         self._cluster = cluster
         # By process id, because the threads that update the tables do not survive a fork.

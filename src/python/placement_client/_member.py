@@ -2,6 +2,7 @@
 
 import contextlib
 import math
+import ssl
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -14,9 +15,11 @@ from . import _gevent
 from ._errors import InvalidError
 from ._fork import guard
 from ._retry import NEVER_SENT, AttemptError, Decision, classify
-from ._runtime import now
+from ._runtime import log, now
 
 Metadata = tuple[tuple[str, str], ...]
+# The CA, the key and the certificate.
+Pem = tuple[bytes | None, bytes | None, bytes | None]
 CHANNEL_OPTIONS = [
     # Pings end the streams of a member that hangs.
     ("grpc.keepalive_time_ms", 2000),
@@ -35,6 +38,7 @@ CHANNEL_OPTIONS = [
 # A member that has responded this recently gets a write without a probe.
 TRUSTED_S = 0.25
 CONNECT_POLL_S = 0.03
+WARNING_INTERVAL_S = 60
 HEALTH = "/grpc.health.v1.Health/Check"
 # An encoded grpc.health.v1.HealthCheckResponse.
 SERVING = b"\x08\x01"
@@ -42,18 +46,28 @@ SERVING = b"\x08\x01"
 
 @dataclass(frozen=True)
 class Tls:
-    """Paths of PEM files: the members' CA (default: gRPC's roots), and a client certificate with its key."""
+    """Paths of PEM files: the members' CA (default: gRPC's roots), and a client certificate with its key.
+
+    The files are read again whenever a connection fails, so they can be renewed while the client runs.
+    """
 
     ca: str | Path | None = None
     cert: str | Path | None = None
     key: str | Path | None = None
 
-    def _credentials(self) -> grpc.ChannelCredentials:
+    def _read(self) -> Pem:
         if (self.cert is None) != (self.key is None):
             raise InvalidError("a client certificate needs both cert and key")
-        return grpc.ssl_channel_credentials(
-            _read_pem(self.ca, "CERTIFICATE"), _read_pem(self.key, "PRIVATE KEY"), _read_pem(self.cert, "CERTIFICATE")
-        )
+        return _read_pem(self.ca, "CERTIFICATE"), _read_pem(self.key, "PRIVATE KEY"), _read_pem(self.cert, "CERTIFICATE")
+
+    def _read_again(self, previous: Pem) -> Pem:
+        if any(path and Path(path).is_fifo() for path in (self.ca, self.key, self.cert)):
+            return previous
+        pem = self._read()
+        if pem != previous and self.cert:
+            # A certificate and its key are rarely replaced at the same instant.
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(self.cert, self.key, password="")
+        return pem
 
 
 def _read_pem(path: str | Path | None, label: str) -> bytes | None:
@@ -76,8 +90,10 @@ class Member:
         if tls and endpoint.startswith("http://"):
             raise InvalidError(f"{endpoint} is plaintext, but TLS is configured")
         self.address = check.address(endpoint.removeprefix("http://").removeprefix("https://"))
-        self._credentials = (tls or Tls())._credentials() if tls or endpoint.startswith("https://") else None
+        self._tls = tls or Tls()
+        self._pem = self._tls._read() if tls or endpoint.startswith("https://") else None
         self._channel: grpc.Channel | None = None
+        self._warned = -math.inf
         self._is_closed = False
         self._responded = -math.inf
         self.was_used = False
@@ -121,8 +137,8 @@ class Member:
         self.was_used = True
         _gevent.prepare_grpc()
         target = f"dns:///{self.address}"
-        if self._credentials:
-            return grpc.secure_channel(target, self._credentials, CHANNEL_OPTIONS)
+        if self._pem:
+            return grpc.secure_channel(target, grpc.ssl_channel_credentials(*self._pem), CHANNEL_OPTIONS)
         return grpc.insecure_channel(target, CHANNEL_OPTIONS)
 
     def call(self, method: str, request: bytes, end: float, metadata: Metadata = ()) -> bytes:
@@ -143,11 +159,25 @@ class Member:
         """Records and classifies a failed call."""
         self._responded, failure = -math.inf, classify(error)
         if str(failure).startswith(NEVER_SENT):
+            self._handle_connect_failure(str(failure))
             # Older versions of grpcio finish reconnecting only while a call waits.
             with contextlib.suppress(grpc.RpcError, AttemptError), self.channel() as channel:
                 rpc: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(HEALTH)
                 rpc(b"", timeout=CONNECT_POLL_S, wait_for_ready=True)
         return failure
+
+    def _handle_connect_failure(self, cause: str) -> None:
+        """Switches to renewed certificates, or else logs the cause."""
+        try:
+            if self._pem and (pem := self._tls._read_again(self._pem)) != self._pem:
+                self._pem = pem
+                self.disconnect()
+                return
+        except (InvalidError, OSError) as error:
+            cause += f"; the previous TLS certificates stay in use: {error}"
+        if now() - self._warned >= WARNING_INTERVAL_S:
+            self._warned = now()
+            log.warning("cannot connect to %s: %s", self.address, cause)
 
     def probe(self, end: float) -> None:
         """Fails if the member is dead, hung or leaderless, where the outcome of a write could become unknown."""

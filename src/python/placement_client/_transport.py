@@ -9,8 +9,8 @@ from google.protobuf.message import Message
 from . import _gevent
 from ._errors import InvalidError, OutcomeUnknownError, UnavailableError
 from ._fork import guard
+from ._login import Login
 from ._member import Member, Metadata
-from ._pb.etcd.auth_pb2 import AuthenticateRequest, AuthenticateResponse
 from ._retry import AttemptError, Decision, backoff_s
 from ._runtime import now
 
@@ -21,7 +21,7 @@ PROBE_S = 2.0
 
 
 class Transport:
-    def __init__(self, members: list[Member], login: AuthenticateRequest | None, timeout: float) -> None:
+    def __init__(self, members: list[Member], login: Login | None, timeout: float) -> None:
         self.members, self.current, self.timeout = members, members[0], timeout
         self.closed = threading.Event()
         self._login = login
@@ -92,7 +92,7 @@ class Transport:
         if not member.login_lock.acquire(timeout=max(0, end - now())):
             raise AttemptError(Decision.NOT_APPLIED, "the login timed out")
         try:
-            self._token = token = self._token or (("token", _log_in(member, self._login, end)),)
+            self._token = token = self._token or (("token", self._login.token(member, end)),)
             return token
         finally:
             member.login_lock.release()
@@ -125,14 +125,3 @@ class Transport:
             self.closed.set()
         for member in self.members:
             member.create_locks()
-
-
-def _log_in(member: Member, login: AuthenticateRequest, end: float) -> str:
-    try:
-        response = member.call("/etcdserverpb.Auth/Authenticate", login.SerializeToString(), end)
-    except AttemptError as error:
-        if error.code != "FAILED_PRECONDITION":
-            raise
-        # Authentication is off. This announces the user, and is rejected as an invalid token once it is on.
-        return "user-" + login.name.encode().hex()
-    return AuthenticateResponse.FromString(response).token

@@ -8,7 +8,11 @@ const TOKEN_BYTES_MAX: usize = 1024;
 
 /// An optional cluster secret. `Debug` shows only whether it is set.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct ClusterToken(String);
+pub struct ClusterToken {
+    secret: String,
+    /// Accepted from other members, but never used to call them.
+    alternative: Option<Box<ClusterToken>>,
+}
 
 impl ClusterToken {
     /// Validates a secret. An empty string means no secret.
@@ -19,7 +23,10 @@ impl ClusterToken {
         let length_valid = (TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&secret.len());
         let printable = secret.bytes().all(|byte| byte.is_ascii_graphic());
         if secret.is_empty() || (length_valid && printable) {
-            return Ok(ClusterToken(secret.to_owned()));
+            return Ok(ClusterToken {
+                secret: secret.to_owned(),
+                alternative: None,
+            });
         }
         Err(format!(
             "expected {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX} printable ASCII characters without spaces; \
@@ -27,14 +34,28 @@ impl ClusterToken {
         ))
     }
 
+    /// Also accepts members that prove `alternative`, so that the token can be replaced on one member at a time.
+    #[must_use]
+    pub fn also_accepting(self, alternative: ClusterToken) -> ClusterToken {
+        ClusterToken {
+            alternative: Some(Box::new(alternative)),
+            ..self
+        }
+    }
+
+    /// The tokens that a calling member may prove.
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = &ClusterToken> {
+        std::iter::successors(Some(self), |token| token.alternative.as_deref())
+    }
+
     /// Whether there is a secret.
     pub fn is_set(&self) -> bool {
-        !self.0.is_empty()
+        !self.secret.is_empty()
     }
 
     /// The secret itself, for proving and checking it; empty when there is none.
     pub fn expose(&self) -> &str {
-        &self.0
+        &self.secret
     }
 }
 

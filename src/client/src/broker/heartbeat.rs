@@ -9,8 +9,10 @@ use crate::cluster::{Load, NodeState, placement};
 use crate::members::MemberCursor;
 use crate::retry::{RetryDecision, classify};
 use crate::{Code, Error};
+use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse, Session};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -22,6 +24,9 @@ use tonic::{Request, Response, Status, Streaming};
 const HEARTBEATS_MAX: u32 = 10;
 /// Attempts per lease while there is no response. An attempt lasts one lease, so this also bounds those in flight.
 const HEDGES_PER_LEASE: u32 = 12;
+
+/// Pause between two warnings about heartbeats that keep failing.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the next heartbeat reports.
 #[derive(Clone, Debug, Default)]
@@ -97,19 +102,26 @@ impl Heartbeater {
         let (mut member, mut backoff) = (first, Backoff::new(rotation.len()));
         let (mut attempts, mut unanswered) = (FuturesUnordered::new(), Duration::ZERO);
         let (pause, mut is_refused) = (self.lease_length / HEDGES_PER_LEASE, false);
+        let mut causes = BTreeMap::new();
+        let mut warn_after = self.lease_length / 2;
         loop {
-            attempts.push(timeout(
-                self.lease_length,
-                self.attempt(member, current.take()),
-            ));
+            // A broker that can send but not receive has stopped leading by now. Its heartbeats must not keep its
+            // shards from failing over.
+            let may_be_deaf = unanswered >= self.lease_length && !self.keeps_roles;
+            let attempt = self.attempt(member, current.take(), may_be_deaf);
+            let url = rotation.at(member).1.address.url();
+            attempts.push(timeout(self.lease_length, attempt).map(move |outcome| (url, outcome)));
             member = member.next();
             let started = Instant::now();
             let mut next = started + pause;
-            while let Ok(Some(outcome)) = timeout_at(next, attempts.next()).await {
+            while let Ok(Some((url, outcome))) = timeout_at(next, attempts.next()).await {
                 match outcome {
                     Ok(Ok((stream, response))) => {
                         if stream.member != first {
                             rotation.select(stream.member);
+                        }
+                        if warn_after > WARNING_INTERVAL {
+                            log::info!("heartbeats are acknowledged again");
                         }
                         return Ok((stream, response));
                     }
@@ -122,6 +134,7 @@ impl Heartbeater {
                         // Other rejections can clear once a role or password is fixed. Meanwhile the lease expires.
                         is_refused |= matches!(error, Error::Refused { .. });
                         next = next.min(Instant::now() + backoff.next_delay());
+                        causes.insert(url, error.to_string());
                     }
                     Err(_) => {}
                 }
@@ -130,6 +143,17 @@ impl Heartbeater {
             // A lease that has run out during a pause of this process probably has a successor, so the center gets
             // time to say so.
             unanswered += next - started;
+            if unanswered >= warn_after {
+                warn_after += WARNING_INTERVAL;
+                let mut causes: Vec<&str> = causes.values().map(String::as_str).collect();
+                causes.dedup();
+                let cause = if causes.is_empty() {
+                    "no member responds".to_owned()
+                } else {
+                    causes.join("; ")
+                };
+                log::warn!("no heartbeat was acknowledged for {unanswered:.1?}: {cause}");
+            }
             if self.keeps_roles
                 && !is_refused
                 && (self.lease.holds() || unanswered >= self.lease_length)
@@ -144,6 +168,7 @@ impl Heartbeater {
         &self,
         member: MemberCursor,
         current: Option<Stream>,
+        may_be_deaf: bool,
     ) -> Result<(Stream, HeartbeatResponse), Error> {
         let mut stream = match current {
             Some(mut stream) => {
@@ -153,14 +178,15 @@ impl Heartbeater {
             }
             None => {
                 let options = CallOptions::STREAM.only(member).within(self.lease_length);
-                let open = |channel, request| self.open(member, channel, request);
+                let open = |channel, request| self.open(member, channel, request, may_be_deaf);
                 Box::pin(self.client.call(options, (), open)).await?
             }
         };
         match stream.responses.message().await {
             Ok(Some(response)) => Ok((stream, response)),
             Err(status) if classify(&status) == RetryDecision::Refused => Err(refused(&status)),
-            Ok(None) | Err(_) => Err(Error::Lost("the stream has ended".to_owned())),
+            Err(status) => Err(Error::Lost(crate::retry::text(&status))),
+            Ok(None) => Err(Error::Lost("the stream has ended".to_owned())),
         }
     }
 
@@ -169,13 +195,15 @@ impl Heartbeater {
         member: MemberCursor,
         channel: Channel,
         request: Request<()>,
+        may_be_deaf: bool,
     ) -> Result<Response<Stream>, Status> {
         let (requests, outgoing) = mpsc::channel(1);
-        let sent = self.send(&requests, 1);
+        let sent = (!may_be_deaf).then(|| self.send(&requests, 1));
         let mut request = request.map(|()| ReceiverStream::new(outgoing));
         // During an election the heartbeat is to wait at the member, which passes it on as soon as there is a leader.
         request.metadata_mut().remove("hasleader");
         let responses = placement(channel).heartbeat(request).await?;
+        let sent = sent.unwrap_or_else(|| self.send(&requests, 1));
         Ok(responses.map(|responses| Stream {
             member,
             requests,

@@ -205,9 +205,13 @@ pub(super) fn accept(
     let message = PeerHello::decode(proven.hello.clone()).unwrap_or_default();
     let address = PeerHelloAddress::decode(proven.hello.clone()).unwrap_or_default();
     let support = PeerHelloSupport::decode(proven.hello.clone()).unwrap_or_default();
-    let is_proven =
-        Proof::connecting(challenge, &proven.hello).holds(&settings.token, &proven.proof);
-    let checked = match is_proven {
+    let proof = Proof::connecting(challenge, &proven.hello);
+    let proven_token = settings
+        .token
+        .accepted()
+        .find(|token| proof.holds(token, &proven.proof));
+    let token = proven_token.unwrap_or(&settings.token);
+    let checked = match proven_token.is_some() {
         true => check(settings, protocol, &message).map_err(HandshakeRejection::from),
         // An unauthenticated peer learns nothing else.
         false => Err("cluster token mismatch".to_owned().into()),
@@ -221,7 +225,7 @@ pub(super) fn accept(
             let proof = Proof::accepting(&message.nonce, &proven.hello, protocol.number());
             let welcome = PeerWelcome {
                 protocol: protocol.number(),
-                proof: proof.make(&settings.token).into(),
+                proof: proof.make(token).into(),
             };
             Ok(Accepted {
                 hello,
@@ -235,7 +239,7 @@ pub(super) fn accept(
             let refusal = match dismissal {
                 Some(dismissal) => {
                     let proof = Proof::dismissing(dismissal, &message.nonce, &proven.hello);
-                    dismissal.refusal(reason, proof.make(&settings.token))
+                    dismissal.refusal(reason, proof.make(token))
                 }
                 None => PeerRefused {
                     reason,

@@ -28,12 +28,16 @@ impl Effective {
         let read = encoding::read(&path, FILE_BYTES_MAX);
         // The error never includes the file's contents.
         let text = read.map_err(|error| invalid(format!("cannot read it: {error}")))?;
-        let token = ClusterToken::new(text.trim())
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        let tokens: Result<Vec<_>, _> = lines.map(ClusterToken::new).collect();
+        let tokens = tokens
             .map_err(|allowed| invalid(format!("it does not contain a valid token: {allowed}")))?;
-        if !token.is_set() {
-            return Err(invalid("it is empty".to_owned()));
-        }
-        self.settings.node.cluster_token = token;
+        self.settings.node.cluster_token = match &tokens[..] {
+            [] => return Err(invalid("it is empty".to_owned())),
+            [token] => token.clone(),
+            [token, alternative] => token.clone().also_accepting(alternative.clone()),
+            _ => return Err(invalid("it has more than two tokens".to_owned())),
+        };
         Ok(())
     }
 }

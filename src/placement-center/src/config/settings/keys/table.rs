@@ -98,7 +98,7 @@ pub const KEYS: &[Key] = keys! {
     /// Secret that all members share, 16 characters or more. A flag or variable is visible to others on the machine:
     /// prefer cluster_token_file.
     "cluster_token" => field!(Token, node.cluster_token),
-    /// File that contains the cluster token.
+    /// File that contains the cluster token. A token on a second line is accepted too, for a rotation.
     "cluster_token_file" => field!(File, cluster_token_file),
     /// Peer address advertised to other members. If not set: the entry in nodes, else peer_addr and peer_port.
     "advertise_peer" => field!(Target, node.advertise.peer),
