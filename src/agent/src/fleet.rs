@@ -40,6 +40,10 @@ impl BrokerConfig {
         }
     }
 
+    pub fn deliver_again(&self) {
+        self.wanted.send_modify(|_| ());
+    }
+
     /// The version that the program has.
     pub fn applied(&self) -> u64 {
         self.applied.get()

@@ -19,6 +19,7 @@ mod cli;
 mod config;
 
 mod lifecycle;
+mod scratch;
 mod session;
 mod signals;
 

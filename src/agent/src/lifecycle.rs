@@ -18,6 +18,7 @@ use crate::program::Program;
 use crate::records::Records;
 use crate::redis::sentinel;
 use crate::reports;
+use crate::scratch;
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::status::{self, Sample};
@@ -25,9 +26,7 @@ use futures::future::join_all;
 use placement_client::Client;
 use placement_client::broker::{Broker, DataDirectory, ShutdownEnd};
 use std::convert::Infallible;
-use std::fs::Permissions;
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -62,13 +61,9 @@ enum End {
 
 /// Runs the agent until a signal stops it.
 pub async fn run(mut config: Config, client: Client) -> Result<(), Error> {
-    let scratch = config.is_ephemeral().then(|| {
-        tempfile::Builder::new()
-            .prefix("placement-agent-")
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir()
-    });
-    let scratch = scratch
+    let scratch = config
+        .is_ephemeral()
+        .then(scratch::create)
         .transpose()
         .map_err(Error::system("create a directory in TMPDIR"))?;
     if let Some(scratch) = &scratch {
@@ -105,7 +100,16 @@ pub async fn run(mut config: Config, client: Client) -> Result<(), Error> {
         agent.client.clone(),
         &published,
     );
+    let config = agent.config.clone();
+    let restore_files = || {
+        drop(
+            published
+                .session()
+                .inspect(|session| session.broker_config.deliver_again()),
+        )
+    };
     let result = tokio::select! {
+        never = scratch::maintain(&config, restore_files) => match never {},
         never = endpoint::serve(assignments, |it| endpoint::respond(it, &published)) => match never {},
         never = endpoint::serve(checks, |it| health::respond(it, &published)) => match never {},
         never = thaw_on_request(thaw_requests, &published) => match never {},

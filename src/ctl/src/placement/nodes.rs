@@ -110,8 +110,17 @@ pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Resul
         NodeName::Alias(alias) => alias,
     };
     let brokers = cluster_api.get::<Brokers>("/nodes")?.nodes;
-    let named = brokers.iter().find(|broker| broker.alias == *alias);
-    named.map(|broker| broker.id.0).ok_or_else(|| {
+    let named: Vec<u32> = brokers
+        .iter()
+        .filter(|broker| broker.alias == *alias)
+        .map(|broker| broker.id.0)
+        .collect();
+    if named.len() > 1 {
+        return Err(Error::Center(format!(
+            "the brokers {named:?} all have the alias {alias}: name one by its id"
+        )));
+    }
+    named.first().copied().ok_or_else(|| {
         let aliases = brokers.iter().map(|broker| broker.alias.as_str());
         let near = suggest::nearest(alias, aliases);
         let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));

@@ -97,6 +97,19 @@ impl State {
         Some((held + self.ownerless(cluster).count() as u64, places?))
     }
 
+    /// The usable broker with the most places, and how many shards would wait for a place without it, if any would.
+    pub fn shortage_after_loss(&self, cluster: ClusterId) -> Option<(NodeId, u64)> {
+        let (wanted, places) = self
+            .slots(cluster)
+            .filter(|_| self.enforces_caps(cluster))?;
+        let usable = self.nodes(cluster).filter(|broker| broker.may_receive());
+        let (cap, largest) = usable
+            .filter_map(|broker| Some((broker.caps.lowest()?, broker.id)))
+            .max()?;
+        let waiting = wanted.saturating_sub(places - u64::from(cap));
+        (waiting > 0).then_some((largest, waiting))
+    }
+
     /// The shards that a broker has lost and is still stopping, if those count against its caps.
     pub(crate) fn stopping_under_cap(&self, group: &Group, broker: &Node) -> u32 {
         if broker.caps == Caps::default() || !self.waits_for_room(group) {
