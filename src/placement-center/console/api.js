@@ -99,6 +99,14 @@ export function get(path, signal) {
     return ask(path, { signal });
 }
 
+/** Like `get`, but a member without a leader answers from its own state. `onAge` then gets its age; NaN: unknown. */
+export async function getLastKnown(path, signal, onAge) {
+    const response = await send(path, { signal, headers: { 'placement-last-known': 'true' } });
+    const age = response.headers.get('placement-state-age-ms');
+    if (response.ok && age) onAge?.(Number(age));
+    return parsed(response, path);
+}
+
 /** Saves a response as a file, and returns its name. A plain link could not carry the token. */
 export async function download(path) {
     const response = await send(path);

@@ -7,7 +7,9 @@ import * as pulse from './pulse.js';
 /**
  * @typedef {{ node_id: number }} Status
  * @typedef {{ time: number, members: { member: { id: number }, status: Status | null }[] }} Sample
- * @typedef {{ samples: { age_ms: number, members: Status[], peak_permille: Record<string, number> }[] }} Recorded
+ * @typedef {Record<string, { shards: number, writable: number }>} Health
+ * @typedef {{ age_ms: number, members: Status[], peak_permille: Record<string, number>, health: Health }} ServerSample
+ * @typedef {{ samples: ServerSample[] }} Recorded
  */
 
 /** The server's interval between samples. */
@@ -15,7 +17,7 @@ const REFRESH_MS = 15_000;
 /** Rates over a shorter interval would be noise. */
 const INTERVAL_MIN_MS = 1_000;
 
-/** @type {(Sample & { peaks: Record<string, number> })[]} */
+/** @type {(Sample & { peaks: Record<string, number>, health: Health })[]} */
 let recorded = [];
 let loadedAt = -Infinity;
 
@@ -28,9 +30,10 @@ export async function refresh() {
     const history = /** @type {Recorded | null} */ (await get('/v1/status/history').catch(() => null));
     if (!history) return;
     loadedAt = performance.now();
-    recorded = history.samples.map(({ age_ms: age, members, peak_permille: peaks }) => ({
+    recorded = history.samples.map(({ age_ms: age, members, peak_permille: peaks, health }) => ({
         time: loadedAt - age,
         peaks,
+        health,
         members: members.map((status) => ({ member: { id: status.node_id }, status })),
     }));
 }
@@ -59,4 +62,15 @@ export function peakLoad(cluster) {
         times: recorded.map(({ time }) => time),
         values: recorded.map(({ peaks }) => Object.entries(peaks).find(isMeant)?.[1] ?? null),
     };
+}
+
+/**
+ * The shards of all clusters at a time, by the server's last sample before it; null if that has no cluster.
+ * @param {number} time
+ * @param {'shards' | 'writable'} field
+ * @returns {number | null}
+ */
+export function fleetShards(time, field) {
+    const clusters = Object.values(recorded.filter((sample) => sample.time <= time).at(-1)?.health ?? {});
+    return clusters.length > 0 ? clusters.reduce((sum, cluster) => sum + cluster[field], 0) : null;
 }

@@ -53,7 +53,7 @@ function draw() {
 
 /** Which brokers there are, and whether access is restricted. */
 async function learn() {
-    const [access, told] = await Promise.allSettled([api.get('/v1/access'), api.get('/v1/clusters')]);
+    const [access, told] = await Promise.allSettled([api.getLastKnown('/v1/access'), api.getLastKnown('/v1/clusters')]);
     if (access.value) who.learn(access.value.restricted);
     clusters = told.value?.clusters ?? clusters;
     draw();

@@ -20,7 +20,20 @@ export function trends(kept, draw) {
     };
     const age = samples.length > 1 ? samples.at(-1).time - samples[at ?? 0].time : 0;
     const common = { at, look, times: samples.map(({ time }) => time), span: age > 0 && `${span(age)} ago` };
+    const fleet = Object.entries({ all: 'shards', writable: 'writable' }).map(([name, field]) => {
+        const values = samples.map(({ time }) => history.fleetShards(time, field));
+        return { name, values, isStale: values.at(-1) === null };
+    });
     return [
+        fleet[0].values.some((value) => value > 0) &&
+            chart({
+                ...common,
+                title: 'Writable shards',
+                hint: 'Shards of all broker clusters that accept writes',
+                lines: fleet,
+                format: count,
+                least: 1,
+            }),
         chart({
             ...common,
             title: 'Writes per second',

@@ -1,8 +1,9 @@
 // A visit to a page: its address, what it has loaded, and how it is brought up to date.
 
-import { get, path, query } from './api.js';
+import { getLastKnown, path, query } from './api.js';
 import { h, show } from './dom.js';
-import { loading, problem } from './parts.js';
+import { loading, notice, problem } from './parts.js';
+import { span } from './words.js';
 
 export const NO_BROKERS = 'No broker has registered yet. See docs/placement.md, or run make demo to start six.';
 
@@ -25,6 +26,8 @@ export class Visit {
     /** What was loaded, and for which values. */
     #told;
     #failure = null;
+    /** The age of what is being loaded, if the member has no leader. */
+    #age;
     #loading = null;
 
     /** `place` is where the page is shown. */
@@ -43,7 +46,9 @@ export class Visit {
     }
 
     get(path) {
-        return get(path, this.signal);
+        return getLastKnown(path, this.signal, (age) => {
+            this.#age = age;
+        });
     }
 
     /** The same, where a refusal belongs beside what else the page shows: as `error`. */
@@ -95,9 +100,11 @@ export class Visit {
     async #load() {
         if (this.signal.aborted) return;
         try {
+            this.#age = undefined;
             const hasPlace = await this.#hasPlace();
             const { values } = this;
-            this.#told = { data: hasPlace ? await this.#page.load(this) : null, values };
+            const data = hasPlace ? await this.#page.load(this) : null;
+            this.#told = { data, values, age: this.#age, time: performance.now() };
             this.#failure = null;
         } catch (error) {
             if (this.signal.aborted) return;
@@ -118,8 +125,18 @@ export class Visit {
     /** Shows what is known. */
     draw() {
         if (this.signal.aborted) return;
-        show(this.#place, this.#failure && problem(this.#failure), this.#content());
+        show(this.#place, this.#warning(), this.#content());
         this.#markBusy();
+    }
+
+    /** Why what is shown is not current. */
+    #warning() {
+        const lacksLeader = ['no_leader', 'leader_changed', 'timed_out'].includes(this.#failure?.code);
+        const isOutdated = this.#failure ? lacksLeader && this.#told?.data : this.#told?.age !== undefined;
+        if (!isOutdated) return this.#failure && problem(this.#failure);
+        const age = (this.#told.age ?? 0) + performance.now() - this.#told.time;
+        const when = Number.isNaN(age) ? 'from before its start' : `from ${span(age)} ago`;
+        return notice('bad', `This member reaches no leader. This is its last known state, ${when}.`);
     }
 
     /** Dims what is shown while the answer to another choice is on its way. */

@@ -5,6 +5,7 @@ import { h } from '../dom.js';
 import { choice, filter } from '../form.js';
 import { listing, searchField } from '../listing.js';
 import { isDown } from '../problems.js';
+import { RESOURCES, percent } from '../utilization.js';
 import { count, plural, span } from '../words.js';
 import { KINDS, about, called, marks } from './broker.js';
 
@@ -16,8 +17,13 @@ export default {
     every: 2_000,
 
     async load(visit) {
-        const { nodes } = await visit.get(`${visit.cluster}/nodes`);
-        return nodes;
+        const [{ nodes }, load] = await Promise.all([
+            visit.get(`${visit.cluster}/nodes`),
+            visit.look(`${visit.cluster}/load`),
+        ]);
+        const fresh = (load.nodes ?? []).filter(({ reports }) => reports === 'fresh');
+        const peaks = new Map(fresh.map((usage) => [usage.node, busiest(usage)]));
+        return nodes.map((node) => ({ ...node, peak: peaks.get(node.id) }));
     },
 
     view(nodes, visit) {
@@ -44,6 +50,17 @@ export default {
         ];
     },
 };
+
+/** The resource of which a broker uses the largest share; undefined if it states no capacity. */
+function busiest({ used, capacity }) {
+    const stated = RESOURCES.filter(({ key }) => capacity[key] > 0);
+    const shares = stated.map(({ key, name }) => ({ name, permille: (1_000 * used[key]) / capacity[key] }));
+    return shares.sort((one, other) => other.permille - one.permille)[0];
+}
+
+function utilization({ peak }) {
+    return peak ? [h('span', { class: 'dim' }, `${peak.name} `), percent(peak.permille)] : '–';
+}
 
 function summary(nodes) {
     const states = Map.groupBy(nodes, (node) => node.status);
@@ -88,6 +105,8 @@ function columns(visit) {
         counted('Leaders', 'leaders'),
         counted('Replicas', 'replicas'),
         { name: 'Last heartbeat', align: 'number', sort: 'heartbeat', value: silence, cell: heartbeat },
+        { name: 'Load', align: 'number', sort: 'load', value: ({ peak }) => peak?.permille ?? -1, cell: utilization },
+        { name: 'Address', cell: ({ addresses }) => addresses[0] ?? '–' },
     ];
 }
 

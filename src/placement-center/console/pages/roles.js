@@ -32,9 +32,12 @@ export function roleTable(roles, act) {
     });
 }
 
-function allowed({ name, permissions }, act) {
+function allowed({ name, permissions, clusters = {} }, act) {
     if (name === ROOT) return 'all';
-    if (permissions.length === 0) return mark('none');
+    const grants = Object.entries(clusters).map(([cluster, access]) =>
+        h('li', null, `${access} access to cluster `, h('code', null, cluster)),
+    );
+    if (permissions.length + grants.length === 0) return mark('none');
     const one = (permission) => {
         const question = {
             title: 'Revoke this permission?',
@@ -47,7 +50,7 @@ function allowed({ name, permissions }, act) {
         const look = { kind: 'quiet', title: take, spoken: take };
         return h('li', null, described(permission), act('×', question, 'The permission was revoked.', look));
     };
-    return h('ul', null, permissions.map(one));
+    return h('ul', null, permissions.map(one), grants);
 }
 
 function roleTools(name, act) {

@@ -23,23 +23,25 @@ const RUNNING = ['registered', 'serving', 'draining'];
 const NAMED_MAX = 10;
 
 /** Why a running broker may be locked out; null: it keeps its access. */
-function risk({ user: name }, users) {
+function risk({ user: name }, users, { cluster, closed }) {
     if (name === undefined) return 'unknown: this server version does not report logins';
     if (name === null) return 'it presents no login';
     const user = users.find((known) => known.name === name);
     if (!user) return `its user ${name} does not exist`;
-    return user.roles.includes('broker') || user.roles.includes(ROOT) ? null : `its user ${name} lacks the role broker`;
+    if (user.roles.includes(ROOT) || ['broker', 'admin'].includes(user.clusters?.[cluster])) return null;
+    if (closed) return `its user ${name} lacks broker access to this closed cluster`;
+    return user.roles.includes('broker') ? null : `its user ${name} lacks the role broker`;
 }
 
 /** A line for each running broker that restricted access may lock out, and for each list that cannot be read. */
 async function lockouts(visit, users) {
     const { clusters = [], error } = await visit.look('/v1/clusters');
     if (error) return [`The brokers cannot be checked: ${error.message}`];
-    const ofCluster = async ({ cluster }) => {
+    const ofCluster = async ({ cluster, closed }) => {
         const { nodes, error: failure } = await visit.look(path`/v1/clusters/${cluster}/nodes`);
         if (failure) return [`The brokers of ${cluster} cannot be checked: ${failure.message}`];
-        const atRisk = nodes.filter((node) => RUNNING.includes(node.state) && risk(node, users));
-        return atRisk.map((node) => `Broker ${node.id} of ${cluster}: ${risk(node, users)}`);
+        const atRisk = nodes.filter((node) => RUNNING.includes(node.state) && risk(node, users, { cluster, closed }));
+        return atRisk.map((node) => `Broker ${node.id} of ${cluster}: ${risk(node, users, { cluster, closed })}`);
     };
     return (await Promise.all(clusters.map(ofCluster))).flat();
 }

@@ -116,6 +116,9 @@ fn observe(shared: &Shared) -> (Center, u64) {
     let mut known = shared.service.leadership.lock();
     let center = Center::of(&handle.status());
     let Center { leader, term, .. } = center;
+    if leader.is_some() {
+        *shared.service.frontend.last_led.lock() = Some(tokio::time::Instant::now());
+    }
     let same = known.filter(|known| (known.leader, known.term) == (leader, term));
     let since_ms = same.map_or_else(|| handle.time_ms(), |same| same.since_ms);
     *known = Some(Leadership {

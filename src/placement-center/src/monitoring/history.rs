@@ -1,5 +1,6 @@
-//! `/v1/status/history`: the last hour of every member's status and every cluster's peak load, sampled by this member
-//! and kept in memory. The console's charts start from it.
+//! `/v1/status/history`: the last hour of every member's status and every cluster's health and peak load, sampled by
+//! this member and kept in memory. The console's charts start from it, and the metrics of health show its newest
+//! sample.
 
 use super::Shared;
 use crate::members::{MemberStats, NodeStatus};
@@ -13,6 +14,7 @@ use axum::Json;
 use axum::extract::State;
 use http::Uri;
 use parking_lot::Mutex;
+use rest::health::Report;
 use scheduler::entity::Resources;
 use scheduler::load::{Freshness, Summary};
 use serde::Serialize;
@@ -50,6 +52,16 @@ struct StatusSample {
     /// By cluster, the highest utilization of any resource on any broker, in thousandths. Omits a cluster without fresh
     /// reports of a capacity.
     peak_permille: BTreeMap<String, u64>,
+    /// By cluster. Omits a cluster whose health could not be determined.
+    health: BTreeMap<String, HealthSample>,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(super) struct HealthSample {
+    pub(super) shards: u64,
+    pub(super) writable: u64,
+    /// The codes of its problems.
+    pub(super) problems: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -72,6 +84,15 @@ impl From<NodeStatus> for MemberSample {
 }
 
 impl History {
+    /// The health of the clusters in the newest sample.
+    pub(super) fn health(&self) -> BTreeMap<String, HealthSample> {
+        self.0
+            .lock()
+            .back()
+            .map(|(_, sample)| sample.health.clone())
+            .unwrap_or_default()
+    }
+
     fn add(&self, now: Instant, sample: StatusSample) {
         let mut samples = self.0.lock();
         samples.retain(|(taken, _)| now - *taken < RETENTION);
@@ -107,6 +128,7 @@ async fn history(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusHi
         sample
             .peak_permille
             .retain(|cluster, _| Caller::may_read(cluster));
+        sample.health.retain(|cluster, _| Caller::may_read(cluster));
     }
     Ok(Json(StatusHistory { samples }))
 }
@@ -120,6 +142,7 @@ pub(crate) async fn record(
     let recording = async {
         loop {
             let peak_permille = peak_loads(&placement).await;
+            let health = health_of_clusters(&placement).await;
             // A failure leaves a sample without members, which shows as a gap.
             let all = shared.service.admin.status_all().await.unwrap_or_default();
             let members = all.into_iter().filter_map(|(_, status)| status.ok());
@@ -128,6 +151,7 @@ pub(crate) async fn record(
                 age_ms: 0,
                 members,
                 peak_permille,
+                health,
             };
             shared.service.history.add(Instant::now(), sample);
             sleep(INTERVAL).await;
@@ -135,6 +159,41 @@ pub(crate) async fn record(
     };
     stop.run_until_cancelled(recording).await;
     Ok(())
+}
+
+async fn health_of_clusters(placement: &Placement) -> BTreeMap<String, HealthSample> {
+    let raft = &placement.raft;
+    let names: Vec<String> = raft
+        .published
+        .placement
+        .read(|state| state.clusters().map(full_name).collect());
+    let mut samples = BTreeMap::new();
+    for name in names {
+        if raft.handle.status().leader.is_none() {
+            break;
+        }
+        let health = placement
+            .services(Deadline::after(raft.limits.request_timeout))
+            .health();
+        if let Ok(Report {
+            shards,
+            writable: Some(writable),
+            problems: Some(problems),
+            ..
+        }) = health.report(&ClusterName::Text(name.clone())).await
+        {
+            let problems = problems.into_iter().map(|problem| problem.code).collect();
+            samples.insert(
+                name,
+                HealthSample {
+                    shards,
+                    writable,
+                    problems,
+                },
+            );
+        }
+    }
+    samples
 }
 
 async fn peak_loads(placement: &Placement) -> BTreeMap<String, u64> {

@@ -104,6 +104,7 @@ impl Services {
                 raft: raft(),
                 authenticator: auth.clone(),
                 anonymous_status: config.auth.anonymous_status,
+                last_led: parking_lot::Mutex::default(),
                 origins: Origins::of(config),
                 metrics: Metrics::default(),
             }),

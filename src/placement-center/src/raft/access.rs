@@ -1,9 +1,9 @@
 //! Authentication and authorization of requests. With authentication disabled, a request costs one relaxed load here.
 //!
 //! Access is checked in three places. Each RPC and route has a rule, which is checked when the headers arrive and
-//! again when the message does, and against a cluster when its name is looked up. A read declares the permissions it needs and is authorized when it takes its view of
-//! the store. A command carries its author and is authorized by every member on apply; this module only attaches the
-//! author.
+//! again when the message does, and against a cluster when its name is looked up. A read declares the permissions it
+//! needs and is authorized when it takes its view of the store. A command carries its author and is authorized by every
+//! member on apply; this module only attaches the author.
 
 use super::Raft;
 use state::auth::Rule;

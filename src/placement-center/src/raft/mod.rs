@@ -5,6 +5,7 @@ pub(crate) mod access;
 mod caller;
 mod deadline;
 mod integrity;
+pub(crate) mod last_known;
 pub(crate) mod peers;
 mod read;
 pub(crate) mod reply;

@@ -21,8 +21,10 @@ impl Raft {
     /// # Errors
     /// There is no leader, or the barrier does not complete in time.
     pub async fn read_barrier(&self, deadline: Deadline) -> Result<(), ServiceError> {
-        let passed = deadline.within(&self.abort, self.handle.read_barrier());
-        passed.await.map_err(not_applied)??;
+        if !super::last_known::is_accepted() {
+            let passed = deadline.within(&self.abort, self.handle.read_barrier());
+            passed.await.map_err(not_applied)??;
+        }
         self.wait_for_memory(deadline).await
     }
 

@@ -21,6 +21,8 @@ pub(crate) struct Frontend {
     pub(crate) authenticator: Arc<dyn Authenticator>,
     /// Whether `Maintenance.Status` is served without a login.
     pub(crate) anonymous_status: bool,
+    /// When this member was last seen to have a leader.
+    pub(crate) last_led: parking_lot::Mutex<Option<tokio::time::Instant>>,
     pub(crate) origins: Origins,
     pub(crate) metrics: Metrics,
 }

@@ -3,6 +3,7 @@
 mod etcd;
 mod group;
 mod grpc;
+mod health;
 pub mod process;
 mod tls;
 
@@ -80,6 +81,7 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
     leases(&mut page, parts.leases.published());
     brokers(&mut page, &shared.raft.published.placement, &parts.brokers);
     registry(&mut page, &shared.raft.published.registry);
+    health::write(&mut page, &shared.raft.published.placement, &parts.history);
     syncs(&mut page, shared.raft.handle.counters());
     rpcs(&mut page, &parts.frontend.metrics);
     grpc_listener(&mut page, &parts.frontend.metrics);

@@ -105,7 +105,11 @@ async fn views(
     wanted: Option<NodeId>,
 ) -> Result<Vec<BrokerView>, ApiError> {
     let services = shared.services();
-    let intents = services.health().intents(cluster).await?;
+    let intents = if crate::raft::last_known::is_accepted() {
+        Vec::new()
+    } else {
+        services.health().intents(cluster).await?
+    };
     let view = |info: BrokerInfo<'_>| broker_view(info, &intents);
     Ok(services.brokers().list(cluster, wanted, view).await?.0)
 }

@@ -10,6 +10,8 @@ use super::load::Load;
 use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
+use crate::error::ServiceError;
+use crate::raft::last_known;
 use rest::brokers::BrokerStatus;
 use rest::health::{Report, WorstLoss};
 use scheduler::controller::readiness::ShardState;
@@ -119,12 +121,14 @@ pub(crate) struct Health<'a> {
 impl Health<'_> {
     /// A cluster's intents, including its newest rolling restart.
     pub(crate) async fn intents(self, cluster: &ClusterName) -> Result<Vec<Intent>> {
+        require_leader()?;
         let cluster = self.store.cluster(cluster).await?;
         let expired = self.leader.expired_leases(cluster).await?;
         intents::of(self.load, cluster, &expired).await
     }
 
     pub(crate) async fn report(self, cluster: &ClusterName) -> Result<Report> {
+        require_leader()?;
         let cluster = self.store.cluster(cluster).await?;
         let expired = self.leader.expired_leases(cluster).await?;
         let readiness = self.leader.readiness(cluster, true).await?;
@@ -180,6 +184,14 @@ impl Health<'_> {
         problems.sort_by_key(|problem| problem.severity.known());
         let count =
             |state| (!readiness.reporting.is_empty()).then(|| readiness.shards(state).count());
+        let mut one_more_lost = WorstLoss::of(&forecast.losses.worst(), &forecast.nodes);
+        if let Some((largest, waiting)) = placement.read(|state| state.shortage_after_loss(cluster))
+        {
+            one_more_lost.node = Some(largest);
+            one_more_lost.leaderless = one_more_lost
+                .leaderless
+                .max(waiting.try_into().unwrap_or(u32::MAX));
+        }
         Ok(Report {
             healthy: Some(problems.is_empty()),
             problems: Some(problems),
@@ -196,7 +208,16 @@ impl Health<'_> {
             nodes_stopped: Some(outages.stopped),
             nodes_frozen: Some(outages.frozen),
             intents: intents.into_iter().map(Into::into).collect(),
-            one_more_lost: WorstLoss::of(&forecast.losses.worst(), &forecast.nodes),
+            one_more_lost,
         })
+    }
+}
+
+/// The last known state is no evidence of health or progress.
+fn require_leader() -> Result<()> {
+    if last_known::is_accepted() {
+        Err(ServiceError::NoLeader)
+    } else {
+        Ok(())
     }
 }

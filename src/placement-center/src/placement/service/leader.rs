@@ -7,7 +7,7 @@ use crate::placement::controller::{BrokerRequest, BrokerResponse, Controller};
 use crate::raft::peers::BROKERS;
 use crate::raft::reply::{FromReply, replies, typed};
 use crate::raft::write::{is_between_leaders, permitted};
-use crate::raft::{Deadline, Raft, not_applied};
+use crate::raft::{Deadline, Raft, last_known, not_applied};
 use scheduler::controller::Host;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::Readiness;
@@ -182,6 +182,14 @@ impl Leader<'_> {
 
     /// `None` if there is no leader or it fails.
     pub(super) async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
+        if last_known::is_accepted() {
+            return Ok(Some(match request {
+                BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
+                BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
+                BrokerRequest::Readiness { .. } => BrokerResponse::Readiness(Readiness::default()),
+                _ => return Err(ServiceError::NoLeader),
+            }));
+        }
         let asking = async {
             let leader = self.raft.handle.status().leader?;
             if leader == self.raft.identity.node_id {

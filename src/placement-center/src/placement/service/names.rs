@@ -27,7 +27,8 @@ impl ClusterName {
         Ok(ClusterName::Full { kind, name })
     }
 
-    /// Looks up the cluster, and checks the caller's access to it. Every request that names a cluster comes through here.
+    /// Looks up the cluster, and checks the caller's access to it. Every request that names a cluster comes through
+    /// here.
     pub(super) fn find<'a>(&self, state: &'a State) -> Result<&'a Cluster> {
         let found = self.resolve(state);
         match (&found, self) {

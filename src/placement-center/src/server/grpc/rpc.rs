@@ -16,7 +16,8 @@ const ROOT: Rule = Rule::Root;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Unary,
-    /// Unary, for administrators, and read-only. A denied call is not audited, so that a polling client cannot fill the log.
+    /// Unary, for administrators, and read-only. A denied call is not audited, so that a polling client cannot fill the
+    /// log.
     Query,
     /// Unary, but may wait for another client. It does not count against the limit of requests per connection.
     Waiting,

@@ -3,7 +3,7 @@
 
 use super::error::ApiError;
 use crate::error::ServiceError;
-use crate::raft::{Client, Deadline, Raft};
+use crate::raft::{Client, Deadline, Raft, last_known};
 use crate::server::Frontend;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
@@ -26,6 +26,11 @@ const DATA_ROUTES: [&str; 4] = ["/v1/kv", "/v1/watch", "/v1/leases", "/v1/cluste
 
 /// The header by which browser scripts conventionally identify their requests.
 const SCRIPT_HEADER: &str = "x-requested-with";
+
+/// With this header, a member without a leader answers a read from its own state.
+const LAST_KNOWN_HEADER: &str = "placement-last-known";
+/// Marks such a response: the time since the member had a leader, or `unknown` if it has had none since its start.
+const AGE_HEADER: &str = "placement-state-age-ms";
 
 /// The access rules of the API's routes, by method and path.
 pub(super) type Rules = HashMap<Method, HashMap<String, Rule>>;
@@ -79,11 +84,28 @@ pub(super) async fn admit(
             .authenticate(rule, what.as_deref(), request.headers(), &client);
     match admitted.await {
         Ok(caller) => {
+            let is_outdated = reads
+                && request.headers().contains_key(LAST_KNOWN_HEADER)
+                && frontend.raft.handle.status().leader.is_none();
+            let age = is_outdated.then(|| state_age(&frontend));
             request.extensions_mut().insert(Reauthorizer(frontend));
-            caller.serve(next.run(request)).await
+            let serving = caller.serve(next.run(request));
+            match age {
+                Some(age) => {
+                    ([(AGE_HEADER, age)], last_known::accept(serving).await).into_response()
+                }
+                None => serving.await,
+            }
         }
         Err(failure) => rejection(failure, is_script),
     }
+}
+
+fn state_age(frontend: &Frontend) -> String {
+    frontend.last_led.lock().map_or_else(
+        || "unknown".to_owned(),
+        |time| time.elapsed().as_millis().to_string(),
+    )
 }
 
 async fn admit_data(raft: &Raft, reads: bool) -> Result<(), ServiceError> {
