@@ -215,3 +215,45 @@ tests:
             value: 1
           - labels: '{instance="old"}'
             value: 1
+
+  - name: the problems of cluster health fire, and so does unknown health
+    interval: 1m
+    input_series:
+      - series: 'placement_cluster_problem{cluster="sick", problem="brokers_down"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="under_replicated"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="blocked"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="address_clash"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="overloaded"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="load_unknown"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="failing"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="starting"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="spread_broken"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="sick", problem="no_capacity"}'
+        values: "1x30"
+      - series: 'placement_cluster_problem{cluster="well", problem="blocked"}'
+        values: "0x30"
+      - series: 'placement_cluster_health_known{cluster="well"}'
+        values: "1x30"
+      - series: 'placement_cluster_health_known{cluster="unknown"}'
+        values: "0x30"
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", cluster!=""})
+        eval_time: 20m
+        exp_samples:
+          - labels: '{alertname="PlacementBrokersDown"}'
+            value: 1
+          - labels: '{alertname="PlacementShardsUnderReplicated"}'
+            value: 1
+          - labels: '{alertname="PlacementClusterProblem"}'
+            value: 8
+          - labels: '{alertname="PlacementClusterHealthUnknown"}'
+            value: 1

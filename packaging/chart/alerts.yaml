@@ -223,3 +223,42 @@ groups:
         annotations:
           summary: "{{ $value }} shards of {{ $labels.cluster }} violate the rules of their group"
           description: "`placement-ctl cluster health` says what blocks the repair. Add brokers with the labels, or change the rules."
+
+      - alert: PlacementBrokersDown
+        expr: max by (job, kind, cluster) (placement_cluster_problem{problem="brokers_down"}) > 0
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Brokers of {{ $labels.cluster }} are down without a clean shutdown"
+          description: "`placement-ctl cluster health` names them. Start them; drain and remove those that will not return."
+
+      - alert: PlacementShardsUnderReplicated
+        expr: max by (job, kind, cluster) (placement_cluster_problem{problem="under_replicated"}) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Shards of {{ $labels.cluster }} lack in-sync replicas"
+          description: "`placement-ctl shard list --only under-replicated` lists them. Start the brokers that are down, or add some."
+
+      # Every problem of `cluster health` that has no rule of its own.
+      - alert: PlacementClusterProblem
+        expr: >-
+          max by (job, kind, cluster, problem) (placement_cluster_problem{
+          problem!~"unavailable|under_min_isr|stalled|fencing_frozen|suspect|too_hot|brokers_down|under_replicated"}) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has the problem {{ $labels.problem }}"
+          description: "`placement-ctl cluster health` shows the details and the remedy; see also docs/monitoring.md."
+
+      - alert: PlacementClusterHealthUnknown
+        expr: max by (job, kind, cluster) (placement_cluster_health_known) == 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "No member can tell the health of {{ $labels.cluster }}"
+          description: "Its other alerts are silent meanwhile. Run `placement-ctl doctor`: the center has no leader, or is too slow."

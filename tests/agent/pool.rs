@@ -33,6 +33,17 @@ fn workers_need_no_id_and_register_anew_when_forgotten() -> Result<()> {
     (1..=4).try_for_each(|number| fleet.start_worker(number, &["--measure-load=false"]))?;
     let before = fleet.wait_for_exactly(4)?;
     fleet.create_jobs(4, 4)?;
+    let host = fleet.wait_for("nodes", |_| true)?["nodes"][0]["alias"].clone();
+    let refusal = fleet
+        .ctl_command(&format!(
+            "broker cordon {}",
+            host.as_str().unwrap_or_default()
+        ))?
+        .output()?;
+    ensure!(
+        format!("{refusal:?}").contains("name one by its id"),
+        "{refusal:?}"
+    );
     let steps = fleet.wait_for_work(4, &[])?;
     ensure!(steps.iter().all(|step| before.contains(&step.node.into())));
     for (number, signal) in [
@@ -73,9 +84,22 @@ fn caps_and_port_ranges_hold_and_the_highest_priority_runs() -> Result<()> {
     fleet.ctl("group update jobs --shards 3")?;
     fleet.start_worker(3, &["--max-replicas=2"])?;
     fleet.wait_for("health", |health| {
-        health["writable"] == 3 && health["unavailable"] == 1
+        health["writable"] == 3
+            && health["unavailable"] == 1
+            && health["one_more_lost"]["leaderless"] == 3
     })?;
     fleet.check_single_owner()
+}
+
+#[test]
+fn a_deleted_temporary_directory_is_created_again() -> Result<()> {
+    let script = r#"[[ $PLACEMENT_NUMBER == 0 ]] && rm -r "$PLACEMENT_DATA"; work"#;
+    let mut fleet = Fleet::with_script(0, "", script)?;
+    fleet.start_worker(1, &[])?;
+    fleet.create_jobs(1, 1)?;
+    fleet.wait_for_work(1, &[])?;
+    fleet.ctl("group update jobs --shards 2")?;
+    fleet.wait_for_work(2, &[]).map(drop)
 }
 
 #[test]

@@ -375,6 +375,31 @@ fn lost_quorum_comes_first_and_refuses_a_backup() -> Result<()> {
 
 #[test]
 #[ignore = "needs Chromium: make console-test"]
+fn pages_show_the_last_known_state_without_a_quorum() -> Result<()> {
+    let mut fixture = Fixture::start()?;
+    fixture.write("color", "blue")?;
+    fixture.until("/v1/status/history", |history| {
+        history.to_string().contains("writable")
+    })?;
+    fixture.center.kill(2)?;
+    fixture.center.kill(3)?;
+    fixture.until("/v1/backup", |refusal| refusal["code"] == "no_leader")?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.sees(&["Health is unknown"])?;
+    browser.screenshot("last-known-overview")?;
+    for (page, text) in [
+        ("keys", "color"),
+        ("shards", "/0"),
+        ("brokers", "127.0.0.1:"),
+    ] {
+        browser.go(page)?;
+        browser.sees(&["last known state, from", " ago.", text])?;
+    }
+    browser.screenshot("last-known-brokers")
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
 fn alarm_needs_attention() -> Result<()> {
     with_one_member(|browser, fixture| {
         let url = fixture.center.url(1)?;

@@ -180,6 +180,13 @@ pub enum Command {
         #[command(subcommand)]
         command: RoleCommand,
     },
+    /// Give a team a cluster of brokers of its own
+    #[command(after_help = crate::team::EXAMPLE)]
+    Team {
+        /// Subcommand
+        #[command(subcommand)]
+        command: crate::team::TeamCommand,
+    },
     /// Enable or disable authentication
     #[command(after_help = "Example:\n  placement-ctl access show")]
     Access {

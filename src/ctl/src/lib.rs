@@ -35,6 +35,7 @@ mod snapshot;
 mod status;
 mod suggest;
 mod tables;
+mod team;
 mod tree;
 mod trust;
 mod user;
@@ -155,6 +156,7 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
         Command::Leader { command } => leader::run(&center.client()?, output, command),
         Command::DataFormat { command } => data_format::run(&center.client()?, output, command),
         Command::User { command } => user::users(&center.client()?, output, command),
+        Command::Team { command } => team::run(&center.client()?, output, command),
         Command::Role { command } => user::roles(&center.client()?, output, command),
         Command::Access { command } => access::run(&center.client()?, output, command),
         Command::Placement(command) => placement::run(center, output, command).await,

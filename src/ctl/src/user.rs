@@ -133,7 +133,7 @@ fn done(output: &Output, response: &Response, text: String) -> Result<(), Error>
 }
 
 /// Reads a user's new password; empty with `--no-password`.
-fn read_new_password(user: &str, new: &NewPassword) -> Result<String, Error> {
+pub fn read_new_password(user: &str, new: &NewPassword) -> Result<String, Error> {
     if new.no_password {
         return Ok(String::new());
     }
@@ -199,11 +199,13 @@ pub fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
 
-fn cluster_of(role: &str, cluster: &str) -> String {
+/// The path of a role's grant on a cluster.
+pub fn cluster_of(role: &str, cluster: &str) -> String {
     format!("/v1/roles/{}/clusters/{}", segment(role), segment(cluster))
 }
 
-fn role_of(user: &str, role: &str) -> String {
+/// The path of a user's role.
+pub fn role_of(user: &str, role: &str) -> String {
     format!("/v1/users/{}/roles/{}", segment(user), segment(role))
 }
 

@@ -13,8 +13,8 @@ from ._errors import InvalidError
 from ._keys import Condition, Item, Listing, Operation, TxnResult, item, txn_result
 from ._lease import Lease
 from ._lock import Lock
-from ._lookup import LeaderTable, Location
 from ._login import Login
+from ._lookup import LeaderTable, Location
 from ._member import Member, Tls
 from ._pb.etcd import rpc_pb2 as pb
 from ._pb.placement.v1.shards_pb2 import WatchLeadersRequest

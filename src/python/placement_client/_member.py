@@ -58,7 +58,11 @@ class Tls:
     def _read(self) -> Pem:
         if (self.cert is None) != (self.key is None):
             raise InvalidError("a client certificate needs both cert and key")
-        return _read_pem(self.ca, "CERTIFICATE"), _read_pem(self.key, "PRIVATE KEY"), _read_pem(self.cert, "CERTIFICATE")
+        return (
+            _read_pem(self.ca, "CERTIFICATE"),
+            _read_pem(self.key, "PRIVATE KEY"),
+            _read_pem(self.cert, "CERTIFICATE"),
+        )
 
     def _read_again(self, previous: Pem) -> Pem:
         if any(path and Path(path).is_fifo() for path in (self.ca, self.key, self.cert)):

@@ -17,6 +17,8 @@ use placement_center::clock;
 
 /// Tolerated clock skew of other machines.
 const CLOCK_SKEW: Duration = Duration::hours(1);
+/// The bytes of a CA's public key that its subject shows.
+const CA_ID_BYTES: usize = 4;
 
 /// A certificate authority.
 pub struct Authority {
@@ -75,6 +77,17 @@ impl Authority {
     pub fn create(name: &str, days: u32) -> Result<(Authority, String), Error> {
         let key = KeyPair::generate().map_err(cert_error)?;
         let mut params = params(name, &[], days)?;
+        // Revocation lists name their issuer, so two CAs that are trusted during a rotation need different subjects.
+        let id: String = key
+            .public_key_raw()
+            .iter()
+            .rev()
+            .take(CA_ID_BYTES)
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        params
+            .distinguished_name
+            .push(DnType::OrganizationalUnitName, id);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let cert = params.self_signed(&key).map_err(cert_error)?.pem();

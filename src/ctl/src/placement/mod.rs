@@ -9,7 +9,7 @@ mod health;
 mod intents;
 mod load;
 mod locate;
-mod names;
+pub mod names;
 mod nodes;
 mod owner;
 mod plans;
