@@ -257,3 +257,17 @@ tests:
             value: 8
           - labels: '{alertname="PlacementClusterHealthUnknown"}'
             value: 1
+
+  - name: unusable TLS files fire unless they are corrected soon
+    interval: 1m
+    input_series:
+      - series: 'placement_tls_files_usable{instance="a"}'
+        values: "0x10"
+      - series: 'placement_tls_files_usable{instance="b"}'
+        values: "0 1x10"
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PlacementTlsFilesUnusable", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{instance="a"}'
+            value: 1

@@ -262,3 +262,12 @@ groups:
         annotations:
           summary: "No member can tell the health of {{ $labels.cluster }}"
           description: "Its other alerts are silent meanwhile. Run `placement-ctl doctor`: the center has no leader, or is too slow."
+
+      - alert: PlacementTlsFilesUnusable
+        expr: placement_tls_files_usable == 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} would not work with its {{ $labels.ports }} TLS files after a restart"
+          description: "Its log says why. Correct the files before you restart any member."

@@ -1,10 +1,11 @@
 """The procedures of docs/credentials.md under a Python worker and an agent, and what both log when they fail."""
 
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
-from center import BINARIES, LONG_LEASE, Center, Link, Running, until
+from center import BINARIES, CTL, LONG_LEASE, Center, Link, Running, until
 from placement_client import UnavailableError
 
 TLS = 'tls = { ca = "certs/client-ca.crt", cert = "certs/client-ann.crt", key = "certs/client-ann.key" }'
@@ -23,6 +24,12 @@ def restart(center: Center, member: int = 0) -> None:
     center.start(member)
 
 
+def printed(center: Center, command: str) -> str:
+    arguments = [str(CTL), *center.ctl_flags, *command.split()]
+    done = subprocess.run(arguments, cwd=center.directory, text=True, capture_output=True, timeout=120)
+    return done.stdout + done.stderr
+
+
 class Rotation(unittest.TestCase):
     def check_connected(self, center: Center, step: str) -> None:
         """Both brokers watch and send heartbeats, or they could not confirm a new configuration."""
@@ -38,7 +45,7 @@ class Rotation(unittest.TestCase):
         center.create_jobs(2, 2)
         center.ctl("cert init --dir new")
         for subject in "member 1", "client root", "client ann":
-            center.ctl(f"cert issue --dir new {subject}")
+            center.ctl(f"cert issue {subject} --dir new")
 
         def install(*patterns: str, mode: str = "wb") -> None:
             for file in (file for pattern in patterns for file in (center.directory / "new").glob(pattern)):
@@ -81,6 +88,24 @@ class Rotation(unittest.TestCase):
         self.check_connected(center, "file")
         center.ctl("user password bob --new-password-file password")
         self.check_connected(center, "password")
+        self.assertIn("its user bob does not exist", printed(center, "user delete bob"))
+
+    def test_doctor_finds_half_replaced_certificates(self) -> None:
+        flags = "--tls-peer-cert=certs/node-1-peer.crt", "--tls-peer-key=certs/node-1-peer.key"
+        center = Center(self, 1, *flags, "--tls-peer-ca=certs/peer-ca.crt", tls=True)
+        self.assertNotIn("after a restart", printed(center, "doctor"))
+        center.ctl("cert init --dir new")
+        (center.directory / "new/peer-ca.crt").replace(center.directory / "certs/peer-ca.crt")
+        (center.directory / "certs/node-1.key").write_text("")
+        until("two findings", lambda: printed(center, "doctor").count("files after a restart") == 2)
+
+    def test_doctor_finds_a_skipped_round_of_the_token(self) -> None:
+        file = Path(self.enterContext(tempfile.TemporaryDirectory())) / "token"
+        file.write_text("old-token-0123456789")
+        center = Center(self, 3, f"--cluster-token-file={file}")
+        file.write_text("new-token-0123456789\nold-token-0123456789")
+        restart(center, 2)
+        until("the finding", lambda: "node-3 cannot call the leader" in printed(center, "doctor"))
 
     def test_members_follow_a_new_token(self) -> None:
         old = "old-token-0123456789"

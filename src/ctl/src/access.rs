@@ -66,6 +66,35 @@ pub fn set_closed(
     Ok(output.message(&changed, &format!("cluster {cluster} is {state}"))?)
 }
 
+/// Runs a change and, if it `removes_rights`, names the running brokers that are locked out afterwards. They do not
+/// prevent the change, because a revocation may be urgent.
+pub fn reporting_lockouts(
+    client: &Client,
+    removes_rights: bool,
+    change: impl FnOnce() -> Result<(), Error>,
+) -> Result<(), Error> {
+    change()?;
+    if !removes_rights
+        || !client
+            .get::<AccessView>(PATH)
+            .is_ok_and(|access| access.restricted)
+    {
+        return Ok(());
+    }
+    match brokers_at_risk(client) {
+        Ok(rows) if rows.is_empty() => {}
+        Ok(rows) => notify(&format!(
+            "warning: these brokers may be locked out, and then stop serving:\n{}",
+            table(&["CLUSTER", "BROKER", "ALIAS", "REASON"], rows)
+        )),
+        Err(error) => notify(&format!(
+            "warning: the change is made, but checking its effect failed: {}",
+            error.printable()
+        )),
+    }
+    Ok(())
+}
+
 fn message(restricted: bool) -> &'static str {
     match restricted {
         true => "access is restricted to users",

@@ -159,7 +159,7 @@ pub enum Command {
         #[command(subcommand)]
         command: ImportCommand,
     },
-    /// Create and revoke TLS certificates for testing
+    /// Create and revoke TLS certificates
     #[command(after_help = CERT_EXAMPLES)]
     Cert {
         /// Subcommand

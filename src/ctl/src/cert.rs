@@ -55,10 +55,10 @@ const SET_PEER_NAME: &str = "*.set.internal";
 #[derive(Debug, Args)]
 pub struct CertOptions {
     /// Certificate directory
-    #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
+    #[arg(long, global = true, value_name = "DIR", default_value = DIRECTORY)]
     dir: PathBuf,
     /// Validity period in days
-    #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, global = true, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
@@ -199,7 +199,12 @@ fn revoke(options: &CertOptions, certificates: &[PathBuf]) -> Result<Vec<PathBuf
             "none of the certificates was issued by a CA in {}",
             display_path(&options.dir)
         ))),
-        false => Ok(lists),
+        false => {
+            crate::output::notify(
+                "copy the list to every member: one with the old list still accepts the certificate",
+            );
+            Ok(lists)
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod fleet;
 mod here;
 mod members;
 mod peer_ports;
+mod rotation;
 
 use std::path::PathBuf;
 

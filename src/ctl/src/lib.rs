@@ -155,9 +155,19 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
         Command::Member { command } => member::run(&center.client()?, output, command).await,
         Command::Leader { command } => leader::run(&center.client()?, output, command),
         Command::DataFormat { command } => data_format::run(&center.client()?, output, command),
-        Command::User { command } => user::users(&center.client()?, output, command),
+        Command::User { command } => {
+            let client = center.client()?;
+            access::reporting_lockouts(&client, command.removes_rights(), || {
+                user::users(&client, output, command)
+            })
+        }
         Command::Team { command } => team::run(&center.client()?, output, command),
-        Command::Role { command } => user::roles(&center.client()?, output, command),
+        Command::Role { command } => {
+            let client = center.client()?;
+            access::reporting_lockouts(&client, command.removes_rights(), || {
+                user::roles(&client, output, command)
+            })
+        }
         Command::Access { command } => access::run(&center.client()?, output, command),
         Command::Placement(command) => placement::run(center, output, command).await,
         Command::Lease { command } => lease::run(&center.client()?, output, command),

@@ -58,12 +58,17 @@ pub fn run(client: &Client, output: &Output, command: &TeamCommand) -> Result<()
         };
         let _: Response = client.post("/v1/users", &user)?;
     }
-    if client
-        .get::<Roles>("/v1/roles")?
-        .roles
+    let Roles { roles } = client.get("/v1/roles")?;
+    for other in roles
         .iter()
-        .all(|role| role.name != *team)
+        .filter(|role| role.name != *team && role.clusters.contains_key(&cluster))
     {
+        notify(&format!(
+            "warning: the role {} also has access to {cluster}",
+            other.name
+        ));
+    }
+    if roles.iter().all(|role| role.name != *team) {
         let _: Response = client.post("/v1/roles", &NewRole { name: team.clone() })?;
     }
     let _: Response = client.put(&role_of(team, team), NO_BODY)?;

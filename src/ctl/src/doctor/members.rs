@@ -80,7 +80,7 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         )),
     }
     for entry in &cluster.members {
-        findings.extend(check_member(client, entry));
+        findings.extend(check_member(client, entry, cluster.leader()));
     }
     findings
 }
@@ -311,7 +311,7 @@ fn compaction(store: &Store) -> Option<Finding> {
 }
 
 /// Checks one member's clock, disk and certificates through its own HTTP address.
-fn check_member(client: &Client, entry: &MemberStatus) -> Vec<Finding> {
+fn check_member(client: &Client, entry: &MemberStatus, leader: Option<u64>) -> Vec<Finding> {
     let member = &entry.member;
     if entry.status.is_none() {
         return Vec::new();
@@ -326,7 +326,12 @@ fn check_member(client: &Client, entry: &MemberStatus) -> Vec<Finding> {
             let clock = date.map(|date| clock_of(&member.alias, date, now));
             let disk = sync_seconds(&metrics).map(|seconds| disk_of(&member.alias, seconds));
             let certificates = super::certificates::check(&member.alias, &metrics, now);
-            clock.into_iter().chain(disk).chain(certificates).collect()
+            clock
+                .into_iter()
+                .chain(disk)
+                .chain(certificates)
+                .chain(super::rotation::check(&member.alias, &metrics, leader))
+                .collect()
         }
         // Neither a refusal nor a timeout that other checks have used up says anything against the address.
         Some(Err(error))
@@ -506,7 +511,7 @@ mod tests {
         let client =
             Client::new(url.parse().unwrap(), None, Duration::from_millis(200), None).unwrap();
         assert_eq!(
-            check_member(&client, &it.members[0])[0].outcome,
+            check_member(&client, &it.members[0], None)[0].outcome,
             CheckResult::Unknown
         );
     }
@@ -515,7 +520,7 @@ mod tests {
     fn member_without_an_address_is_reported_as_unchecked() {
         let url = "http://127.0.0.1:1".parse().unwrap();
         let client = Client::new(url, None, Duration::from_millis(200), None).unwrap();
-        let findings = check_member(&client, &cluster(|_, _| {}).members[0]);
+        let findings = check_member(&client, &cluster(|_, _| {}).members[0], None);
         let outcomes: Vec<_> = findings.iter().map(|it| it.outcome).collect();
         assert_eq!(outcomes, [CheckResult::Unknown]);
     }

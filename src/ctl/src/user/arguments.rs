@@ -205,3 +205,25 @@ pub enum AccessCommand {
     #[command(after_help = "Example:\n  placement-ctl --user root access open")]
     Open,
 }
+
+impl UserCommand {
+    /// Whether the command can cost a broker its access.
+    pub fn removes_rights(&self) -> bool {
+        matches!(
+            self,
+            UserCommand::Delete { .. } | UserCommand::Revoke { .. }
+        )
+    }
+}
+
+impl RoleCommand {
+    /// Whether the command can cost a broker its access.
+    pub fn removes_rights(&self) -> bool {
+        matches!(
+            self,
+            RoleCommand::Delete { .. }
+                | RoleCommand::GrantCluster { .. }
+                | RoleCommand::RevokeCluster { .. }
+        )
+    }
+}

@@ -3,9 +3,8 @@
 use super::service::AuthService;
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
-use crate::error::admin::AdminError;
-use crate::placement::service::names::check_full_name;
 use crate::raft::Deadline;
+use crate::server::cluster_name::check_full_name;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{ClusterGrant, ClusterGrantOfRole};
 use scheduler::entity::{Liveness, NodeKey};
@@ -74,7 +73,10 @@ impl AuthService {
                     .published
                     .placement
                     .read(|state| check_closing(state, &users, &cluster))
-                    .map_err(AdminError::Refused)?;
+                    .map_err(|message| ServiceError::Unclear {
+                        message,
+                        hint: "to close it anyway, use force".to_owned(),
+                    })?;
             }
             self.members
                 .require_format(TAGGED_FORMAT, None, deadline)
@@ -101,7 +103,7 @@ fn check_closing(state: &scheduler::State, users: &State, name: &str) -> Result<
             .flat_map(|role| users.grants(role))
             .any(|(granted, _)| granted == name);
         return is_granted.then_some(()).ok_or_else(|| {
-            format!("cluster {name:?} neither exists nor has a grant; check the name, or use force")
+            format!("cluster {name:?} neither exists nor has a grant; check the name")
         });
     };
     let running = state
@@ -121,6 +123,6 @@ fn check_closing(state: &scheduler::State, users: &State, name: &str) -> Result<
     }
     let brokers = wording::value(&locked_out);
     Err(format!(
-        "the running brokers {brokers} would be locked out; grant their users broker access, or use force"
+        "the running brokers {brokers} would be locked out; grant their users broker access"
     ))
 }

@@ -1,5 +1,6 @@
 //! The listeners and what every request passes through. Knows no feature: `node` registers their services and routes.
 
+pub(crate) mod cluster_name;
 pub mod etcd;
 pub(crate) mod gateway;
 pub mod grpc;

@@ -7,7 +7,8 @@ use crate::config::TlsFiles;
 use network::tls::Verifier;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -57,6 +58,8 @@ pub(super) struct Material {
     pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
     /// Verifies client certificates against the CAs and revocation lists.
     pub(super) verifier: ClientVerifier,
+    /// Whether that accepts this member's own certificate.
+    pub(super) trusts_itself: bool,
     /// The validity periods of all certificates and of the revocation lists.
     pub(super) validity: Validity,
 }
@@ -92,6 +95,7 @@ impl Material {
             authorities: Vec::new(),
             revoked: Vec::new(),
             verifier: None,
+            trusts_itself: false,
             validity,
         };
         if let Some(ca) = &files.ca {
@@ -103,9 +107,11 @@ impl Material {
                 material.validity.lists_until = Some(until);
             }
             let verifier = Verifier::of_clients(&authorities, &material.revoked);
-            material.verifier = Some(Arc::new(
-                verifier.map_err(|error| Error::content(ca, error))?,
-            ));
+            let verifier = verifier.map_err(|error| Error::content(ca, error))?;
+            material.trusts_itself = verifier
+                .verify_client_cert(&chain[0], &chain[1..], UnixTime::now())
+                .is_ok();
+            material.verifier = Some(Arc::new(verifier));
             material.validity.add_issuers(&authorities);
             material.authorities = authorities;
         }

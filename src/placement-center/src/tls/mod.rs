@@ -60,6 +60,8 @@ pub struct TlsMetrics {
     pub renewed: AtomicU64,
     /// Failed reloads, after which the previous files stayed in effect.
     pub renewals_failed: AtomicU64,
+    /// The ports whose last reload was refused.
+    refused_files: parking_lot::Mutex<std::collections::BTreeSet<&'static str>>,
 }
 
 /// A member's TLS state, for the ports that have it configured; cheap to clone.

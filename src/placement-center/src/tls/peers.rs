@@ -30,6 +30,7 @@ struct Configs {
     accepting: Arc<ServerConfig>,
     connecting: Arc<ClientConfig>,
     joining: Arc<ClientConfig>,
+    trusts_itself: bool,
 }
 
 /// TLS for peer links; cheap to clone.
@@ -93,6 +94,11 @@ impl Peers {
         // The files may have changed since the handshake, so check immediately.
         verifier.mark_changed();
         RevocationWatch::new(socket.certificates(), verifier)
+    }
+
+    /// Whether a member with the same CAs accepts this one's certificate.
+    pub(super) fn trusts_itself(&self) -> bool {
+        self.reloadable.current().trusts_itself
     }
 
     pub(super) fn validity(&self) -> Validity {
@@ -162,12 +168,17 @@ fn make(files: &TlsFiles, material: super::files::Material) -> Result<Configs, E
     };
     let joining = connecting(Arc::new(AnyMember(verifier.clone())))?;
     let connecting = connecting(verifier)?;
+    let trusts_itself = material.trusts_itself;
+    if !trusts_itself {
+        log::warn!(target: super::LOG_TARGET, "tls.peer_ca does not accept tls.peer_cert, so members with these files cannot reconnect");
+    }
     let mut accepting = server_config::config(files, material)?;
     accepting.alpn_protocols = vec![PROTOCOL.to_vec(), HTTP_2.to_vec()];
     Ok(Configs {
         accepting: Arc::new(accepting),
         connecting,
         joining,
+        trusts_itself,
     })
 }
 

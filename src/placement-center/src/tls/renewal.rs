@@ -60,6 +60,20 @@ impl Tls {
         clients.into_iter().chain(peers)
     }
 
+    /// For the `client` and the `peer` files, whether they would let this member serve after a restart.
+    pub fn usable_files(&self) -> impl Iterator<Item = (&'static str, bool)> {
+        let refused = self.figures.refused_files.lock();
+        let clients = self
+            .clients
+            .as_ref()
+            .map(|_| ("client", !refused.contains("client")));
+        let peers = self
+            .peers
+            .as_ref()
+            .map(|peers| ("peer", !refused.contains("peer") && peers.trusts_itself()));
+        clients.into_iter().chain(peers)
+    }
+
     fn reload(&self) {
         if let Some(clients) = &self.clients {
             self.report("client", clients.reload());
@@ -69,14 +83,16 @@ impl Tls {
         }
     }
 
-    fn report(&self, ports: &str, renewed: Option<Result<(), Error>>) {
+    fn report(&self, ports: &'static str, renewed: Option<Result<(), Error>>) {
         match renewed {
             None => {}
             Some(Ok(())) => {
+                self.figures.refused_files.lock().remove(ports);
                 self.figures.renewed.fetch_add(1, Relaxed);
                 log::info!(target: LOG_TARGET, "{ports} certificates: reloaded");
             }
             Some(Err(error)) => {
+                self.figures.refused_files.lock().insert(ports);
                 self.figures.renewals_failed.fetch_add(1, Relaxed);
                 log::warn!(target: LOG_TARGET, "{ports} certificates: reload failed, keeping the previous files: {error}");
             }

@@ -35,8 +35,15 @@ impl Effective {
         self.settings.node.cluster_token = match &tokens[..] {
             [] => return Err(invalid("it is empty".to_owned())),
             [token] => token.clone(),
-            [token, alternative] => token.clone().also_accepting(alternative.clone()),
-            _ => return Err(invalid("it has more than two tokens".to_owned())),
+            [token, alternative] if token != alternative => {
+                token.clone().also_accepting(alternative.clone())
+            }
+            _ => {
+                return Err(invalid(
+                    "it does not contain a valid token: expected one, or two different ones"
+                        .to_owned(),
+                ));
+            }
         };
         Ok(())
     }

@@ -27,6 +27,12 @@ pub fn tls(page: &mut Page, tls: &Tls) {
     page.sample(name, &[("result", "taken")], count(&figures.renewed));
     let refused = count(&figures.renewals_failed);
     page.sample(name, &[("result", "refused")], refused);
+    let name = "placement_tls_files_usable";
+    let help = "0 if the last reload was refused, or if the peer CA does not accept this member's certificate.";
+    page.family(Kind::Gauge, name, help);
+    for (ports, is_usable) in tls.usable_files() {
+        page.sample(name, &[("ports", ports)], u8::from(is_usable));
+    }
     let name = "placement_tls_certificate_expiry_timestamp_seconds";
     let help = "Expiry time of this member's certificate, by the ports that present it.";
     page.family(Kind::Gauge, name, help);

@@ -1,11 +1,12 @@
 //! Clusters, their limits and their broker configuration.
 
 use super::leader::Leader;
-use super::names::{ClusterName, check_cluster, full_name};
+use super::names::{ClusterName, full_name};
 use super::store::{Store, VERSIONS_TIMEOUT};
 use super::{Result, Versioned};
 use crate::audit::{audit_change, wording};
 use crate::raft::Caller;
+use crate::server::cluster_name::check_cluster;
 use scheduler::entity::*;
 use scheduler::{
     Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, ShardCounts, State,

@@ -3,12 +3,10 @@
 use super::Result;
 use crate::error::ServiceError;
 use crate::raft::Caller;
+use crate::server::cluster_name::check_cluster;
 use scheduler::State;
 use scheduler::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
 use std::fmt;
-
-/// Maximum length of a cluster kind, in bytes.
-const KIND_BYTES_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) enum ClusterName {
@@ -71,30 +69,6 @@ impl fmt::Display for ClusterName {
         let (ClusterName::Full { name, .. } | ClusterName::Text(name)) = self;
         write!(f, "cluster {name:?}")
     }
-}
-
-/// Validates `kind:name`. The cluster need not exist.
-pub(crate) fn check_full_name(cluster: &str) -> Result<()> {
-    let parts = cluster
-        .split_once(':')
-        .filter(|(_, name)| name.len() <= state::auth::NAME_BYTES_MAX);
-    let (kind, name) = parts.ok_or(ServiceError::Invalid(
-        "write the cluster as KIND:NAME, with a name of at most 256 bytes",
-    ))?;
-    check_cluster(kind, name)
-}
-
-pub(super) fn check_cluster(kind: &str, name: &str) -> Result<()> {
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    if !(1..=KIND_BYTES_MAX).contains(&kind.len()) || !kind.bytes().all(plain) {
-        return Err(ServiceError::Invalid(
-            "cluster kind must be 1 to 64 characters of a-z, 0-9 and -",
-        ));
-    }
-    if name.is_empty() {
-        return Err(ServiceError::Invalid("cluster name is required"));
-    }
-    Ok(())
 }
 
 /// A broker's registration.

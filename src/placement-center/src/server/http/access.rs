@@ -85,6 +85,7 @@ pub(super) async fn admit(
     match admitted.await {
         Ok(caller) => {
             let is_outdated = reads
+                && request.uri().path().starts_with("/v1/")
                 && request.headers().contains_key(LAST_KNOWN_HEADER)
                 && frontend.raft.handle.status().leader.is_none();
             let age = is_outdated.then(|| state_age(&frontend));

@@ -181,7 +181,13 @@ async fn every_rpc_admits_exactly_the_users_of_its_rule() {
             let is_filled = names_cluster
                 || matches!(
                     rpc,
-                    Rpc::UserGet | Rpc::RoleGet | Rpc::UserAdd | Rpc::Range | Rpc::Put
+                    Rpc::UserGet
+                        | Rpc::RoleGet
+                        | Rpc::UserAdd
+                        | Rpc::Range
+                        | Rpc::Put
+                        | Rpc::Lock
+                        | Rpc::Campaign
                 );
             let message = if is_filled {
                 filled(&input, case).encode_to_vec()
@@ -218,7 +224,7 @@ fn filled(
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in descriptor
         .fields()
-        .filter(|field| !field.is_list() && !field.is_map())
+        .filter(|field| !field.is_map() && (!field.is_list() || field.name() == "keys"))
     {
         let value = match (descriptor.name(), field.name(), field.kind()) {
             ("ClusterName", "kind", _) => Value::String("log".to_owned()),
@@ -230,10 +236,21 @@ fn filled(
             (.., Kind::Uint32) => Value::U32(number),
             (.., Kind::Uint64) => Value::U64(number.into()),
             (.., Kind::Int64) => Value::I64(number.into()),
-            (.., Kind::Enum(_)) => Value::EnumNumber(1),
+            (.., Kind::Enum(values)) => Value::EnumNumber(
+                values
+                    .get_value_by_name("KIND_LOCK")
+                    .map_or(1, |value| value.number()),
+            ),
             _ => continue,
         };
-        message.set_field(&field, value);
+        message.set_field(
+            &field,
+            if field.is_list() {
+                Value::List(vec![value])
+            } else {
+                value
+            },
+        );
     }
     message
 }
@@ -244,8 +261,13 @@ async fn call(teams: &Teams, rpc: Rpc, user: &str, message: Vec<u8>) -> Result<(
     let path = format!("/{}/{}", rpc.service(), rpc.method())
         .parse()
         .unwrap();
+    let mut request = teams.by(user, message);
+    // Makes `Watch` refuse the call, and not each watcher.
+    request
+        .metadata_mut()
+        .insert("hasleader", "true".parse().unwrap());
     let mut responses = client
-        .server_streaming(teams.by(user, message), path, Opaque)
+        .server_streaming(request, path, Opaque)
         .await?
         .into_inner();
     // Its cluster is named inside the stream.

@@ -216,3 +216,89 @@ async fn closing_spares_running_brokers_unless_forced_and_ends_watches() {
     assert!(is_denied(bounded(updates.message()).await));
     teams.node.stop().await;
 }
+
+/// The one request about a cluster that does not name it.
+#[tokio::test]
+async fn cancelling_an_operator_needs_access_to_its_cluster() {
+    let teams = Teams::start().await;
+    let mut client = teams.placement();
+    for node in [1, 2] {
+        let request = RegisterNodeRequest {
+            node: node.into(),
+            ..registration("other", node)
+        };
+        let epoch = client
+            .register_node(teams.by("root", request))
+            .await
+            .unwrap()
+            .into_inner()
+            .epoch;
+        let session = Some(Session {
+            cluster: cluster("other"),
+            node: node.into(),
+            epoch,
+        });
+        let heartbeat = HeartbeatRequest {
+            session,
+            applied_revision: u64::MAX,
+            ..HeartbeatRequest::default()
+        };
+        bounded(async {
+            loop {
+                let responses = client
+                    .heartbeat(teams.by("root", tokio_stream::once(heartbeat.clone())))
+                    .await;
+                if responses
+                    .unwrap()
+                    .into_inner()
+                    .message()
+                    .await
+                    .unwrap()
+                    .unwrap()
+                    .state()
+                    == NodeState::Serving
+                {
+                    break;
+                }
+            }
+        })
+        .await;
+        if node == 1 {
+            teams
+                .change(
+                    "POST /v1/clusters/other/groups",
+                    r#"{"name":"g","shards":1,"policy":{"replicas":1,"min_isr":1}}"#,
+                )
+                .await;
+        }
+    }
+    teams
+        .change(
+            "POST /v1/clusters/other/shards/g/0/move",
+            r#"{"from":1,"to":2}"#,
+        )
+        .await;
+    let operators = teams
+        .ask("root", "GET /v1/clusters/other/operators", "")
+        .await
+        .json();
+    let cancel = CancelOperatorRequest {
+        id: operators["operators"][0]["id"].as_u64().unwrap(),
+        reason: String::new(),
+    };
+    assert!(is_denied(
+        client
+            .cancel_operator(teams.by("own-admin", cancel.clone()))
+            .await
+    ));
+    teams
+        .change(
+            "PUT /v1/roles/own-admin/clusters/log:other?access=admin",
+            "",
+        )
+        .await;
+    assert!(!is_denied(
+        client.cancel_operator(teams.by("own-admin", cancel)).await
+    ));
+    teams.node.stop().await;
+}
