@@ -365,7 +365,7 @@ fn lost_quorum_comes_first_and_refuses_a_backup() -> Result<()> {
     fixture.center.kill(3)?;
     fixture.until("/v1/backup", |refusal| refusal["code"] == "no_leader")?;
     let browser = Browser::open(&fixture.url()?)?;
-    browser.sees(&["2 members not responding", "Health is unknown"])?;
+    browser.sees(&["2 members not responding", "last known state"])?;
     let first = browser.text(".attention > :first-child")?;
     ensure!(first.contains("The center has no leader"), "{first}");
     let lag = browser.text("[data-key='Apply lag'] li:last-child b")?;
@@ -389,6 +389,7 @@ fn pages_show_the_last_known_state_without_a_quorum() -> Result<()> {
     browser.screenshot("last-known-overview")?;
     for (page, text) in [
         ("keys", "color"),
+        ("groups", "30"),
         ("shards", "/0"),
         ("brokers", "127.0.0.1:"),
     ] {

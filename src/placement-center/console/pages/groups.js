@@ -24,10 +24,10 @@ export default {
 
     async load(visit) {
         const { group } = visit.values;
-        const [groups, chosen, { intents }] = await Promise.all([
+        const [groups, chosen, { intents = [] }] = await Promise.all([
             visit.all(`${visit.cluster}/groups`, 'groups'),
             group && visit.look(`${visit.cluster}${path`/groups/${group}`}`),
-            visit.get(`${visit.cluster}/intents`),
+            visit.look(`${visit.cluster}/intents`),
         ]);
         if (chosen?.mode === 'assignment') {
             const first = await visit.get(`${visit.cluster}/shards${query({ group, limit: OWNERS_LISTED })}`);

@@ -238,7 +238,7 @@ fn filled(
             (.., Kind::Int64) => Value::I64(number.into()),
             (.., Kind::Enum(values)) => Value::EnumNumber(
                 values
-                    .get_value_by_name("KIND_LOCK")
+                    .get_value_by_name("LOCK")
                     .map_or(1, |value| value.number()),
             ),
             _ => continue,
