@@ -33,12 +33,13 @@ export const RESOURCES = [
 ];
 
 /**
- * The resources that get a column: an optional one only if it is among these amounts.
+ * The resources that some broker reports. A column of zeros would pass for a measurement.
  * @param {Resources[]} amounts
  * @returns {typeof RESOURCES}
  */
 export function shownResources(amounts) {
-    return RESOURCES.filter(({ key, optional }) => !optional || amounts.some((amount) => amount[key] > 0));
+    const reported = RESOURCES.filter(({ key }) => amounts.some((amount) => amount[key] > 0));
+    return reported.length > 0 ? reported : RESOURCES.filter(({ optional }) => !optional);
 }
 
 /** Shades of the heat map above idle; see load.css. */
