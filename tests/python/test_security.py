@@ -45,3 +45,27 @@ class Security(unittest.TestCase):
         self.assertRaisesRegex(RefusedError, "permission denied", client.watch, "other", after=1)
         wrong = center.client(tls=center.tls("ann"), user="bob", password="wrong")
         self.assertRaisesRegex(RefusedError, "authentication failed", wrong.put, "app/a", "")
+
+    def test_grants_and_the_users_of_instances_survive_a_restart(self) -> None:
+        center = Center(self, tls=True)
+        for command in (
+            "user add root --no-password",
+            "user grant root root",
+            "access restrict",
+            "team add ann log:own --no-password",
+            "cluster create log:open",
+            "cluster create log:closed",
+            "cluster close log:closed",
+            "api put /v1/clusters/open/services/db/instances/one --data {}",
+        ):
+            center.ctl(command)
+        # A clean stop flushes the state, so that it is loaded and not replayed.
+        center.members[0].terminate()
+        center.members[0].wait()
+        center.start(0)
+        center.client(tls=center.tls("root")).get("ready")
+        center.ctl_flags = [flag.replace("client-root", "client-ann") for flag in center.ctl_flags]
+        center.ctl("cluster create log:own")
+        self.assertRaisesRegex(AssertionError, "lacks read access", center.ctl, "cluster show log:closed")
+        removal = "api delete /v1/clusters/open/services/db/instances/one"
+        self.assertRaisesRegex(AssertionError, "another user", center.ctl, removal)
