@@ -229,7 +229,8 @@ fn filled(
         let value = match (descriptor.name(), field.name(), field.kind()) {
             ("ClusterName", "kind", _) => Value::String("log".to_owned()),
             ("ClusterName", "name", _) => Value::String(cluster.to_owned()),
-            (_, "after" | "page_token" | "directory", _) => continue,
+            // These would make the request invalid before its cluster is looked up.
+            (_, "after" | "page_token" | "directory" | "owners" | "maintenance_ms", _) => continue,
             (.., Kind::Message(inner)) => Value::Message(filled(&inner, case)),
             (.., Kind::String) => Value::String(user.to_owned()),
             (.., Kind::Bytes) => Value::Bytes(Bytes::from_static(&[1; 16])),
