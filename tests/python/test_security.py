@@ -56,6 +56,14 @@ class Security(unittest.TestCase):
             "cluster create log:open",
             "cluster create log:closed",
             "cluster close log:closed",
+            # Neither a revoked grant nor that of a deleted role comes back.
+            "role grant-cluster ann read log:closed",
+            "role revoke-cluster ann log:closed",
+            "role add old",
+            "role grant-cluster old read log:closed",
+            "role delete old",
+            "role add old",
+            "user grant ann old",
             "api put /v1/clusters/open/services/db/instances/one --data {}",
         ):
             center.ctl(command)

@@ -5,8 +5,8 @@ use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use crate::server::cluster_name::check_full_name;
-use protocol::placement::internal::v1::auth_change::Change;
-use protocol::placement::internal::v1::{ClusterGrant, ClusterGrantOfRole};
+use protocol::placement::internal::v1::ClusterGrant;
+use protocol::placement::internal::v1::cluster_auth_change::Change;
 use scheduler::entity::{Liveness, NodeKey};
 use state::auth::{ClusterAccess, Rejection, State, access_name};
 use state::placement::TAGGED_FORMAT;
@@ -34,18 +34,13 @@ impl AuthService {
             {
                 return Err(Rejection::PermissionNotGranted.into());
             }
-            let grant = Some(ClusterGrant {
+            let grant = ClusterGrant {
+                role,
                 cluster,
                 access: access.into(),
-            });
-            self.members
-                .require_format(TAGGED_FORMAT, None, deadline)
-                .await?;
-            self.write_change(
-                Change::GrantCluster(ClusterGrantOfRole { role, grant }),
-                deadline,
-            )
-            .await
+            };
+            self.change_cluster(Change::GrantCluster(grant), deadline)
+                .await
         };
         audit_change(&what, granting).await
     }
@@ -78,17 +73,23 @@ impl AuthService {
                         hint: "to close it anyway, use force".to_owned(),
                     })?;
             }
-            self.members
-                .require_format(TAGGED_FORMAT, None, deadline)
-                .await?;
             let change = if is_closed {
                 Change::CloseCluster(cluster)
             } else {
                 Change::OpenCluster(cluster)
             };
-            self.write_change(change, deadline).await
+            self.change_cluster(change, deadline).await
         };
         audit_change(&what, changing).await
+    }
+
+    async fn change_cluster(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
+        self.members
+            .require_format(TAGGED_FORMAT, None, deadline)
+            .await?;
+        self.raft
+            .propose(state::machine::encode_cluster_change(change), deadline)
+            .await
     }
 }
 

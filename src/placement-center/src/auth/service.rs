@@ -169,11 +169,7 @@ impl AuthService {
         audit_change(&what, self.write_change(change, deadline)).await
     }
 
-    pub(super) async fn write_change(
-        &self,
-        change: Change,
-        deadline: Deadline,
-    ) -> Result<(), ServiceError> {
+    async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
         self.raft
             .propose(machine::encode_auth(change), deadline)
             .await

@@ -31,7 +31,7 @@ pub use protocol::placement::internal::v1::{Author, ClusterAccess};
 
 use storage::Family;
 
-/// The settings, one row per user, one per role.
+/// The settings, and one row per user, role, grant and closed cluster.
 pub(crate) const AUTH: Family = Family("auth");
 
 /// The column families owned by this state machine.

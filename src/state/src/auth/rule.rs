@@ -77,11 +77,7 @@ impl State {
 
     /// The grants of a role, by cluster.
     pub fn grants(&self, role: &str) -> impl Iterator<Item = (&str, ClusterAccess)> {
-        let grants = self
-            .roles
-            .get(role)
-            .into_iter()
-            .flat_map(|role| &role.clusters);
-        grants.map(|grant| (grant.cluster.as_str(), grant.access()))
+        let grants = self.grants.get(role).into_iter().flatten();
+        grants.map(|(cluster, access)| (cluster.as_str(), *access))
     }
 }

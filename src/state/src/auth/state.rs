@@ -17,6 +17,8 @@ pub struct State {
     pub(super) revision: u64,
     pub(super) users: BTreeMap<String, Arc<User>>,
     pub(super) roles: BTreeMap<String, RoleRecord>,
+    /// By role, then by cluster.
+    pub(super) grants: BTreeMap<String, BTreeMap<String, ClusterAccess>>,
     pub(super) closed_clusters: BTreeSet<String>,
 }
 
@@ -30,7 +32,8 @@ pub struct User {
 }
 
 impl User {
-    pub(super) fn new(record: UserRecord, roles: &BTreeMap<String, RoleRecord>) -> User {
+    pub(super) fn new(record: UserRecord, state: &State) -> User {
+        let roles = &state.roles;
         let satisfies = |wanted: Type| {
             let roles = record.roles.iter().filter_map(|role| roles.get(role));
             let permissions = roles.flat_map(|role| &role.permissions);
@@ -42,14 +45,9 @@ impl User {
                 .collect()
         };
         let mut clusters = BTreeMap::<String, ClusterAccess>::new();
-        for grant in record
-            .roles
-            .iter()
-            .filter_map(|role| roles.get(role))
-            .flat_map(|role| &role.clusters)
-        {
-            let highest = clusters.entry(grant.cluster.clone()).or_default();
-            *highest = grant.access().max(*highest);
+        for (cluster, access) in record.roles.iter().flat_map(|role| state.grants(role)) {
+            let highest = clusters.entry(cluster.to_owned()).or_default();
+            *highest = access.max(*highest);
         }
         User {
             clusters,

@@ -8,8 +8,8 @@ use super::{
 use prost::Message;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{
-    AuthChange, AuthSettings, ClusterGrantOfRole, PermissionOfRole, RoleOfUser, RoleRecord,
-    UserRecord,
+    AuthChange, AuthSettings, ClusterGrant, PermissionOfRole, RoleOfUser, RoleRecord, UserRecord,
+    cluster_auth_change::Change as ClusterChange,
 };
 use std::sync::Arc;
 use storage::{ApplyBatch, Error, Order, Read, Result};
@@ -18,6 +18,9 @@ use storage::{ApplyBatch, Error, Order, Read, Result};
 const SETTINGS: &[u8] = b"s";
 const USER: u8 = b'u';
 const ROLE: u8 = b'r';
+/// Prefixes of the rows of data format 3: grants, and the names of closed clusters.
+const GRANT: u8 = b'g';
+const CLOSED: u8 = b'c';
 
 /// The write side. Its in-memory state reflects the latest batch, so it must be discarded if that batch is dropped
 /// instead of committed.
@@ -48,10 +51,23 @@ impl Store {
                     let role = RoleRecord::decode(value).map_err(corrupt)?;
                     state.roles.insert(role.name.clone(), role);
                 }
+                Some(&GRANT) => {
+                    let grant = ClusterGrant::decode(value).map_err(corrupt)?;
+                    let access = grant.access();
+                    state
+                        .grants
+                        .entry(grant.role)
+                        .or_default()
+                        .insert(grant.cluster, access);
+                }
+                Some(&CLOSED) => {
+                    state
+                        .closed_clusters
+                        .insert(String::from_utf8_lossy(&key[1..]).into_owned());
+                }
                 _ if key == SETTINGS => {
                     let settings = AuthSettings::decode(value).map_err(corrupt)?;
                     (state.enabled, state.revision) = (settings.enabled, settings.revision);
-                    state.closed_clusters = settings.closed_clusters.into_iter().collect();
                 }
                 _ => {
                     return Err(Error::Corrupt(
@@ -64,7 +80,7 @@ impl Store {
         drop(cursor);
         for record in records {
             let name = record.name.clone();
-            let user = User::new(record, &state.roles);
+            let user = User::new(record, &state);
             state.users.insert(name, Arc::new(user));
         }
         Ok(Store {
@@ -133,17 +149,6 @@ impl Store {
             Some(Change::DeleteRole(name)) => self.delete_role(name, batch),
             Some(Change::GrantPermission(grant)) => self.grant_permission(grant, batch),
             Some(Change::RevokePermission(grant)) => self.revoke_permission(grant, batch),
-            Some(Change::GrantCluster(grant)) => self.grant_cluster(grant, batch),
-            Some(Change::CloseCluster(cluster)) => {
-                self.state_mut().closed_clusters.insert(cluster.clone());
-                self.bump_revision(batch);
-                Ok(())
-            }
-            Some(Change::OpenCluster(cluster)) => {
-                self.state_mut().closed_clusters.remove(cluster);
-                self.bump_revision(batch);
-                Ok(())
-            }
             Some(Change::Login(_)) => Ok(()),
             None => Err(Rejection::InvalidManagement),
         }
@@ -254,6 +259,15 @@ impl Store {
             return Err(Rejection::RoleNotFound);
         }
         batch.delete(AUTH, &key(ROLE, name));
+        for cluster in self
+            .state_mut()
+            .grants
+            .remove(name)
+            .unwrap_or_default()
+            .keys()
+        {
+            batch.delete(AUTH, &grant_key(name, cluster));
+        }
         for mut user in self.users_with(name) {
             user.roles.retain(|role| role != name);
             self.put_user(user, batch);
@@ -305,24 +319,48 @@ impl Store {
         Ok(())
     }
 
-    fn grant_cluster(
+    /// Applies a change of the access to a cluster. A rejected change has no effect.
+    ///
+    /// # Errors
+    /// [`Rejection`].
+    pub fn change_cluster(
         &mut self,
-        change: &ClusterGrantOfRole,
+        change: ClusterChange,
         batch: &mut ApplyBatch<'_>,
     ) -> ChangeResult {
-        let grant = change.grant.clone().ok_or(Rejection::PermissionNotGiven)?;
-        let mut role = self.role(&change.role)?;
-        let position = role
-            .clusters
-            .binary_search_by(|own| own.cluster.cmp(&grant.cluster));
-        match (position, grant.access()) {
-            (Ok(index), ClusterAccess::None) => drop(role.clusters.remove(index)),
-            (Err(_), ClusterAccess::None) => return Err(Rejection::PermissionNotGranted),
-            (Ok(index), _) => role.clusters[index] = grant,
-            (Err(index), _) => role.clusters.insert(index, grant),
+        match change {
+            ClusterChange::GrantCluster(grant) => self.grant_cluster(&grant, batch)?,
+            ClusterChange::CloseCluster(cluster) => {
+                batch.put(AUTH, &key(CLOSED, &cluster), &[]);
+                self.state_mut().closed_clusters.insert(cluster);
+            }
+            ClusterChange::OpenCluster(cluster) => {
+                batch.delete(AUTH, &key(CLOSED, &cluster));
+                self.state_mut().closed_clusters.remove(&cluster);
+            }
+        }
+        self.bump_revision(batch);
+        Ok(())
+    }
+
+    fn grant_cluster(&mut self, grant: &ClusterGrant, batch: &mut ApplyBatch<'_>) -> ChangeResult {
+        let role = self.role(&grant.role)?;
+        let key = grant_key(&grant.role, &grant.cluster);
+        let grants = self
+            .state_mut()
+            .grants
+            .entry(grant.role.clone())
+            .or_default();
+        if grant.access() == ClusterAccess::None {
+            grants
+                .remove(&grant.cluster)
+                .ok_or(Rejection::PermissionNotGranted)?;
+            batch.delete(AUTH, &key);
+        } else {
+            grants.insert(grant.cluster.clone(), grant.access());
+            batch.put(AUTH, &key, &grant.encode_to_vec());
         }
         self.put_role(role, batch);
-        self.bump_revision(batch);
         Ok(())
     }
 
@@ -350,7 +388,7 @@ impl Store {
         let name = record.name.clone();
         batch.put(AUTH, &key(USER, &name), &record.encode_to_vec());
         let state = self.state_mut();
-        let user = User::new(record, &state.roles);
+        let user = User::new(record, state);
         state.users.insert(name, Arc::new(user));
     }
 
@@ -361,7 +399,7 @@ impl Store {
         self.state_mut().roles.insert(name.clone(), role);
         for record in self.users_with(&name) {
             let state = self.state_mut();
-            let (name, user) = (record.name.clone(), User::new(record, &state.roles));
+            let (name, user) = (record.name.clone(), User::new(record, state));
             state.users.insert(name, Arc::new(user));
         }
     }
@@ -383,7 +421,6 @@ impl Store {
         let settings = AuthSettings {
             enabled: self.state.enabled,
             revision: self.state.revision,
-            closed_clusters: self.state.closed_clusters.iter().cloned().collect(),
         };
         batch.put(AUTH, SETTINGS, &settings.encode_to_vec());
     }
@@ -399,6 +436,10 @@ fn check_name(name: &str, empty: Rejection) -> ChangeResult {
         1..=NAME_BYTES_MAX => Ok(()),
         _ => Err(Rejection::NameTooLong),
     }
+}
+
+fn grant_key(role: &str, cluster: &str) -> Vec<u8> {
+    key(GRANT, &format!("{}:{role}{cluster}", role.len()))
 }
 
 fn key(kind: u8, name: &str) -> Vec<u8> {

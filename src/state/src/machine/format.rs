@@ -5,9 +5,7 @@
 use super::{encode, with_first_byte};
 use crate::placement::TAGGED_FORMAT;
 use bytes::Bytes;
-use protocol::placement::internal::v1::{
-    AuthChange, LeaseCheckpoint, auth_change::Change, command,
-};
+use protocol::placement::internal::v1::{LeaseCheckpoint, command};
 use storage::{FORMAT_MAX, FORMAT_MIN};
 
 /// The name under which a member reports that it reads data format `format`.
@@ -41,9 +39,6 @@ pub(super) fn of_kind(command: &command::Command) -> u8 {
     let is_known =
         |encoded: &[u8], variants| encoded.get(1).is_none_or(|variant| *variant < variants);
     let is_v1 = match command {
-        Auth(AuthChange {
-            change: Some(Change::GrantCluster(_) | Change::CloseCluster(_) | Change::OpenCluster(_)),
-        }) => return TAGGED_FORMAT,
         Put(_) | DeleteRange(_) | Txn(_) | Compact(_) | Forget(_) | Announce(_)
         | UpdateMember(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseExpire(_)
         | LeaseCheckpoint(_) | Auth(_) => true,

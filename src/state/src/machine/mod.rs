@@ -162,6 +162,7 @@ impl StateMachine for Machine {
             return self.move_revisions(&command, context.index, batch);
         }
         let format = Machine::data_format(&command);
+        let extended = (format >= placement::TAGGED_FORMAT).then(|| command.slice(1..));
         let (header, command) = decode(command)?;
         let CommandHeader {
             author,
@@ -224,9 +225,15 @@ impl StateMachine for Machine {
                 context,
                 batch,
             )?),
-            command::Command::Auth(change) => {
-                Reply::Auth(self.apply_auth_change(&change, context, batch))
-            }
+            command::Command::Auth(change) => Reply::Auth(
+                match extended
+                    .filter(|_| change.change.is_none())
+                    .and_then(access::decode_cluster_change)
+                {
+                    Some(change) => self.apply_cluster_change(change, batch),
+                    None => self.apply_auth_change(&change, context, batch),
+                },
+            ),
         })
     }
 
@@ -378,7 +385,7 @@ pub fn encode_placement(command: &scheduler::Command) -> Bytes {
     )))
 }
 
-pub use access::{encode_auth, signed};
+pub use access::{encode_auth, encode_cluster_change, signed};
 pub use clusters::encode_registry;
 pub use integrity::{encode_alarm, encode_hash_state};
 pub use leases::{
