@@ -348,7 +348,7 @@ class Operations(unittest.TestCase):
         self.assertIn("placement-center 0.3.0", old.log())
         self.assertNotIn("placement-center 0.3.0", new.log())
 
-        # Both are told to stop, and the quorum can spare only one.
+        # Both are sent SIGTERM, and the quorum can spare only one.
         kubelet.unschedulable.add(pod_name(2))
         run("kubectl", "delete", "pod", pod_name(1), pod_name(2), "--wait=false")
         until("the stop of the higher ordinal", lambda: new.exit_code() == 0)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// How long it must stay safe to stop. Members that are told to stop together notice each other in that time.
+/// How long it must stay safe to stop. Members that are sent SIGTERM together notice each other in that time.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// How long a member must stay unready before it stops regardless. An election makes it unready for less.
 pub(super) const ELECTION_TIME: Duration = Duration::from_secs(10);
@@ -14,7 +14,7 @@ pub(super) enum Peer {
     Empty,
     /// It is a voter with a quorum.
     Ready,
-    /// It is a voter with a quorum, and has been told to stop.
+    /// It is a voter with a quorum, and has been sent SIGTERM.
     Stopping,
     /// It does not serve or does not respond, so it may have data.
     Unknown,
@@ -96,7 +96,7 @@ pub(super) fn can_be_spared(own: &str, others: &[(&str, Peer)], intent: Intent) 
     voters == 1 || staying + later >= quorum || (staying == 0 && is_whole_set)
 }
 
-/// The result of one check of a member that has been told to stop.
+/// The result of one check of a member that has been sent SIGTERM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
     Spare,

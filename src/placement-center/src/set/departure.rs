@@ -1,4 +1,4 @@
-//! Keeps a member serving after it was told to stop, while the quorum depends on it. The StatefulSet controller ignores
+//! Keeps a member serving after it was sent SIGTERM, while the quorum depends on it. The StatefulSet controller ignores
 //! the disruption budget, and deletes a ready pod even if one with a lower ordinal is down.
 
 use super::decide::{self, Intent, Need, StopTimer};

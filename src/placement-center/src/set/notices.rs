@@ -50,7 +50,7 @@ pub(super) async fn serve_waiting(
     serve(member.config.metrics_addr, METRICS_PORT, failure).await
 }
 
-/// Announces that the member in a container has been told to stop.
+/// Announces that the member in a container has been sent SIGTERM.
 pub(super) async fn serve_stopping(member: &SetMember) -> Infallible {
     if member.pod.is_some() {
         let error = serve(member.config.addr, NOTICE_PORT, |_| {
@@ -73,7 +73,7 @@ async fn is_stopping(address: &str) -> bool {
         .is_some_and(|(_, text)| text == stop_notice(address))
 }
 
-/// Whether the container with this peer address would undo its removal: it runs, and has not been told to stop.
+/// Whether the container with this peer address would undo its removal: it runs, and has not been sent SIGTERM.
 pub async fn would_join_again(address: &str) -> bool {
     get(address, METRICS_PORT, "/livez").await.is_some() && !is_stopping(address).await
 }
