@@ -74,7 +74,7 @@ build: setup ## build the binaries into target/release
 # The directory is checked first: under sudo, the build would run again with root's toolchain and cache.
 install: ## build the three programs and install them into PREFIX/bin; PREFIX is ~/.local, and /usr/local for root
 	@mkdir -p "$(BINDIR)" 2>/dev/null && [[ -w "$(BINDIR)" ]] || \
-	    { echo "install: cannot write to $(BINDIR): choose another PREFIX, or see docs/install.md" >&2; exit 1; }
+	    { echo "install: cannot write to $(BINDIR): choose another PREFIX, or see docs/getting-started/install.md" >&2; exit 1; }
 	@$(MAKE) build
 	@install -m 755 $(foreach program,$(PROGRAMS),"$(TARGET_DIR)/release/$(program)") "$(BINDIR)"
 	@echo "installed $(PROGRAMS) into $(BINDIR)"
@@ -233,7 +233,7 @@ workflow-test: ## check the hosted workflows; installs actionlint from conda-for
 	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
 	@"$(TARGET_DIR)/actionlint/bin/actionlint" .github/workflows/*.yml
 
-fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/testing.md
+fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/internals/testing.md
 	@bin/cargo-tool.sh "$(TOOLS)" fuzz
 	@for target in $(or $(ARGS),$(shell cd fuzz && ls corpus)); do \
 	    mkdir -p fuzz/target/corpus/$$target; \
@@ -260,7 +260,7 @@ fix: setup ## format the code and apply automatic lint fixes
 	@bin/python.sh ruff check --quiet --fix-only $(PYTHON)
 	@bin/python.sh ruff format --quiet $(PYTHON)
 
-bench: setup ## benchmark against etcd and print the table in docs/benchmarks.md; ARGS="--quick" for a short run
+bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
 
 bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes

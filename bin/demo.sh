@@ -92,7 +92,7 @@ Was anything lost?
   $broker check --acknowledged $demo/acknowledged
 
 See it in a browser: $(sed -n 's/^The console, in a browser: //p' "$demo/cluster.out")
-docs/placement.md and docs/load-balancing.md explain what happens. Stop it all with: make demo-stop
+docs/reference/placement.md and docs/reference/load-balancing.md explain what happens. Stop it all with: make demo-stop
 END
 }
 

@@ -83,7 +83,7 @@ completions() {
 
 documents() {
     local file
-    for file in ./*.md docs/*.md docs/*.{png,svg} docs/decisions/*.md; do
+    for file in ./*.md docs/*.md docs/*.{png,svg} docs/internals/decisions/*.md; do
         copy "$file" "$1/$file"
     done
 }

@@ -1,4 +1,4 @@
-# Three members on one machine, without TLS, published on loopback only. See docs/install.md.
+# Three members on one machine, without TLS, published on loopback only. See docs/getting-started/install.md.
 name: placement-center
 
 x-member: &member

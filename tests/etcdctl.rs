@@ -372,7 +372,7 @@ fn member_commands_match_etcd() -> Result<()> {
     let subject = Server::subject()?;
     let mut reference = MemberSession::new(&etcd)?;
     let mut ours = MemberSession::new(&subject)?;
-    // Removing the last member fails with the same text but a different code: see docs/etcd-compatibility.md.
+    // Removing the last member fails with the same text but a different code: see docs/reference/etcd-compatibility.md.
     for line in MEMBERS.lines().filter(|line| !line.is_empty()) {
         let (expected, found) = (reference.run(line)?, ours.run(line)?);
         ensure!(

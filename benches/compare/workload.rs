@@ -1,4 +1,4 @@
-//! The lines of the benchmark. `docs/benchmarks.md` describes each.
+//! The lines of the benchmark. `docs/reference/benchmarks.md` describes each.
 
 use anyhow::Result;
 use futures::future::try_join_all;

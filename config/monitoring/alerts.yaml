@@ -2,7 +2,7 @@
 #   rule_files: ["/etc/prometheus/placement-center.yaml"]
 # The job name must contain "placement", which distinguishes the members from a real etcd.
 # `severity: page` needs attention now; `ticket` can wait until morning.
-# docs/troubleshooting.md says more about each.
+# docs/guides/troubleshooting.md says more about each.
 
 groups:
   - name: placement-center
@@ -252,7 +252,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Cluster {{ $labels.cluster }} has the problem {{ $labels.problem }}"
-          description: "`placement-ctl cluster health` shows the details and the remedy; see also docs/monitoring.md."
+          description: "`placement-ctl cluster health` shows the details and the remedy; see also docs/guides/monitoring.md."
 
       - alert: PlacementClusterHealthUnknown
         expr: max by (job, kind, cluster) (placement_cluster_health_known) == 0

@@ -1,7 +1,7 @@
 //! A small reference broker controlled by the placement center. It stores records in shards that the center places, and
 //! loses no acknowledged record when a broker dies.
 //!
-//! `bin/demo.sh` starts six of them. docs/placement.md explains the rules that they follow.
+//! `bin/demo.sh` starts six of them. docs/reference/placement.md explains the rules that they follow.
 
 mod broker;
 mod client;

@@ -32,7 +32,7 @@ Meanwhile, in another terminal:
   example/mqtt/client.sh pub news -m again
 
 Queued and retained messages do not move with a shard: they are lost.
-docs/lookup.md explains what happens. Stop it all with: make demo-mqtt-stop
+docs/reference/lookup.md explains what happens. Stop it all with: make demo-mqtt-stop
 END
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The program and the hooks of agent.toml. Their values come from the environment; see docs/agent.md.
+# The program and the hooks of agent.toml. Their values come from the environment; see docs/reference/agent.md.
 # Usage: redis.sh serve|lead|follow|stop|drop|status
 set -euo pipefail
 

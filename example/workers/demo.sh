@@ -43,7 +43,7 @@ Try:
   $self kill 1    # the others start its jobs after about 4 seconds
   $ctl restart start --wait
 
-docs/workers.md explains what happens. Stop it all with: make demo-workers-stop
+docs/guides/workers.md explains what happens. Stop it all with: make demo-workers-stop
 END
 }
 

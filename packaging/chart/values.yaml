@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains installation, scaling and recovery.
+# docs/guides/kubernetes.md explains installation, scaling and recovery.
 
 image:
   # Built from packaging/Dockerfile and pushed to your registry.
@@ -52,7 +52,7 @@ auth:
   # Without admin.user: the common name in admin.tlsSecret.
   certificateUser: root
 
-# Keys of docs/configuration.md, for example {storage: {quota_mib: 4GiB}}.
+# Keys of docs/reference/configuration.md, for example {storage: {quota_mib: 4GiB}}.
 config: {}
 
 storage:

@@ -1,4 +1,5 @@
-//! The rows of "What holds" in docs/agent.md, including those that do not hold. The others are in `hooks` and `center`.
+//! The rows of "What holds" in docs/reference/agent.md, including those that do not hold. The others are in `hooks` and
+//! `center`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -80,7 +80,7 @@ fn step(commands: &str) -> Block {
 fn pages() -> Result<Vec<String>> {
     let readme = fs::read_to_string(binary::workspace().join("README.md"))?;
     let table = readme
-        .split_once("docs/quick-start.md")
+        .split_once("docs/getting-started/quick-start.md")
         .context("the table")?
         .1;
     let names = fs::read_dir(binary::workspace().join("docs"))?
@@ -97,7 +97,7 @@ fn manual_works_as_written_in_one_home() -> Result<()> {
     ["curl", "etcdctl", "jq"]
         .into_iter()
         .try_for_each(|it| binary::require(it).map(drop))?;
-    let quick_start = blocks("docs/quick-start.md")?;
+    let quick_start = blocks("docs/getting-started/quick-start.md")?;
     // Stands in for `make run`, whose block is left out.
     let mut all = vec![step("placement-ctl local start --members 1 --folder run")];
     all.extend(blocks("README.md")?);
@@ -187,7 +187,10 @@ fn local_center_keeps_its_flags_or_refuses_to_start() -> Result<()> {
 fn translations_have_the_same_commands() -> Result<()> {
     for (document, translation) in [
         ("README.md", "README.zh-CN.md"),
-        ("docs/quick-start.md", "docs/quick-start.zh-CN.md"),
+        (
+            "docs/getting-started/quick-start.md",
+            "docs/getting-started/quick-start.zh-CN.md",
+        ),
     ] {
         let (commands, translated) = (blocks(document)?, blocks(translation)?);
         ensure!(

@@ -118,7 +118,7 @@ fn dashboard_queries_return_data_in_prometheus() -> Result<()> {
         &dir,
         &format!("cert = {cert:?}\nkey = {key:?}\nclient_ca = {ca:?}\n"),
     )?;
-    let manual = fs::read_to_string(binary::workspace().join("docs/monitoring.md"))?;
+    let manual = fs::read_to_string(binary::workspace().join("docs/guides/monitoring.md"))?;
     let example = manual
         .split("```yaml\n")
         .find(|block| block.contains("tls_config"));

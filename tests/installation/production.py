@@ -1,4 +1,4 @@
-"""Follows docs/production.md on three machines, each a network namespace with an overlay of this system.
+"""Follows docs/guides/production.md on three machines, each a network namespace with an overlay of this system.
 
 Run it with the package as its argument, in new mount, network and PID namespaces. The machines have no init and no
 sshd, so functions stand in for systemctl and scp.
@@ -11,7 +11,7 @@ import sys
 import time
 from pathlib import Path
 
-GUIDE = (Path(__file__).parents[2] / "docs/production.md").read_text()
+GUIDE = (Path(__file__).parents[2] / "docs/guides/production.md").read_text()
 BLOCK = r"<!-- (by hand:|/\S+) on (every|the first) machine -->\n```\w+\n(.*?)```"
 MACHINES = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
 COMMANDS_MAX = 15

@@ -1,4 +1,4 @@
-"""The chart under Kubernetes' own API server and controllers, through the procedures of docs/kubernetes.md."""
+"""The chart under Kubernetes' own API server and controllers, through the procedures of docs/guides/kubernetes.md."""
 
 import base64
 import configparser
@@ -48,8 +48,8 @@ def setUpModule() -> None:
 
 
 def documented(heading: str) -> str:
-    """The first shell block below a heading of docs/kubernetes.md."""
-    section = (ROOT / "docs/kubernetes.md").read_text().split(f"# {heading}\n")[1]
+    """The first shell block below a heading of docs/guides/kubernetes.md."""
+    section = (ROOT / "docs/guides/kubernetes.md").read_text().split(f"# {heading}\n")[1]
     return section.split("```sh\n")[1].split("```")[0]
 
 

@@ -16,8 +16,8 @@ STALE_S = 15
 
 
 def documented(start: str) -> str:
-    """The block of docs/lookup.md that begins with `start`, with this rig's addresses."""
-    blocks = (block.partition("\n")[2] for block in (ROOT / "docs/lookup.md").read_text().split("```")[1::2])
+    """The block of docs/reference/lookup.md that begins with `start`, with this rig's addresses."""
+    blocks = (block.partition("\n")[2] for block in (ROOT / "docs/reference/lookup.md").read_text().split("```")[1::2])
     return next(block for block in blocks if block.startswith(start)).replace("10.0.0.", "10.77.0.")
 
 

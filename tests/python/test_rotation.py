@@ -1,4 +1,4 @@
-"""The procedures of docs/credentials.md under a Python worker and an agent, and what both log when they fail."""
+"""The procedures of docs/guides/credentials.md under a Python worker and an agent, and what both log when they fail."""
 
 import subprocess
 import tempfile

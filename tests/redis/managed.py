@@ -162,7 +162,7 @@ class Managed(Hosts, ABC):
 
 
 class UnderDriver(Agents, Managed):
-    """As docs/redis.md sets it up."""
+    """As docs/guides/redis.md sets it up."""
 
     def __init__(self, directory: Path, setup: Setup) -> None:
         super().__init__(directory)

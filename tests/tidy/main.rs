@@ -129,6 +129,6 @@ fn every_configuration_key_is_documented() {
     let configuration = tree.text("config/placement-center.toml");
     none(prose::undocumented_keys(
         configuration,
-        tree.text("docs/configuration.md"),
+        tree.text("docs/reference/configuration.md"),
     ));
 }

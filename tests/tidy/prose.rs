@@ -164,7 +164,7 @@ pub fn undocumented_keys(configuration: &str, manual: &str) -> Vec<Finding> {
         .filter(|key| !manual.contains(&format!("`{key}`")))
         .map(|key| {
             Finding::file(
-                "docs/configuration.md",
+                "docs/reference/configuration.md",
                 format!("the key `{key}` is not documented"),
             )
         })

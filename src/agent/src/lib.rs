@@ -1,5 +1,5 @@
 //! `placement-agent`: a sidecar that is the broker toward the center and drives an unmodified program through hooks.
-//! `docs/agent.md` is its manual.
+//! `docs/reference/agent.md` is its manual.
 //!
 //! Three rules keep two programs from leading one shard:
 //!

@@ -1,5 +1,5 @@
-//! The driver for Redis and Valkey: the hooks of `docs/redis.md`, over one connection that stays open. It reads and
-//! writes no key, so it also works at `maxmemory` and `maxclients`.
+//! The driver for Redis and Valkey: the hooks of `docs/guides/redis.md`, over one connection that stays open. It reads
+//! and writes no key, so it also works at `maxmemory` and `maxclients`.
 
 mod conf;
 mod connection;

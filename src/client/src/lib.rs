@@ -53,7 +53,7 @@ pub use {
     WatchEvent as Told,
 };
 
-/// Compiles the examples in `docs/client.md`.
+/// Compiles the examples in `docs/reference/client.md`.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/client.md")]
+#[doc = include_str!("../../../docs/reference/client.md")]
 pub struct Documentation;

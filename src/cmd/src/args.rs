@@ -29,7 +29,7 @@ pub struct ServerFlags {
     #[arg(long)]
     check_config: bool,
     /// Make this member the only member of its cluster after a permanent loss of quorum; writes that only the others
-    /// had are lost. Use for one start, with all other members stopped: see docs/backup.md
+    /// had are lost. Use for one start, with all other members stopped: see docs/guides/backup.md
     #[arg(long)]
     force_new_cluster: bool,
     #[command(flatten)]

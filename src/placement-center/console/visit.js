@@ -5,7 +5,8 @@ import { h, show } from './dom.js';
 import { loading, notice, problem } from './parts.js';
 import { span } from './words.js';
 
-export const NO_BROKERS = 'No broker has registered yet. See docs/placement.md, or run make demo to start six.';
+export const NO_BROKERS =
+  'No broker has registered yet. See docs/reference/placement.md, or run make demo to start six.';
 
 /** Reads `#/shards?only=unavailable`. */
 export function address() {

@@ -228,7 +228,7 @@ pub enum Rejection {
     /// The broker's data belongs to another cluster or broker.
     #[error(
         "{0}; check the cluster name, the node id and the data directories of broker and center, or adopt the broker \
-         on purpose (docs/operations.md, Broker identity)"
+         on purpose (docs/guides/operations.md, Broker identity)"
     )]
     IdentityMismatch(String),
     /// The cluster is still in use; the text lists its contents.

@@ -1,5 +1,6 @@
-//! Supports the Redis hooks of version 0.2.0, which do not report `has_data`. Redis keeps its position when it is flushed,
-//! so their status is the same for an empty Redis and for one with foreign data. Only Redis can tell the two apart.
+//! Supports the Redis hooks of version 0.2.0, which do not report `has_data`. Redis keeps its position when it is
+//! flushed, so their status is the same for an empty Redis and for one with foreign data. Only Redis can tell the two
+//! apart.
 
 use std::io;
 use std::path::Path;

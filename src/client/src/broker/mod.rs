@@ -1,6 +1,6 @@
 //! The broker's side of placement: registration, heartbeats, the leadership lease and shard reports.
 //!
-//! `docs/placement.md` of the placement center explains the rules that keep records from being lost.
+//! `docs/reference/placement.md` of the placement center explains the rules that keep records from being lost.
 //!
 //! ```no_run
 //! # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {

@@ -43,8 +43,8 @@ impl Broker {
 
 impl ShardReporter {
     /// Declares that leaders acknowledge records before all in-sync replicas have them, so that the center compares
-    /// [log ends](Broker::report_log_ends) before a new leader starts. See `docs/failover.md` for the broker's part.
-    /// A center below data format 3 elects without the comparison.
+    /// [log ends](Broker::report_log_ends) before a new leader starts. See `docs/reference/failover.md` for the
+    /// broker's part. A center below data format 3 elects without the comparison.
     pub fn declare_asynchronous(&mut self) {
         if !std::mem::replace(&mut self.is_asynchronous, true) {
             self.confirmed = None;

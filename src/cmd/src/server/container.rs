@@ -1,5 +1,5 @@
 //! `placement-center member`, which the image installs as `placement-member`: a server of a set that is configured by
-//! the `MEMBER_*` variables of docs/kubernetes.md.
+//! the `MEMBER_*` variables of docs/guides/kubernetes.md.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

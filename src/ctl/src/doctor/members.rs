@@ -149,7 +149,7 @@ fn voters(cluster: &Cluster) -> Finding {
     let responding = cluster.voters().filter(|it| it.status.is_some()).count();
     let Some(spare) = responding.checked_sub(voters / 2 + 1) else {
         return Finding::new("voters", CheckResult::Bad, format!("no quorum: {responding} of {voters} respond"))
-.advise("start the others; if they are lost for good, see --force-new-cluster in docs/backup.md");
+.advise("start the others; if they are lost for good, see --force-new-cluster in docs/guides/backup.md");
     };
     let summary = format!("{voters}, of which {spare} may fail");
     match voters {

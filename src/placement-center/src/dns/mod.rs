@@ -1,4 +1,4 @@
-//! An authoritative DNS server for the addresses of shards and services. `docs/lookup.md` lists its names.
+//! An authoritative DNS server for the addresses of shards and services. `docs/reference/lookup.md` lists its names.
 
 mod freshness;
 mod hosts;

@@ -1,4 +1,5 @@
-//! `Downgrade`. The data format is never lowered, so every target version is invalid and no downgrade is ever in progress.
+//! `Downgrade`. The data format is never lowered, so every target version is invalid and no downgrade is ever in
+//! progress.
 
 use crate::error::ServiceError;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;

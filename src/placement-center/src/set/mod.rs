@@ -1,5 +1,5 @@
 //! A member set: servers that share one configuration, and decide among themselves which one bootstraps, joins or may
-//! stop. `docs/membership.md` has the rules.
+//! stop. `docs/guides/membership.md` has the rules.
 //!
 //! `decide` holds the decisions, and the other modules gather their input and carry them out. The binary starts and
 //! stops the node.

@@ -4,7 +4,7 @@
 //! interprets Raft messages.
 //!
 //! Links, requests and snapshots exchange batches and do not know the protocol. `grpc` carries the batches, or `v1` if
-//! the other member supports nothing else; `negotiation` chooses (docs/decisions/0004).
+//! the other member supports nothing else; `negotiation` chooses (docs/internals/decisions/0004).
 
 mod backoff;
 mod batch;

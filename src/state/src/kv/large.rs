@@ -9,7 +9,7 @@ use bytes::Bytes;
 use storage::{ApplyBatch, Read, Result};
 
 /// The size from which a value is large. Part of the data format, because members compare their rows. Reading a large
-/// value takes a lookup of its own; see `docs/decisions/0002-current-and-history.md`. Tiny in tests.
+/// value takes a lookup of its own; see `docs/internals/decisions/0002-current-and-history.md`. Tiny in tests.
 pub const BYTES_MIN: usize = if cfg!(test) { 2 } else { 32 << 10 };
 
 /// The data format from which large values are stored separately.

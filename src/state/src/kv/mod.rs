@@ -5,7 +5,7 @@
 //! The latest version of each live key is one row in `CURRENT`, so a range is one sequential scan however many old
 //! versions exist. A version moves to `HISTORY` when it is overwritten or deleted. `REVISION` lists all changes in
 //! order, for compaction and watches. Large values are in `LARGE`, and never move. See
-//! `docs/decisions/0002-current-and-history.md`.
+//! `docs/internals/decisions/0002-current-and-history.md`.
 
 mod cache;
 mod check;

@@ -3,7 +3,7 @@
 //!
 //! [`Store`] holds the replicated part: the leases, their TTLs and attached keys, and occasional checkpoints of the
 //! remaining time. Only the leader knows the deadlines ([`Deadlines`]). Time alone never removes a lease: the leader
-//! proposes the expiry, and it takes effect when applied. See `docs/consistency.md`.
+//! proposes the expiry, and it takes effect when applied. See `docs/reference/consistency.md`.
 
 mod deadlines;
 mod reader;

@@ -132,9 +132,9 @@ fn example_cluster_files_are_consistent() {
     assert_eq!(nodes[0].nodes.len(), 3);
 }
 
-/// The complete member configurations in docs/membership.md.
+/// The complete member configurations in docs/guides/membership.md.
 fn documented_configurations() -> Vec<String> {
-    let path = config_dir().join("../docs/membership.md");
+    let path = config_dir().join("../docs/guides/membership.md");
     let manual = fs::read_to_string(path).expect("readable");
     let blocks = manual.split("```toml\n").skip(1);
     let blocks = blocks.filter_map(|rest| rest.split("```").next());

@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn table_names_real_keys_and_is_in_the_manual() {
-        let manual = include_str!("../../../../../docs/migrating-from-etcd.md");
+        let manual = include_str!("../../../../../docs/guides/migrating-from-etcd.md");
         for (flags, instead) in EQUIVALENTS {
             let row = format!("| `--{}` | {instead} |", flags.join("`, `--"));
             assert!(manual.contains(&row), "{row}");

@@ -101,7 +101,7 @@ mod tests {
         );
         let manual = std::fs::read_to_string(concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../../docs/monitoring.md"
+            "/../../docs/guides/monitoring.md"
         ))
         .unwrap();
         for problem in PROBLEMS {

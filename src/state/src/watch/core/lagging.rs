@@ -95,8 +95,8 @@ impl Core {
         }
     }
 
-    /// Handles a `revision` that is too large for `group` as a whole. Some watchers may want only a small part of it, so
-    /// a mixed group tries again in halves.
+    /// Handles a `revision` that is too large for `group` as a whole. Some watchers may want only a small part of it,
+    /// so a mixed group tries again in halves.
     fn split_or_cancel(&mut self, group: &[(LaggingWatcher, bool)], revision: i64) {
         let is_uniform = group
             .array_windows()

@@ -175,12 +175,12 @@ fn restart_blocker(
     match known.filter(|it| it.liveness == Liveness::Serving && !it.stopping) {
         Some(known) if known.epoch == epoch => (elapsed >= SHUTDOWN_GRACE).then(|| {
             let reason = format!("broker {node} has not begun to shut down");
-            let remedy =
-                "see its log, or restart it by hand; a broker has to watch for its turn (docs/coordination.md)";
+            let remedy = "see its log, or restart it by hand; a broker has to watch for its turn \
+                 (docs/reference/coordination.md)";
             (reason, remedy.to_owned())
         }),
         None if state.is_replaced(NodeKey { cluster, node }, since) => None,
-None => (elapsed >= RETURN_GRACE).then(|| {
+        None => (elapsed >= RETURN_GRACE).then(|| {
             let reason = format!("broker {node} is not back");
             (
                 reason,

@@ -10,7 +10,8 @@ use state::auth::{Rule, access_name};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ABOUT: &str = "The REST API of a placement center: keys and values, shard placement and administration. \
-    Any member serves any request. All errors have the same format, with a machine-readable `code`. docs/api.md has the conventions.";
+    Any member serves any request. All errors have the same format, with a machine-readable `code`. \
+    docs/reference/api.md has the conventions.";
 
 /// The tags of the document, in order.
 const SECTIONS: [(&str, &str); 11] = [
