@@ -83,7 +83,7 @@ completions() {
 
 documents() {
     local file
-    for file in ./*.md docs/*.md docs/*.{png,svg} docs/internals/decisions/*.md; do
+    find ./*.md docs -type f | while read -r file; do
         copy "$file" "$1/$file"
     done
 }

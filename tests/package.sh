@@ -37,7 +37,7 @@ layer() {
     mkdir "$work/root/package"
     cp "$package" "$work/root/package/placement-center.deb"
     cp "$0" "$work/root/package/test"
-    cp "$(dirname "$0")"/../docs/{backup,install}.md "$work/root/package/"
+    cp "$(dirname "$0")"/../docs/{guides/backup,getting-started/install}.md "$work/root/package/"
     ip link set lo up
     chroot "$work/root" /package/test --inside
     umount --recursive "$work"
