@@ -2,7 +2,7 @@
 #   rule_files: ["/etc/prometheus/placement-center.yaml"]
 # The job name must contain "placement", which distinguishes the members from a real etcd.
 # `severity: page` needs attention now; `ticket` can wait until morning.
-# docs/guides/troubleshooting.md says more about each.
+# docs/guides/monitoring.md explains the metrics, and the remedy for each problem of a broker cluster.
 
 groups:
   - name: placement-center
@@ -195,7 +195,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $value }} shards of {{ $labels.cluster }} exceed the capacity of every broker"
-          description: "`placement-ctl load show` names them. Split or throttle them."
+          description: "`placement-ctl load show` names them. Throttle their clients, spread their keys, or add a larger broker."
 
       - alert: PlacementBrokerDiskFull
         expr: max by (job, kind, cluster) (placement_brokers_above_watermark{watermark="high"}) > 0
@@ -204,7 +204,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $value }} brokers of {{ $labels.cluster }} stay above the high disk watermark"
-          description: "`placement-ctl cluster health` says what blocks their relief. Add brokers, or free space."
+          description: "`placement-ctl cluster health` says why their replicas cannot move. Add brokers, or free space."
 
       - alert: PlacementLoadReportsMissing
         expr: max by (job, kind, cluster) (placement_brokers_without_load) > 0
