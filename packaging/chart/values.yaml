@@ -52,7 +52,7 @@ auth:
   # Without admin.user: the common name in admin.tlsSecret.
   certificateUser: root
 
-# Keys of docs/reference/configuration.md, for example {storage: {quota_mib: 4GiB}}.
+# Keys of docs/reference/settings.md, for example {storage: {quota_mib: 4GiB}}.
 config: {}
 
 storage:

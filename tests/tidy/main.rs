@@ -122,13 +122,3 @@ fn the_changelog_has_this_version() {
         tree.text("CHANGELOG.md"),
     ));
 }
-
-#[test]
-fn every_configuration_key_is_documented() {
-    let tree = Tree::load();
-    let configuration = tree.text("config/placement-center.toml");
-    none(prose::undocumented_keys(
-        configuration,
-        tree.text("docs/reference/configuration.md"),
-    ));
-}

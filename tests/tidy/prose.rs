@@ -2,8 +2,6 @@
 
 use std::path::{Component, Path};
 
-use toml::{Table, Value};
-
 use crate::finding::Finding;
 use crate::tree::{File, Tree};
 
@@ -143,32 +141,6 @@ pub fn changelog(version_ini: &str, changelog: &str) -> Vec<Finding> {
         "CHANGELOG.md",
         format!("no section `{heading}`"),
     )]
-}
-
-/// Every key of the configuration file stands in the manual, as `` `key` `` or `` `section.key` ``.
-pub fn undocumented_keys(configuration: &str, manual: &str) -> Vec<Finding> {
-    let table: Table = configuration
-        .parse()
-        .expect("a test of `cmd` loads this file");
-    let mut keys = Vec::new();
-    for (name, value) in &table {
-        match value {
-            // `nodes` is one key whose value is a table.
-            Value::Table(section) if name != "nodes" => {
-                keys.extend(section.keys().map(|key| format!("{name}.{key}")));
-            }
-            _ => keys.push(name.clone()),
-        }
-    }
-    keys.iter()
-        .filter(|key| !manual.contains(&format!("`{key}`")))
-        .map(|key| {
-            Finding::file(
-                "docs/reference/configuration.md",
-                format!("the key `{key}` is not documented"),
-            )
-        })
-        .collect()
 }
 
 fn documents(tree: &Tree) -> impl Iterator<Item = &File> {

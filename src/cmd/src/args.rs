@@ -109,10 +109,16 @@ fn flag(key: &'static Key, defaults: &Settings) -> Arg {
         "" => "Settings".to_owned(),
         section => format!("Settings of [{section}]"),
     };
+    let range = match key.kind {
+        Kind::Whole { min, max, .. } => format!(" [range: {min} to {max}]"),
+        _ => String::new(),
+    };
+    // tests/python/reference.py turns this text into the manual's table of settings.
     let help = format!(
-        "{} [default: {}] [env: {}]",
+        "{} [default: {}]{range} [key: {}] [env: {}]",
         key.help,
         key.text(defaults),
+        key.name,
         key.variable()
     );
     let arg = Arg::new(key.name)

@@ -99,12 +99,3 @@ fn a_missing_version_is_found() {
     assert_eq!(changelog(ini, "## 0.2.0\n"), []);
     assert_eq!(changelog(ini, "## 0.2.01\n## 0.1.0\n").len(), 1);
 }
-
-#[test]
-fn undocumented_keys_are_found() {
-    let configuration = "a = 1\nnodes = { 1 = \"b\" }\n[log]\nlevel = \"info\"\npath = \"c\"\n";
-    let manual = "| `a` | | `nodes` | `log.level` |\n";
-    let found = undocumented_keys(configuration, manual);
-    assert_eq!(found.len(), 1);
-    assert!(found[0].message.contains("log.path"));
-}
