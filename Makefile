@@ -52,7 +52,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
-	demo-workers demo-workers-stop bench-agent dns-test
+	demo-workers demo-workers-stop bench-agent dns-test manual reference
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -232,6 +232,13 @@ agent-test: test-programs ## test the agent through 50 elections, with 10,000 re
 workflow-test: ## check the hosted workflows; installs actionlint from conda-forge
 	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
 	@"$(TARGET_DIR)/actionlint/bin/actionlint" .github/workflows/*.yml
+
+manual: ## build the manual as a site in target/manual/site and check its links; installs mdBook from conda-forge
+	@bin/conda.sh "$(TARGET_DIR)/mdbook" mdbook=0.5 mdbook-mermaid=0.17 lychee=0.23
+	@PATH="$(TARGET_DIR)/mdbook/bin:$$PATH" bin/manual.sh "$(TARGET_DIR)"
+
+reference: test-programs ## regenerate the manual's pages of commands and settings from the programs' help
+	@PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/reference.py
 
 fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/internals/testing.md
 	@bin/cargo-tool.sh "$(TOOLS)" fuzz

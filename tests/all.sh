@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 
 suites=(check test test-long corruption-test upgrade-test semver-test console-test installation-test api-test
   compat-test chart-test agent-test redis-test postgres-test lookup-test dns-test workflow-test deny advisories
-  fuzz)
+  manual fuzz)
 logs=${1:?usage: tests/all.sh LOG_DIRECTORY [SUITE...]}
 for suite in "${@:2}"; do
   if [[ " ${suites[*]} " != *" $suite "* ]]; then
@@ -29,7 +29,7 @@ obstacle() {
   case $1 in
     upgrade-test) [[ -n ${OLD:-} ]] || has_history ;;
     semver-test) has_history ;;
-    compat-test | workflow-test) bin/conda.sh 2>&1 || true ;;
+    compat-test | workflow-test | manual) bin/conda.sh 2>&1 || true ;;
     chart-test | dns-test)
       if [[ $(id -u) -eq 0 ]] && unshare --net --pid --fork --mount-proc true 2>/dev/null; then
         bin/conda.sh 2>&1 || true

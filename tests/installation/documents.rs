@@ -76,19 +76,27 @@ fn step(commands: &str) -> Block {
     }
 }
 
-/// Every page after the quick start, in the order of the README's table.
+/// Every page but the quick start, in the order of the table of contents, which must list them all.
 fn pages() -> Result<Vec<String>> {
-    let readme = fs::read_to_string(binary::workspace().join("README.md"))?;
-    let table = readme
-        .split_once("docs/getting-started/quick-start.md")
-        .context("the table")?
-        .1;
-    let names = fs::read_dir(binary::workspace().join("docs"))?
-        .map(|it| Ok(format!("docs/{}", it?.file_name().display())));
-    let mut pages: Vec<String> = names.collect::<Result<_>>()?;
-    pages.retain(|it| it.ends_with(".md") && !it.contains("quick-start"));
-    pages.sort_by_key(|it| table.find(it).unwrap_or(usize::MAX));
-    Ok(pages)
+    let docs = binary::workspace().join("docs");
+    let summary = fs::read_to_string(docs.join("SUMMARY.md"))?;
+    let mut pages = Vec::new();
+    let mut paths = vec![docs.clone()];
+    while let Some(path) = paths.pop() {
+        let name = path.strip_prefix(&docs)?.display().to_string();
+        if path.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                paths.push(entry?.path());
+            }
+        } else if name.ends_with(".md") && name != "SUMMARY.md" && !name.contains("quick-start") {
+            let position = summary
+                .find(&format!("]({name})"))
+                .with_context(|| format!("docs/SUMMARY.md does not list {name}"))?;
+            pages.push((position, format!("docs/{name}")));
+        }
+    }
+    pages.sort();
+    Ok(pages.into_iter().map(|(_, page)| page).collect())
 }
 
 #[test]
