@@ -69,7 +69,8 @@ class Machine:
 
 def follow_guide(machines: list[Machine]) -> None:
     blocks = re.findall(BLOCK, GUIDE, re.DOTALL)
-    assert len(blocks) == GUIDE.count("```") // 2, "a block does not say where it belongs"
+    inputs = GUIDE.count("```") // 2 - GUIDE.count("```console")
+    assert len(blocks) == inputs, "a block does not say where it belongs"
     typed = set()
     for path, where, text in blocks:
         for machine in machines if where == "every" else machines[:1]:
