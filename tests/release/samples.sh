@@ -151,7 +151,7 @@ fi
 
 parts=(readme manual demo tls)
 # PART:PATH, for the releases that have the path.
-for optional in agent:docs/reference/agent.md workers:example/python redis:example/redis mqtt:example/mqtt \
+for optional in agent:docs/agent.md workers:example/python redis:example/redis mqtt:example/mqtt \
   postgres:example/postgres; do
   if git -C "$pins" cat-file -e "$commit:${optional#*:}" 2>/dev/null; then
     parts+=("${optional%:*}")
