@@ -59,7 +59,7 @@ fn dead_links_are_found() {
         ("docs/a.md", text),
         ("docs/b.md", "# B\n"),
         ("README.md", ""),
-        ("docs/internals/decisions/1.md", ""),
+        ("docs/decisions/1.md", ""),
     ]);
     let found: Vec<String> = links(&tree)
         .into_iter()
