@@ -1,4 +1,5 @@
-# Two brokers under placement-agent, in the namespace of a release named placement-center. See docs/guides/kubernetes.md.
+# Two brokers under placement-agent, in the namespace of a release named placement-center.
+# See docs/guides/kubernetes.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
