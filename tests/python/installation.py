@@ -45,7 +45,9 @@ class Installation(unittest.TestCase):
 
     def test_wheel(self) -> None:
         self.install_and_run_readme(self.wheel())
-        scripts = [self.script(f"example{number}.py", text) for number, text in enumerate(examples("docs/reference/python.md"))]
+        scripts = [
+            self.script(f"example{number}.py", text) for number, text in enumerate(examples("docs/reference/python.md"))
+        ]
         keys, worker, lookup, async_worker = scripts
         self.execute(sys.executable, "-m", "mypy", "--strict", "--python-executable", self.python, *scripts)
         self.execute(self.python, keys)
