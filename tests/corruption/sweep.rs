@@ -32,7 +32,8 @@ fn flip_targets(data: &Path) -> Result<Vec<(PathBuf, u64)>> {
         let name = file.file_name().context("a name")?.to_string_lossy();
         // A WAL file is mostly padding, so most flips target its used part, up to just past the last write.
         let in_use = position(&file, &value(KEYS - 1))?.map(|at| (at + 200, (5 * flips).max(3)));
-        let is_data = name.ends_with(".sst") || name.starts_with("MANIFEST");
+        let is_data =
+            name.ends_with(".sst") || name.ends_with(".blob") || name.starts_with("MANIFEST");
         let count = match flips {
             0 => u64::from(is_data && random.below(3) == 0),
             _ if is_data => flips,

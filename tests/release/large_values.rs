@@ -68,7 +68,11 @@ async fn compaction_frees_the_space_of_large_values() -> Result<()> {
     let state = cluster.member(1)?.data().join("state");
     let table_bytes = || -> Option<u64> {
         let files = fs::read_dir(&state).ok()?.flatten();
-        let tables = files.filter(|file| file.path().extension().is_some_and(|it| it == "sst"));
+        let tables = files.filter(|file| {
+            file.path()
+                .extension()
+                .is_some_and(|kind| kind == "sst" || kind == "blob")
+        });
         tables.map(|file| Some(file.metadata().ok()?.len())).sum()
     };
     let (mut kv, mut random) = (client::kv(&cluster.url(1)?).await?, Random::new(1));

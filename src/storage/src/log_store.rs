@@ -284,10 +284,12 @@ impl LogStore {
                 last,
             });
         }
+        // From the very start, to drop the file that straddled the last truncation. RocksDB keeps the blob files of
+        // dropped tables for as long as an older table exists.
         let changes = vec![
             Change::DeleteRange {
                 family: LOG_FAMILY,
-                from: key(old_first),
+                from: key(FIRST_INDEX),
                 to: key(first),
             },
             Change::Put {
@@ -300,7 +302,7 @@ impl LogStore {
         // Synced because files are dropped next: a power failure must not bring back a log that starts in them.
         stamper.write(&self.shared.engine, changes, Durability::Synced)?;
         self.shared.first.store(first, Ordering::Release);
-        let (from, to) = (key(old_first), key(first - 1));
+        let (from, to) = (key(FIRST_INDEX), key(first - 1));
         self.shared.engine.release(LOG_FAMILY, &from, &to)
     }
 

@@ -1,8 +1,10 @@
 //! A rollback works while the release reads the data format, and is refused by name afterwards.
 
+use std::fs;
+
 use anyhow::{Result, ensure};
 use harness::load::LARGE_VALUE_BYTES;
-use harness::{Cluster, cluster, wait};
+use harness::{Cluster, Server, cluster, wait};
 use serde_json::json;
 
 use super::{old_server, old_server_reads_format_2, wait_until_restart_is_safe};
@@ -99,6 +101,55 @@ fn format_1_members_that_were_killed_after_a_large_value_roll_back() -> Result<(
             cluster.ready(1)?;
             ensure!(read_at(cluster.member(1)?, revision)? == value);
             keeps_format(&cluster.member(1)?.data(), 1, RETRY_TIME)?;
+        }
+    }
+    Ok(())
+}
+
+fn has_blob_files(server: &Server, database: &str) -> Result<bool> {
+    let mut files = fs::read_dir(server.data().join(database))?.flatten();
+    Ok(files.any(|file| file.path().extension().is_some_and(|kind| kind == "blob")))
+}
+
+#[test]
+#[ignore = "needs a released server: make upgrade-test"]
+fn release_reads_the_blob_files_of_this_build() -> Result<()> {
+    let mut cluster = Cluster::start(cluster::Plan {
+        size: 1,
+        program: Some(old_server()?),
+        ..cluster::Plan::default()
+    })?;
+    // In format 1, only the log has blob files, and a large value would raise the format.
+    let is_format_2 = old_server_reads_format_2()?;
+    let value_bytes = LARGE_VALUE_BYTES - usize::from(!is_format_2);
+    if is_format_2 {
+        raise(cluster.member(1)?, 2)?;
+    }
+    let mut written = Vec::new();
+    let mut letters = 'a'..='z';
+    for program in [None, Some(old_server()?), None] {
+        // A stop flushes the state, and the next start flushes the log, which it has to replay after a kill.
+        for (is_killed, letter) in [false, true].into_iter().zip(&mut letters) {
+            let value = letter.to_string().repeat(value_bytes);
+            written.push((put(cluster.member(1)?, "k", &value)?, value));
+            match is_killed {
+                true => cluster.kill(1)?,
+                false => cluster.stop(1).map(drop)?,
+            }
+            cluster.restart(1)?;
+        }
+        if program.is_some() {
+            assert!(has_blob_files(cluster.member(1)?, "raft")?);
+            assert_eq!(has_blob_files(cluster.member(1)?, "state")?, is_format_2);
+        }
+        cluster.kill(1)?;
+        cluster.member_mut(1)?.set_program(program);
+        cluster.restart(1)?;
+        for (revision, value) in &written {
+            ensure!(
+                read_at(cluster.member(1)?, *revision)? == *value,
+                "at {revision}"
+            );
         }
     }
     Ok(())

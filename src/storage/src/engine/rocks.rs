@@ -1,6 +1,7 @@
 //! The RocksDB engine: one database, its column families, and the translation of batches and errors. Settings are in
 //! `rocks_options`.
 
+mod blobs;
 mod compaction;
 
 use super::rocks_options::{
@@ -84,13 +85,7 @@ impl RocksEngine {
     ) -> Result<RocksEngine> {
         let db = open().map_err(|error| Error::Open {
             path: path.to_path_buf(),
-            source: match EngineError::from(error) {
-                // The directory exists, so CURRENT or the manifest names a file that does not.
-                EngineError::Io(text) if text.contains("No such file") => {
-                    EngineError::Corruption(text)
-                }
-                other => other,
-            },
+            source: missing_file_as_corruption(error),
         })?;
         Ok(RocksEngine {
             db,
@@ -105,7 +100,7 @@ impl RocksEngine {
     }
 
     fn read_failed(&self, error: rocksdb::Error) -> Error {
-        let error = EngineError::from(error);
+        let error = missing_file_as_corruption(error);
         if let EngineError::Corruption(text) = &error {
             self.corruption.get_or_init(|| text.clone());
         }
@@ -261,7 +256,8 @@ impl RocksEngine {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         self.db.flush_cfs_opt(&handles, &options)?;
-        self.merge_small_files()
+        self.merge_small_files()?;
+        self.maintain_blobs()
     }
 
     pub(crate) fn release(&self, family: Family, from: &[u8], to: &[u8]) -> EngineResult<()> {
@@ -290,6 +286,15 @@ impl RocksEngine {
             }
         }
         Ok(bytes)
+    }
+}
+
+/// The directory exists, so a missing file is one that CURRENT or the manifest names. A blob file is opened only by its
+/// first read.
+fn missing_file_as_corruption(error: rocksdb::Error) -> EngineError {
+    match EngineError::from(error) {
+        EngineError::Io(text) if text.contains("No such file") => EngineError::Corruption(text),
+        other => other,
     }
 }
 

@@ -60,6 +60,12 @@ const SCANNED_DELETES_MAX: usize = 10_000;
 const DELETES_WINDOW: usize = SCANNED_DELETES_MAX;
 /// Size of the first level below 0, and of the files that a compaction writes, where keys are written in order.
 const ASCENDING_LEVEL_BYTES: u64 = 8 << 20;
+/// Smaller log records stay in table files, because reading a blob takes a system call.
+const LOG_BLOB_BYTES_MIN: u64 = 4 << 10;
+/// A blob file is deleted with its last value, so smaller files free their space sooner.
+const BLOB_FILE_BYTES: u64 = 8 << 20;
+/// Evicts all blocks of a deleted file from the cache, which would otherwise stay full even if the store is empty.
+const UNCACHE_DELETED_FILES: &str = "uncache_aggressiveness=10000";
 
 /// The block cache. Both databases share it, so that one setting bounds its memory.
 pub(crate) fn block_cache(bytes: usize) -> Cache {
@@ -114,9 +120,9 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
     table.set_pin_top_level_index_and_filter(true);
 
     let mut options = match profile {
-        Profile::Log if family == LOG_FAMILY => ascending_options(),
+        Profile::Log if family == LOG_FAMILY => ascending_options(cache),
         Profile::Log => Options::default(),
-        Profile::State { .. } if family == Family::LARGE_VALUES => ascending_options(),
+        Profile::State { .. } if family == Family::LARGE_VALUES => ascending_options(cache),
         Profile::State { .. } => state_options(),
     };
     options.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
@@ -127,11 +133,13 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
             options.set_compression_type(DBCompressionType::None);
             options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
             options.set_arena_block_size(LOG_ARENA_BLOCK_BYTES);
+            options.set_min_blob_size(LOG_BLOB_BYTES_MIN);
         }
         Profile::State { write_buffer_bytes } => {
             table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
             table.set_whole_key_filtering(true);
             options.set_compression_type(DBCompressionType::Lz4);
+            options.set_blob_compression_type(DBCompressionType::Lz4);
             options.set_write_buffer_size(*write_buffer_bytes);
             options.set_arena_block_size(STATE_ARENA_BLOCK_BYTES);
         }
@@ -159,18 +167,24 @@ fn state_options() -> Options {
 /// Options for keys that are written in order and deleted much later. RocksDB moves their files between levels without
 /// rewriting them, until a flush holds both old deletes and new keys: its compaction rewrites everything in between on
 /// the next level. So that level is small, and no files wait above it. Further down, the two have separate files.
-fn ascending_options() -> Options {
+///
+/// Large values go to blob files, which compactions do not rewrite: see `rocks::blobs`.
+fn ascending_options(cache: &Cache) -> Options {
     // RocksDB rewrites each file that was moved to the last level, to clear its sequence numbers. Most are deleted
     // within an hour.
     let mut options = named_options("bottommost_file_compaction_delay=3600");
     options.set_level_zero_file_num_compaction_trigger(1);
     options.set_max_bytes_for_level_base(ASCENDING_LEVEL_BYTES);
     options.set_target_file_size_base(ASCENDING_LEVEL_BYTES);
+    options.set_enable_blob_files(true);
+    options.set_blob_file_size(BLOB_FILE_BYTES);
+    options.set_blob_cache(cache);
     options
 }
 
 /// The defaults, with options that have no setter.
 fn named_options(named: &str) -> Options {
+    let named = format!("{UNCACHE_DELETED_FILES};{named}");
     let options = Options::default().get_options_from_string(named);
     options.expect("the options exist in the RocksDB that is built in")
 }

@@ -1,11 +1,12 @@
 //! The compactions that RocksDB does not start by itself.
 
 use super::{EngineResult, RocksEngine};
-use rocksdb::{BottommostLevelCompaction, CompactOptions};
+use crate::Family;
+use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 
 /// This many adjacent table files below this size are merged.
-const SMALL_FILES_MAX: usize = 32;
-const SMALL_FILE_BYTES: usize = 1 << 20;
+pub(super) const SMALL_FILES_MAX: usize = 32;
+pub(super) const SMALL_FILE_BYTES: usize = 1 << 20;
 
 impl RocksEngine {
     /// Compacts one table file's range at a time, so that each step is short and progress survives an interruption.
@@ -28,27 +29,36 @@ impl RocksEngine {
             self.db
                 .compact_range_cf_opt(self.family(*family), from, to, &options);
         }
-        Ok(())
+        self.reclaim_blobs(keep_going)
     }
 
     /// Merges one run of small files per column family. Where keys ascend, files do not overlap, so RocksDB would keep
     /// the file of every flush, and a file descriptor for it.
     pub(super) fn merge_small_files(&self) -> EngineResult<()> {
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        let mut files = self.db.live_files()?;
-        files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
         for family in &self.families {
-            let own = files.iter().filter(|it| it.column_family_name == family.0);
-            let own: Vec<_> = own.collect();
-            let mut runs = own.split(|file| file.size >= SMALL_FILE_BYTES);
+            let tables = self.tables(*family)?;
+            let mut runs = tables.split(|file| file.size >= SMALL_FILE_BYTES);
             if let Some([first, .., last]) = runs.find_map(|run| run.get(..SMALL_FILES_MAX)) {
-                let (from, to) = (first.start_key.as_ref(), last.start_key.as_ref());
-                self.db
-                    .compact_range_cf_opt(self.family(*family), from, to, &options);
+                self.rewrite(*family, first.start_key.as_ref(), last.start_key.as_ref());
             }
         }
         Ok(())
+    }
+
+    /// The table files of a column family, by their first key.
+    pub(super) fn tables(&self, family: Family) -> EngineResult<Vec<LiveFile>> {
+        let mut files = self.db.live_files()?;
+        files.retain(|file| file.column_family_name == family.0);
+        files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
+        Ok(files)
+    }
+
+    /// Rewrites the table files that overlap `from..=to`, also on the last level.
+    pub(super) fn rewrite(&self, family: Family, from: Option<&Vec<u8>>, to: Option<&Vec<u8>>) {
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.db
+            .compact_range_cf_opt(self.family(family), from, to, &options);
     }
 }
