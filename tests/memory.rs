@@ -2,6 +2,7 @@
 //! while a writer keeps succeeding and no broker is fenced. `MEMORY_SECONDS` sets how long all loads run together.
 
 mod budget;
+mod idle;
 mod revisions;
 
 use std::process::Command;

@@ -235,6 +235,7 @@ async fn supervise(
         ended = &mut node => return ended.map(|()| code::STOPPED),
         signal = signals.next() => signal,
         never = limit_start_wait() => match never {},
+        never = memory::purge_when_idle() => match never {},
     };
     output::notify_systemd("STOPPING=1");
     stop.requested.cancel();

@@ -1,8 +1,11 @@
 //! Keeps the server's memory small: sizes caches and queues from `storage.memory_mib` or from the limit of the
 //! process's cgroup, turns off huge pages, and makes the allocator return memory promptly where that is short.
 
+use std::convert::Infallible;
+use std::hint::black_box;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::time::Duration;
 use std::{env, fs};
 
 use input::cgroup::Cgroups;
@@ -10,6 +13,10 @@ use placement_center::config::Config;
 use placement_center::config::settings::{Effective, Origin};
 
 const MIB: usize = 1 << 20;
+
+const PURGE_INTERVAL: Duration = Duration::from_secs(2);
+/// mimalloc gives a block of this size a page of its own.
+const OWN_PAGE_BYTES: usize = 2 * MIB;
 
 /// Up to this limit, what the allocator keeps for reuse could get the process killed.
 const SMALL_LIMIT_MAX: usize = 1024 * MIB;
@@ -42,6 +49,14 @@ pub fn configure_allocator() {
             .args(arguments)
             .envs(unset)
             .exec();
+    }
+}
+
+/// Makes an idle process return freed memory. mimalloc has no thread for that: it purges only while it frees a page.
+pub async fn purge_when_idle() -> Infallible {
+    loop {
+        tokio::time::sleep(PURGE_INTERVAL).await;
+        drop(black_box(Vec::<u8>::with_capacity(OWN_PAGE_BYTES)));
     }
 }
 

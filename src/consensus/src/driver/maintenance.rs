@@ -15,8 +15,9 @@ use storage::Record;
 /// Applied payload bytes that trigger a state flush. Bounds the replay after a crash, together with whatever arrives
 /// during one flush.
 const UNFLUSHED_BYTES_MAX: u64 = 64 << 20;
-/// Applied commands that trigger a state flush, for the same reason.
-const UNFLUSHED_COMMANDS_MAX: u64 = 100_000;
+/// Applied commands that trigger a state flush, for the same reason. It also bounds the memtables under small writes.
+/// At 30,000, the extra compactions write half as much again.
+const UNFLUSHED_COMMANDS_MAX: u64 = 50_000;
 /// Maximum age of unflushed changes, so that the log of an idle member is truncated too.
 const FLUSH_PERIOD: Duration = Duration::from_secs(60);
 /// Interval between watermark saves.
@@ -87,7 +88,9 @@ impl Maintenance {
         let (new_bytes, new_commands) =
             (bytes - self.flushed_bytes, commands - self.flushed_commands);
         let is_full = new_bytes >= UNFLUSHED_BYTES_MAX || new_commands >= UNFLUSHED_COMMANDS_MAX;
-        let flush = is_full || (new_bytes > 0 && self.ticks_since_flush >= self.flush_period_ticks);
+        // Also without new commands: housekeeping writes too, and a flush frees the space of what it deleted. With
+        // nothing to do, a flush does not touch the disk.
+        let flush = is_full || self.ticks_since_flush >= self.flush_period_ticks;
         let save =
             watermark > self.watermark && self.ticks_since_watermark >= self.watermark_period_ticks;
         if !flush && !save {

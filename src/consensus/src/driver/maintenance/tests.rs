@@ -61,16 +61,6 @@ fn maintenance() -> (Maintenance, Receiver<Task>) {
     (Maintenance::new(&config, tx, 0), rx)
 }
 
-#[test]
-fn idle_member_schedules_nothing() {
-    let (mut maintenance, rx) = maintenance();
-    let counters = Counters::default();
-    for _ in 0..2000 {
-        maintenance.tick(&counters, 0);
-    }
-    assert!(rx.try_recv().is_err());
-}
-
 fn next_save(rx: &Receiver<Task>) -> Option<Save> {
     match rx.try_recv().ok()? {
         Task::Save(save) => Some(save),
@@ -102,6 +92,7 @@ fn flush_is_triggered_by_bytes_commands_or_time() {
         (UNFLUSHED_BYTES_MAX, 1, 1),
         (1, UNFLUSHED_COMMANDS_MAX, 1),
         (1, 1, 600),
+        (0, 0, 600),
     ] {
         let (mut maintenance, rx) = maintenance();
         let counters = Counters::default();

@@ -1,0 +1,49 @@
+//! A member without a memory limit gives back what it no longer uses.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::random::Random;
+use harness::usage::Usage;
+use harness::{Server, client, wait};
+use protocol::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
+
+const KEYS: usize = 1500;
+const VALUE_BYTES: usize = 30_000;
+/// The Raft log's buffers, program code that the load has paged in, and the allocator's partly used pages.
+const KEPT_MIB_MAX: u64 = 80;
+/// An idle member flushes once a minute.
+const DEADLINE: Duration = Duration::from_secs(150);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn emptied_store_gives_its_memory_back() -> Result<()> {
+    let server = Server::center()?;
+    let resident_mib = || anyhow::Ok(Usage::of(server.pid())?.resident_bytes >> 20);
+    let allowed = resident_mib()? + KEPT_MIB_MAX;
+    let mut kv = client::kv(&server.url()).await?;
+    let mut random = Random::new(1);
+    // An overwrite reads the old version, which fills the block cache.
+    for number in 0..3 * KEYS {
+        let key = format!("key/{}", number % KEYS);
+        kv.put(client::put(key, random.bytes(VALUE_BYTES))).await?;
+    }
+    let everything = DeleteRangeRequest {
+        key: "key/".into(),
+        range_end: client::prefix_end(b"key/"),
+        prev_kv: false,
+    };
+    kv.delete_range(everything).await?;
+    ensure!(
+        resident_mib()? > allowed,
+        "the load takes too little memory"
+    );
+    let compaction = CompactionRequest {
+        revision: client::revision(&mut kv).await?,
+        physical: true,
+    };
+    kv.compact(compaction).await?;
+    let shrunk = wait::until("the memory to be returned", DEADLINE, || {
+        (resident_mib().ok()? <= allowed).then_some(())
+    });
+    shrunk.with_context(|| format!("{:?} MiB are resident, over {allowed}", resident_mib()))
+}
