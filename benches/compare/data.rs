@@ -48,10 +48,15 @@ pub fn op(request: Request) -> RequestOp {
 
 /// Creates the first `keys` keys in transactions, from `writers` concurrent clients.
 pub async fn load(url: &str, keys: u64, writers: u64) -> Result<()> {
+    load_values(url, keys, VALUE_BYTES, writers).await
+}
+
+/// Like [`load`], with values of `bytes`.
+pub async fn load_values(url: &str, keys: u64, bytes: usize, writers: u64) -> Result<()> {
     let write = async |writer: u64| {
         let (mut kv, mut random) = (client::kv(url).await?, Random::new(writer + 1));
         for from in (writer * LOAD_PUTS..keys).step_by((writers * LOAD_PUTS) as usize) {
-            let put = |number| client::put(key(number), value(VALUE_BYTES, random.bits()));
+            let put = |number| client::put(key(number), value(bytes, random.bits()));
             let puts = (from..keys.min(from + LOAD_PUTS)).map(put);
             let request = TxnRequest {
                 success: puts.map(Request::RequestPut).map(op).collect(),

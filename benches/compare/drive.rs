@@ -68,7 +68,12 @@ pub struct Window {
 impl Window {
     /// A window of `seconds` after a warm-up.
     pub fn after_warm_up(seconds: f64, pids: Vec<u32>) -> Self {
-        let start = Instant::now() + Duration::from_secs_f64((seconds * 0.2).min(2.0));
+        Self::after((seconds * 0.2).min(2.0), seconds, pids)
+    }
+
+    /// A window of `seconds` that starts in `warm_up` seconds.
+    pub fn after(warm_up: f64, seconds: f64, pids: Vec<u32>) -> Self {
+        let start = Instant::now() + Duration::from_secs_f64(warm_up);
         Self {
             start,
             end: start + Duration::from_secs_f64(seconds),

@@ -8,6 +8,7 @@ mod drive;
 mod large;
 mod operation;
 mod pipeline;
+mod steady;
 mod streams;
 mod subject;
 mod table;
@@ -18,8 +19,10 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, value_parser};
+use futures::future::try_join_all;
 use harness::{Kind, binary};
 
+use operation::Fixture;
 use subject::{Program, Subject};
 use table::{PerServer, Row, Run};
 
@@ -35,6 +38,9 @@ struct Flags {
     /// Seconds of each measurement
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
+    /// Seconds of each steady line, of which the first third is warm-up
+    #[arg(long, default_value_t = 180, value_parser = value_parser!(u32).range(1..))]
+    steady_seconds: u32,
     /// Measurements of each line; their median is printed
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..))]
     rounds: u8,
@@ -69,7 +75,8 @@ struct Flags {
 
 fn line_names() -> PossibleValuesParser {
     let workloads = workload::ALL.iter().map(|(name, _)| *name);
-    PossibleValuesParser::new(workloads.chain(["large", "budget"]))
+    let steady = steady::LINES.iter().map(|line| line.name);
+    PossibleValuesParser::new(workloads.chain(steady).chain(["large", "budget"]))
 }
 
 impl Flags {
@@ -77,6 +84,7 @@ impl Flags {
         let mut flags = Self::parse();
         if flags.quick {
             (flags.seconds, flags.rounds, flags.keys) = (1.0, 1, vec![50_000]);
+            flags.steady_seconds = 15;
         }
         if !flags.alone && flags.etcd.is_none() {
             flags.etcd = binary::installed("etcd");
@@ -99,6 +107,14 @@ impl Flags {
         };
         etcd.into_iter().chain([center]).collect()
     }
+
+    fn programs_with_baseline(&self) -> Vec<Program> {
+        let baseline = self.baseline.clone().map(|path| Program {
+            kind: Kind::Center,
+            path: Some(path),
+        });
+        self.programs().into_iter().chain(baseline).collect()
+    }
 }
 
 #[tokio::main]
@@ -110,6 +126,7 @@ async fn main() -> Result<()> {
         "{}. Medians; in parentheses, ours / etcd.",
         table::machine(flags.etcd.as_deref())?
     );
+    println!("Ours is {}.", binary::placement_center()?.display());
     let mut runs = Vec::new();
     if workload::ALL.iter().any(|(name, _)| flags.wants(name)) {
         for nodes in &flags.nodes {
@@ -121,6 +138,16 @@ async fn main() -> Result<()> {
     if let Some(file) = &flags.chart {
         let written = std::fs::write(file, chart::cpu_ratios(&runs)?);
         written.with_context(|| format!("write {}", file.display()))?;
+    }
+    let mut steady = Vec::new();
+    for line in steady::LINES.iter().filter(|line| flags.wants(line.name)) {
+        let measured = line
+            .measure(&flags.programs_with_baseline(), flags.steady_seconds)
+            .await;
+        steady.push((line.name, measured.context(line.name)?));
+    }
+    if !steady.is_empty() {
+        print!("\n{}", table::steady(&steady));
     }
     if flags.wants("large") {
         let mut stores = Vec::new();
@@ -139,7 +166,8 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Measures every wanted workload once per round, each round on fresh clusters.
+/// Measures every wanted workload once per round. A cluster is discarded after a workload that writes, so that no line
+/// pays for another's flushes and compactions.
 async fn run(flags: &Flags, nodes: u64) -> Result<Run> {
     let wanted = || workload::ALL.iter().filter(|(name, _)| flags.wants(name));
     let rows = wanted().map(|(name, _)| Row {
@@ -151,28 +179,39 @@ async fn run(flags: &Flags, nodes: u64) -> Result<Run> {
         rows: rows.collect(),
         resident: PerServer::default(),
     };
-    let mut programs = flags.programs();
-    programs.extend(flags.baseline.clone().map(|path| Program {
-        kind: Kind::Center,
-        path: Some(path),
-    }));
+    let mut programs = flags.programs_with_baseline();
     for round in 0..flags.rounds {
-        // One cluster at a time, so that its background work never competes with the other.
-        for program in &programs {
-            let subject = Subject::start(program, nodes)?;
-            let fixture = subject.prepare().await?;
-            run.resident.add(program, subject.resident_bytes()?);
-            for ((name, workload), row) in wanted().zip(&mut run.rows) {
+        let mut subjects = Vec::new();
+        for ((name, workload), row) in wanted().zip(&mut run.rows) {
+            if subjects.is_empty() {
+                subjects =
+                    try_join_all(programs.iter().map(|program| prepare(program, nodes))).await?;
+                for (program, (subject, _)) in programs.iter().zip(&subjects) {
+                    run.resident.add(program, subject.resident_bytes()?);
+                }
+            }
+            for (program, (subject, fixture)) in programs.iter().zip(std::mem::take(&mut subjects))
+            {
                 let server = program.path.as_deref().unwrap_or("this build".as_ref());
                 let line = format!("{name} on {}", server.display());
                 let sample = workload.run(&subject, fixture, flags.seconds).await;
                 let sample = sample.with_context(|| line.clone())?;
                 eprintln!("round {round}: {line}: {sample}");
                 row.samples.add(program, sample);
+                if workload.only_reads() {
+                    subjects.push((subject, fixture));
+                }
             }
         }
         // No server always gets the warmer machine.
         programs.rotate_left(1);
     }
     Ok(run)
+}
+
+/// Starts a cluster and loads its keys.
+async fn prepare(program: &Program, nodes: u64) -> Result<(Subject, Fixture)> {
+    let subject = Subject::start(program, nodes, &[]).await?;
+    let fixture = subject.prepare().await?;
+    Ok((subject, fixture))
 }

@@ -18,7 +18,7 @@ use crate::drive::Call;
 const MIXED_PUT_SHARE: u64 = 5;
 
 /// Size of a compare-and-swap value: a typical Kubernetes object.
-const OBJECT_BYTES: usize = 4096;
+pub const OBJECT_BYTES: usize = 4096;
 
 /// The number of the next queue item.
 static NEXT_ITEM: AtomicU64 = AtomicU64::new(0);

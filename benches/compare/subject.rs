@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use futures::future::try_join_all;
 use harness::usage::Usage;
 use harness::{Cluster, Kind, client, cluster};
 use protocol::etcdserverpb::lease_client::LeaseClient;
@@ -41,14 +42,19 @@ pub struct Subject {
 
 impl Subject {
     /// Starts `size` members on fresh directories and waits until they serve.
-    pub fn start(program: &Program, size: u64) -> Result<Self> {
+    pub async fn start(program: &Program, size: u64, etcd_flags: &[&str]) -> Result<Self> {
         let kind = program.kind;
-        let cluster = Cluster::start(cluster::Plan {
+        let plan = cluster::Plan {
             kind,
             size,
             program: program.path.clone(),
+            config: match kind {
+                Kind::Etcd => etcd_flags.join("\n"),
+                Kind::Center => String::new(),
+            },
             ..cluster::Plan::default()
-        })?;
+        };
+        let cluster = tokio::task::spawn_blocking(|| Cluster::start(plan)).await??;
         Ok(Self { kind, cluster })
     }
 
@@ -62,6 +68,13 @@ impl Subject {
         let grant = LeaseGrantRequest { ttl: TTL, id: 0 };
         let lease = leases.lease_grant(grant).await?.into_inner().id;
         Ok(Fixture { loaded, lease })
+    }
+
+    /// Waits until all members have finished their background work.
+    pub async fn settle(&self) -> Result<()> {
+        try_join_all(self.pids()?.into_iter().map(idle))
+            .await
+            .map(drop)
     }
 
     /// Mean resident memory of a member, in bytes.

@@ -10,6 +10,7 @@ use harness::Kind;
 
 use crate::drive::Sample;
 use crate::large::Large;
+use crate::steady::Steady;
 use crate::subject::Program;
 
 /// Measurements of each server, by round.
@@ -128,6 +129,25 @@ pub fn workloads(run: &Run) -> String {
     }
     let resident = run.resident.cell(0, |bytes| mib(*bytes));
     out + &format!("\nResident MiB per member with the keys loaded: {resident}.\n")
+}
+
+/// The table of steady lines.
+pub fn steady(lines: &[(&str, PerServer<Steady>)]) -> String {
+    let mut out = String::from(
+        "| line | CPU us/op | to baseline | p99 ms | written B/op | peak MiB |\n|---|--:|--:|--:|--:|--:|\n",
+    );
+    for (name, measured) in lines {
+        let _infallible = writeln!(
+            out,
+            "| `{name}` | {} | {} | {} | {} | {} |",
+            measured.cell(1, |steady| steady.sample.cpu_us),
+            measured.change(|steady| steady.sample.cpu_us),
+            measured.cell(2, |steady| steady.sample.p99_us as f64 / 1000.0),
+            measured.cell(0, |steady| steady.sample.written),
+            measured.cell(0, |steady| mib(steady.resident_bytes)),
+        );
+    }
+    out
 }
 
 /// The table of large stores.

@@ -1,19 +1,23 @@
 //! The lines of the benchmark. `docs/reference/benchmarks.md` describes each.
 
 use anyhow::Result;
-use futures::future::try_join_all;
+
 use harness::Kind;
 
 use crate::drive::{self, CONNECTIONS, Clients, Sample, Window};
 use crate::operation::{Fixture, Operation};
-use crate::subject::{Subject, idle};
+use crate::subject::Subject;
 use crate::{data, pipeline, streams};
+
+const OVERWRITES: usize = 5;
 
 /// A load pattern.
 #[derive(Clone, Copy, Debug)]
 pub enum Workload {
     /// Clients that repeat one operation.
     Calls(Operation, Clients),
+    /// The same, after every key was overwritten [`OVERWRITES`] times.
+    Overwritten(Operation, Clients),
     /// Pages of Kubernetes-sized objects, which it loads first.
     Objects,
     KeepAlive,
@@ -22,11 +26,10 @@ pub enum Workload {
     OneConnection,
 }
 
-/// Every workload with its name. They run in this order on one store: reads come before the bursts of writes, which
-/// slow down etcd's later reads, and large values come last.
+/// Every workload with its name. Those that only read come first, and share a store.
 pub const ALL: [(&str, Workload); 23] = {
     use Operation::{CompareAndSwap, Count, Get, Lock, Mixed, Page, Put, Queue, Txn};
-    use Workload::{Calls, KeepAlive, Objects, OneConnection, Watch};
+    use Workload::{Calls, KeepAlive, Objects, OneConnection, Overwritten, Watch};
     let (one, few, many) = (Clients::closed(1), Clients::closed(8), Clients::closed(64));
     let (limit, old) = (500, true);
     let range = Page {
@@ -46,8 +49,8 @@ pub const ALL: [(&str, Workload); 23] = {
         ("put1000", Calls(Operation::PUT, Clients::closed(1000))),
         ("open500", Calls(Operation::PUT, Clients::open(500.0))),
         ("open4k", Calls(Operation::PUT, Clients::open(4000.0))),
-        ("range100late", Calls(range, many)),
-        ("oldlist500", Calls(Page { limit, old }, few)),
+        ("range100late", Overwritten(range, many)),
+        ("oldlist500", Overwritten(Page { limit, old }, few)),
         ("txn", Calls(Txn, many)),
         ("mixed", Calls(Mixed, many)),
         ("watch", Watch),
@@ -64,12 +67,24 @@ pub const ALL: [(&str, Workload); 23] = {
 };
 
 impl Workload {
+    /// Whether it leaves the keys unchanged.
+    pub fn only_reads(self) -> bool {
+        use Operation::{Count, Get, Page};
+        matches!(self, Self::Calls(Get { .. } | Page { .. } | Count, _))
+    }
+
     /// Measures it once.
     pub async fn run(self, subject: &Subject, fixture: Fixture, seconds: f64) -> Result<Sample> {
         let urls = subject.urls().await?;
         if let Self::Objects = self {
             data::load_objects(&urls[0]).await?;
-            try_join_all(subject.pids()?.into_iter().map(idle)).await?;
+            subject.settle().await?;
+        }
+        if let Self::Overwritten(..) = self {
+            for _ in 0..OVERWRITES {
+                data::load(&urls[0], data::BENCH_KEYS, 1).await?;
+            }
+            subject.settle().await?;
         }
         let window = Window::after_warm_up(seconds, subject.pids()?);
         let calls = |operation: Operation, clients| {
@@ -78,7 +93,9 @@ impl Workload {
             })
         };
         match self {
-            Self::Calls(operation, clients) => calls(operation, clients).await,
+            Self::Calls(operation, clients) | Self::Overwritten(operation, clients) => {
+                calls(operation, clients).await
+            }
             Self::Objects => {
                 let (limit, old) = (100, false);
                 let clients = Clients {

@@ -53,7 +53,7 @@ impl Kind {
 pub struct Options {
     /// Directory for data and logs; a temporary one by default.
     pub dir: Option<PathBuf>,
-    /// Extra lines for the TOML configuration file, tables included.
+    /// Extra lines for the TOML configuration file, tables included. For etcd, those that start with `--` are flags.
     pub config: String,
     /// Its cluster membership; a single-member cluster by default.
     pub member: Option<Member>,
@@ -333,7 +333,8 @@ fn etcd_command(dir: &Path, options: &Options, ports: Ports) -> Result<Command> 
         .args(["--initial-cluster", &initial_members, "--logger", "zap"])
         // The center's default quota.
         .args(["--quota-backend-bytes", "8589934592"])
-        .args(["--log-outputs", "stderr"]);
+        .args(["--log-outputs", "stderr"])
+        .args(options.config.lines().filter(|line| line.starts_with("--")));
     Ok(command)
 }
 
