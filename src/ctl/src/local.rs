@@ -43,8 +43,8 @@ pub enum LocalError {
     #[error("member id {0} is too high to derive local ports from")]
     NoPorts(u64),
     /// The member is already running.
-    #[error("member {0} is already running; stop it with `placement-ctl local stop`")]
-    AlreadyRuns(u64),
+    #[error("member {0} is already running; stop it with `{1}`")]
+    AlreadyRuns(u64, String),
     /// The process exited during startup.
     #[error("member {0} did not start; its output: {1}")]
     DidNotStart(u64, String),
@@ -181,7 +181,7 @@ async fn start_members(
         .collect::<Result<Vec<_>, _>>()?;
     members.retain(|member| member.pid().is_none());
     if members.is_empty() {
-        return Err(LocalError::AlreadyRuns(ids[0]).into());
+        return Err(LocalError::AlreadyRuns(ids[0], launch.place.stop_command()).into());
     }
     let flags = members
         .iter()
@@ -222,8 +222,9 @@ async fn start_members(
     }
     Ok(output.print(&rows(&members), |rows| {
         format!(
-            "{}\n\nRunning in the background; stop with `placement-ctl local stop`.",
-            listed(rows, COLUMNS)
+            "{}\n\nRunning in the background; stop with `{}`.",
+            listed(rows, COLUMNS),
+            launch.place.stop_command()
         )
     })?)
 }

@@ -95,6 +95,36 @@ pub struct LaunchOptions {
 #[derive(Debug, Args)]
 pub struct Folder {
     /// Directory for data and logs, with a subdirectory per member
-    #[arg(long, value_name = "DIRECTORY", default_value_os_t = super::state_dir().unwrap_or_default().join("cluster"))]
+    #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_folder())]
     pub folder: PathBuf,
+}
+
+impl Folder {
+    /// The command that stops the members in this directory.
+    pub(super) fn stop_command(&self) -> String {
+        let command = "placement-ctl local stop";
+        match shlex::try_quote(&self.folder.to_string_lossy()) {
+            Ok(quoted) if self.folder != default_folder() => format!("{command} --folder {quoted}"),
+            _ => command.to_owned(),
+        }
+    }
+}
+
+fn default_folder() -> PathBuf {
+    super::state_dir().unwrap_or_default().join("cluster")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stop_command_names_any_folder_but_the_default() {
+        let command = |folder| Folder { folder }.stop_command();
+        assert_eq!(command(default_folder()), "placement-ctl local stop");
+        assert_eq!(
+            command("a b".into()),
+            "placement-ctl local stop --folder 'a b'"
+        );
+    }
 }
