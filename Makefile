@@ -52,7 +52,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
-	demo-workers demo-workers-stop bench-agent dns-test manual reference
+	demo-workers demo-workers-stop bench-agent dns-test manual reference release
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -88,6 +88,12 @@ examples: setup ## build the example programs into target/release/examples
 dist: needs-python build ## build a tar.gz, a Debian package and the Python wheel into target/dist
 	@bin/dist.sh
 	@bin/dist.sh wheel
+
+release: needs-pgo build ## like dist, with a profile-guided server and the container image; installs LLVM
+	@bin/pgo.sh
+	@BIN="$(TARGET_DIR)/pgo/optimized/placement-center" AGENT="$(TARGET_DIR)/release/placement-agent" bin/dist.sh
+	@bin/dist.sh wheel
+	@bin/image.sh
 
 server: setup
 	@$(CARGO) build $(FLAGS) --no-default-features --bin placement-center
@@ -133,10 +139,12 @@ test-programs: needs-test setup
 
 # A full run starts the optimized server of `make run`, which needs less CPU. For a selection, the unoptimized one is
 # ready sooner. The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
-test: test-programs $(if $(ARGS),,server) ## run the unit and system tests; ARGS=name selects by name
+# PLACEMENT_SERVER_BIN names another server, such as a packaged one.
+test: test-programs $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server) ## run the unit and system tests; ARGS=name selects by name
 	@bin/python.sh true
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
-	@skips=$$(tests/privileges.sh) && export skips $(if $(ARGS),,PLACEMENT_SERVER_BIN="$(SERVER)") && \
+	@skips=$$(tests/privileges.sh) && export skips \
+	    $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,PLACEMENT_SERVER_BIN="$(SERVER)") && \
 	python3 tests/python/suites.py \
 	    documentation $(call quote,$(CARGO_TEST) --doc --quiet $(ARGS)) \
 	    Rust $(call quote,$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips) \

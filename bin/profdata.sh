@@ -1,0 +1,11 @@
+#!/bin/bash
+# Runs the llvm-profdata that fits rustc, because the format of profiles changes with LLVM: that of
+# `rustup component add llvm-tools`, or else Debian's.
+# Usage: bin/profdata.sh ARGUMENT...
+set -euo pipefail
+
+program=$(rustc --print target-libdir)/../bin/llvm-profdata
+if [[ ! -x $program ]]; then
+  program=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/llvm-profdata-\1/p')
+fi
+exec "$program" "$@"
