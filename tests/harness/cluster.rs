@@ -168,6 +168,7 @@ impl Cluster {
                 origin,
             }),
             clock: self.plan.with_clocks,
+            environment: &[],
             program: self.plan.program.clone(),
         })
     }

@@ -59,6 +59,8 @@ pub struct Options {
     pub member: Option<Member>,
     /// Give it a wall clock that [`Server::clock`] controls.
     pub clock: bool,
+    /// Environment variables for a placement center.
+    pub environment: &'static [(&'static str, &'static str)],
     /// Another binary to run, such as a released placement center or a newer etcd.
     pub program: Option<PathBuf>,
 }
@@ -283,6 +285,7 @@ fn spawn(kind: Kind, dir: &Path, options: &Options, ports: Ports) -> Result<Proc
                 Some(program) => command_of(program, &settings::file(dir)),
                 None => center_command(&settings::file(dir))?,
             };
+            command.envs(options.environment.iter().copied());
             if options.clock {
                 command.envs(Clock::of(dir).environment()?);
             }

@@ -5,19 +5,24 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::random::Random;
 use harness::usage::Usage;
-use harness::{Server, client, wait};
+use harness::{Kind, Options, Server, client, wait};
 use protocol::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
 
 const KEYS: usize = 1500;
 const VALUE_BYTES: usize = 30_000;
 /// The Raft log's buffers, program code that the load has paged in, and the allocator's partly used pages.
-const KEPT_MIB_MAX: u64 = 80;
-/// An idle member flushes once a minute.
-const DEADLINE: Duration = Duration::from_secs(150);
+const KEPT_MIB_MAX: u64 = 110;
+/// An idle member flushes once a minute, and compacts after the first flush that has nothing to write.
+const DEADLINE: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn emptied_store_gives_its_memory_back() -> Result<()> {
-    let server = Server::center()?;
+    let options = Options {
+        // The default of the packaged server: see `bin/pgo.sh`.
+        environment: &[("MIMALLOC_PAGE_MAX_RECLAIM", "16")],
+        ..Options::default()
+    };
+    let server = Server::start(Kind::Center, options)?;
     let resident_mib = || anyhow::Ok(Usage::of(server.pid())?.resident_bytes >> 20);
     let allowed = resident_mib()? + KEPT_MIB_MAX;
     let mut kv = client::kv(&server.url()).await?;

@@ -20,6 +20,7 @@ use rocksdb::{
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Polling interval for a stalled write. Short compared with a flush, which takes tens of milliseconds.
@@ -40,6 +41,8 @@ pub(crate) struct RocksEngine {
     path: PathBuf,
     /// The first corruption that a read detected.
     corruption: OnceLock<String>,
+    /// RocksDB's sequence number at the last call of `flush`.
+    flushed_sequence: AtomicU64,
 }
 
 impl RocksEngine {
@@ -92,6 +95,7 @@ impl RocksEngine {
             families: families.to_vec(),
             path: path.to_path_buf(),
             corruption: OnceLock::new(),
+            flushed_sequence: AtomicU64::new(0),
         })
     }
 
@@ -256,6 +260,11 @@ impl RocksEngine {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         self.db.flush_cfs_opt(&handles, &options)?;
+        let sequence = self.db.latest_sequence_number();
+        let is_idle = self.flushed_sequence.swap(sequence, Ordering::Relaxed) == sequence;
+        if is_idle {
+            self.compact_tombstones()?;
+        }
         self.merge_small_files()?;
         self.maintain_blobs()
     }

@@ -3,10 +3,15 @@
 use super::{EngineResult, RocksEngine};
 use crate::Family;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
+use std::ops::Range;
 
 /// This many adjacent table files below this size are merged.
 pub(super) const SMALL_FILES_MAX: usize = 32;
 pub(super) const SMALL_FILE_BYTES: usize = 1 << 20;
+/// An idle database compacts a column family in which one of this many entries is a tombstone.
+const ENTRIES_PER_TOMBSTONE: u64 = 4;
+/// Sizes of such a family. A smaller one is not worth it, and a larger one would delay the next flush for too long.
+const IDLE_COMPACTION_BYTES: Range<usize> = 4 << 20..1 << 30;
 
 impl RocksEngine {
     /// Compacts one table file's range at a time, so that each step is short and progress survives an interruption.
@@ -40,6 +45,23 @@ impl RocksEngine {
             let mut runs = tables.split(|file| file.size >= SMALL_FILE_BYTES);
             if let Some([first, .., last]) = runs.find_map(|run| run.get(..SMALL_FILES_MAX)) {
                 self.rewrite(*family, first.start_key.as_ref(), last.start_key.as_ref());
+            }
+        }
+        Ok(())
+    }
+
+    /// Compacts the column families in which much was deleted. RocksDB waits for more flushes, so without writes the
+    /// deleted values would stay on disk and in the block cache.
+    pub(super) fn compact_tombstones(&self) -> EngineResult<()> {
+        for family in &self.families {
+            let tables = self.tables(*family)?;
+            let bytes: usize = tables.iter().map(|table| table.size).sum();
+            let entries: u64 = tables.iter().map(|table| table.num_entries).sum();
+            let tombstones: u64 = tables.iter().map(|table| table.num_deletions).sum();
+            if IDLE_COMPACTION_BYTES.contains(&bytes)
+                && tombstones * ENTRIES_PER_TOMBSTONE >= entries
+            {
+                self.rewrite(*family, None, None);
             }
         }
         Ok(())

@@ -114,3 +114,41 @@ fn flushes_of_ascending_keys_do_not_pile_up_files() {
     assert_eq!(files.iter().map(|file| file.num_entries).sum::<u64>(), 80);
     assert!(files.len() <= 32, "{} files", files.len());
 }
+
+#[test]
+fn idle_database_drops_deleted_values() {
+    const VALUE_BYTES: usize = 30_000;
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let uncompressed = [("compression", "kNoCompression")];
+    engine
+        .db
+        .set_options_cf(engine.family(KEYS), &uncompressed)
+        .unwrap();
+    let write = |changes: Changes<'_>| {
+        engine.write(&changes, Durability::Flushed).unwrap();
+        engine.flush().unwrap();
+    };
+    let put = |number| Change::Put {
+        family: KEYS,
+        key: vec![number].into(),
+        value: vec![number; VALUE_BYTES].into(),
+    };
+    let delete = |number| Change::Delete {
+        family: KEYS,
+        key: vec![number].into(),
+    };
+    let entries = || -> u64 {
+        let tables = engine.tables(KEYS).unwrap();
+        tables.iter().map(|table| table.num_entries).sum()
+    };
+    write((0..200).map(put).collect());
+    write((0..10).map(delete).collect());
+    engine.flush().unwrap();
+    assert_eq!(entries(), 210, "a few tombstones cause no compaction");
+    write((10..199).map(delete).collect());
+    assert_eq!(entries(), 399, "a busy database is left to RocksDB");
+    engine.flush().unwrap();
+    assert_eq!(entries(), 1);
+    assert!(engine.latest().get(KEYS, &[199]).unwrap().is_some());
+}
