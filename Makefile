@@ -140,7 +140,8 @@ test-programs: needs-test setup
 # A full run starts the optimized server of `make run`, which needs less CPU. For a selection, the unoptimized one is
 # ready sooner. The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
 # PLACEMENT_SERVER_BIN names another server, such as a packaged one.
-test: test-programs $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server) ## run the unit and system tests; ARGS=name selects by name
+test: ## run the unit and system tests; ARGS=name selects by name
+test: test-programs $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server)
 	@bin/python.sh true
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
 	@skips=$$(tests/privileges.sh) && export skips \
