@@ -30,6 +30,8 @@ struct Blobs {
     files: u64,
     live_bytes: u64,
     garbage_bytes: u64,
+    /// What a step may write.
+    spare_disk_bytes: u64,
 }
 
 impl Blobs {
@@ -43,6 +45,12 @@ impl Blobs {
     fn is_fragmented(self) -> bool {
         let bytes = self.live_bytes + self.garbage_bytes;
         self.files > SMALL_FILES_MAX as u64 + bytes / SMALL_FILE_BYTES as u64
+    }
+
+    /// What a step writes if the oldest files hold no garbage.
+    fn step_bytes_max(self) -> u64 {
+        let bytes = self.live_bytes + self.garbage_bytes;
+        self.live_bytes.min(bytes / self.steps())
     }
 
     /// The steps that it takes to copy all files.
@@ -73,10 +81,9 @@ impl RocksEngine {
         // Bounded, because writes add garbage meanwhile. Steps shrink with the number of files, so one lap is too few.
         for _ in 0..2 * self.blobs()?.steps() {
             let blobs = self.blobs()?;
-            if blobs.garbage_bytes == 0 || !keep_going() {
+            if blobs.garbage_bytes == 0 || !keep_going() || !self.copy_oldest_blobs(blobs)? {
                 break;
             }
-            self.copy_oldest_blobs(blobs)?;
         }
         Ok(())
     }
@@ -92,13 +99,24 @@ impl RocksEngine {
             EngineResult::Ok(tables)
         };
         let tables = inline_tables()?;
-        for table in tables.iter().take(STEP_TABLES) {
+        let fitting = tables
+            .iter()
+            .filter(|table| table.size as u64 <= self.spare_disk_bytes());
+        for table in fitting.take(STEP_TABLES) {
             self.rewrite(FAMILY, table.start_key.as_ref(), table.start_key.as_ref());
         }
         Ok(!tables.is_empty() && inline_tables()?.len() < tables.len())
     }
 
-    fn copy_oldest_blobs(&self, blobs: Blobs) -> EngineResult<()> {
+    /// Returns false if the disk has no room for the copy.
+    fn copy_oldest_blobs(&self, blobs: Blobs) -> EngineResult<bool> {
+        if blobs.step_bytes_max() > blobs.spare_disk_bytes {
+            log::warn!(
+                "the disk is too full to rewrite the blob files, which hold {} MiB of deleted values",
+                blobs.garbage_bytes >> 20
+            );
+            return Ok(false);
+        }
         let share = (1.0 / blobs.steps() as f64).to_string();
         let collect = |enabled| {
             let options = [
@@ -110,7 +128,8 @@ impl RocksEngine {
         // The table files hold only references, so rewriting all of them is quick.
         let copied = collect("true").map(|()| self.rewrite(FAMILY, None, None));
         // Also after an error, because RocksDB applies options before it fails to save them.
-        Ok(collect("false").and(copied)?)
+        collect("false").and(copied)?;
+        Ok(true)
     }
 
     fn blobs(&self) -> EngineResult<Blobs> {
@@ -123,6 +142,7 @@ impl RocksEngine {
             files: property("rocksdb.num-blob-files")?,
             live_bytes: property("rocksdb.live-blob-file-size")?.saturating_sub(garbage_bytes),
             garbage_bytes,
+            spare_disk_bytes: self.spare_disk_bytes(),
         })
     }
 }

@@ -13,6 +13,9 @@ const ENTRIES_PER_TOMBSTONE: u64 = 4;
 /// Sizes of such a family. A smaller one is not worth it, and a larger one would delay the next flush for too long.
 const IDLE_COMPACTION_BYTES: Range<usize> = 4 << 20..1 << 30;
 
+/// Disk space that an optional compaction leaves for the next flush, because a member stops when its disk is full.
+const RESERVED_DISK_BYTES: u64 = 64 << 20;
+
 impl RocksEngine {
     /// Compacts one table file's range at a time, so that each step is short and progress survives an interruption.
     pub(crate) fn reclaim(&self, keep_going: &dyn Fn() -> bool) -> EngineResult<()> {
@@ -59,12 +62,24 @@ impl RocksEngine {
             let entries: u64 = tables.iter().map(|table| table.num_entries).sum();
             let tombstones: u64 = tables.iter().map(|table| table.num_deletions).sum();
             if IDLE_COMPACTION_BYTES.contains(&bytes)
+                && bytes as u64 <= self.spare_disk_bytes()
                 && tombstones * ENTRIES_PER_TOMBSTONE >= entries
             {
                 self.rewrite(*family, None, None);
             }
         }
         Ok(())
+    }
+
+    /// What an optional compaction may write. A file system that does not report its size sets no limit.
+    pub(super) fn spare_disk_bytes(&self) -> u64 {
+        match rustix::fs::statvfs(&self.path) {
+            Ok(disk) if disk.f_blocks > 0 => {
+                let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+                free_bytes.saturating_sub(RESERVED_DISK_BYTES)
+            }
+            _ => u64::MAX,
+        }
     }
 
     /// The table files of a column family, by their first key.

@@ -63,6 +63,7 @@ fn tolerated_garbage_is_a_quarter_of_a_large_store() {
             files: 1,
             live_bytes: live_mib * MIB,
             garbage_bytes,
+            spare_disk_bytes: 0,
         };
         assert!(!with(tolerated_mib * MIB).is_wasteful(), "{live_mib}");
         assert!(with(tolerated_mib * MIB + 1).is_wasteful(), "{live_mib}");
@@ -87,6 +88,23 @@ fn long_lived_values_do_not_keep_their_files() {
     engine.reclaim(&|| true).unwrap();
     assert_eq!(engine.blobs().unwrap().garbage_bytes, 0);
     assert_holds(&engine, (50..=200).step_by(50));
+}
+
+#[test]
+fn values_are_copied_only_if_the_disk_has_room() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    write(&engine, 0..40, 0..0);
+    write(&engine, 0..0, 0..20);
+    for (spare_disk_bytes, has_room) in [(MIB, false), (2 * MIB, true)] {
+        let blobs = Blobs {
+            spare_disk_bytes,
+            ..engine.blobs().unwrap()
+        };
+        assert_eq!(engine.copy_oldest_blobs(blobs).unwrap(), has_room);
+        assert_eq!(engine.blobs().unwrap().garbage_bytes == 0, has_room);
+        assert_holds(&engine, 20..40);
+    }
 }
 
 #[test]
