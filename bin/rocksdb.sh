@@ -4,6 +4,7 @@
 #
 # On x86-64 Linux the sources are compiled as a few large translation units, so that the headers are parsed and their
 # templates instantiated eight times instead of 342. Elsewhere, or if that fails, the crate's own build is used.
+# Usage: bin/rocksdb.sh [DIRECTORY]    With DIRECTORY, it only builds the library there, unless it exists.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -131,6 +132,13 @@ build() {
   rm -rf "$directory/build"
 }
 
+if [[ $# -gt 0 ]]; then
+  machine=$("${cxx[@]}" -dumpmachine)
+  directory=$1
+  set_flags
+  [[ -f $directory/librocksdb.a ]] || build
+  exit 0
+fi
 if [[ -n ${ROCKSDB_LIB_DIR:-} ]]; then
   exit 0
 fi
