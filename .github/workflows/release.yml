@@ -16,7 +16,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 120
     # The oldest system that the packages support.
     container: rust:1.95-bookworm
     steps:
@@ -26,7 +26,8 @@ jobs:
       - name: Build the packages
         run: |
           git config --global --add safe.directory "$PWD"
-          make dist
+          rustup component add llvm-tools
+          make release
       - name: Keep one copy of the wheel, which is the same on every architecture
         if: runner.arch != 'X64'
         run: rm target/dist/*.whl*
@@ -36,8 +37,28 @@ jobs:
           path: target/dist
           if-no-files-found: error
 
+  # A job of its own, because the container of `packages` has no Docker.
+  image:
+    needs: packages
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages-${{ runner.arch }}
+          path: target/dist
+      - run: CONTAINER_ENGINE=docker bin/image.sh
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-${{ runner.arch }}
+          path: target/dist/*.image.tar.gz*
+          if-no-files-found: error
+
   draft:
-    needs: [compatibility, packages]
+    needs: [compatibility, packages, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
