@@ -86,3 +86,13 @@ pub(super) fn slow_client() -> ErrorInfo {
     )
     .with_outcome(Outcome::Unknown)
 }
+
+pub(super) fn disk_full() -> ErrorInfo {
+    row(
+        Code::ResourceExhausted,
+        "the member's disk is too full to rewrite all of its files",
+        StatusCode::INSUFFICIENT_STORAGE,
+        "no_space",
+        "free some space on the disk, and defragment again",
+    )
+}

@@ -84,6 +84,8 @@ pub enum ServiceError {
     Unsupported(&'static str),
     /// The request grows a store that is over its quota.
     NoSpace,
+    /// The member's disk has no room for a defragmentation.
+    DiskFull,
     /// This member's state is corrupt, or a CORRUPT alarm says so.
     Corrupt,
     /// The lease limit is reached.
@@ -202,6 +204,7 @@ impl ServiceError {
                 "omit the option",
             ),
             ServiceError::NoSpace => limits::no_space(),
+            ServiceError::DiskFull => limits::disk_full(),
             ServiceError::Corrupt => administration::corrupt(),
             ServiceError::TooManyLeases => limits::too_many_leases(),
             ServiceError::TooLarge => limits::too_large(),

@@ -48,6 +48,7 @@ fn table() -> Vec<Expected> {
         (ServiceError::Unsupported("no"), Unimplemented, "etcdserver: no", 501, "not_supported", NotApplied, None),
         (ServiceError::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
         (ServiceError::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
+        (ServiceError::DiskFull, ResourceExhausted, "etcdserver: the member's disk is too full to rewrite all of its files", 507, "no_space", NotApplied, None),
         (ServiceError::TooManyLeases, ResourceExhausted, "etcdserver: too many leases", 429, "too_many_leases", NotApplied, None),
         (ServiceError::TooLong, ResourceExhausted, "etcdserver: the response is too large: read the range in parts, with a limit or as a stream, or raise limits.range_bytes_max and limits.client_memory_mib", 413, "answer_too_long", NotApplied, None),
         (ServiceError::RevisionTooLarge, InvalidArgument, "etcdserver: the write changes more than fits in the member's memory: delete or change the keys in parts", 400, "too_many_operations", NotApplied, None),
@@ -150,6 +151,7 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::TooLong => "too long",
         ServiceError::RevisionTooLarge => "revision too large",
         ServiceError::LeaseFull => "lease full",
+        ServiceError::DiskFull => "disk full",
         ServiceError::NoMemory => "no memory",
         ServiceError::SlowClient => "slow client",
         ServiceError::NoLeader => "no leader",
@@ -200,7 +202,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 81;
+const KINDS: usize = 82;
 
 #[test]
 fn every_error_matches_the_table() {

@@ -28,6 +28,7 @@ impl MaintenanceService {
         });
         match deadline.within(&self.raft.abort, working).await {
             Ok(Ok(Ok(()))) | Err(_) => Ok(()),
+            Ok(Ok(Err(error))) if error.is_no_space() => Err(ServiceError::DiskFull),
             Ok(Ok(Err(error))) => Err(state::kv::ReadFailure::from(error).into()),
             Ok(Err(error)) => Err(ServiceError::internal(error)),
         }

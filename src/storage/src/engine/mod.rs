@@ -1,6 +1,7 @@
 //! An ordered key space with atomic writes: RocksDB in production, a map with fault injection in tests. Callers cannot
 //! tell the two apart. The type is crate-private, so no outside code can bypass `ApplyBatch` and `LogStore`.
 
+mod cache;
 mod journal;
 mod memory;
 mod memory_disk;
@@ -8,11 +9,12 @@ mod memory_wal;
 mod rocks;
 mod rocks_options;
 
+pub(crate) use cache::{Cache, block_cache};
 pub(crate) use memory::MemoryEngine;
 pub use memory_disk::{Crash, Fault, Loss, MemoryDisk, memory_stores};
 pub(crate) use memory_disk::{IdentityDevice, MemoryMarker, MemoryStateDir};
 pub(crate) use rocks::{RocksCursor, RocksEngine};
-pub(crate) use rocks_options::{Profile, block_cache};
+pub(crate) use rocks_options::Profile;
 
 use crate::cursor::is_empty_range;
 use crate::error::EngineError;

@@ -7,15 +7,15 @@ mod compaction;
 use super::rocks_options::{
     LOG_WRITE_BUFFER_BYTES, Profile, RECYCLED_LOG_FILES, database_options, family_options,
 };
-use super::{Change, Changes, Durability};
+use super::{Cache, Change, Changes, Durability};
 use crate::error::EngineError;
 use crate::{Error, Family, Order, Result};
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED, NUM_IMMUTABLE_MEM_TABLE};
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, ErrorKind, FlushOptions,
-    ReadOptions, ReadTier, Snapshot, WriteBatch, WriteOptions,
+    ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, ErrorKind, FlushOptions, ReadOptions,
+    ReadTier, Snapshot, WriteBatch, WriteOptions,
 };
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -39,10 +39,13 @@ pub(crate) struct RocksEngine {
     db: DB,
     families: Vec<Family>,
     path: PathBuf,
+    cache: Cache,
     /// The first corruption that a read detected.
     corruption: OnceLock<String>,
     /// RocksDB's sequence number at the last call of `flush`.
     flushed_sequence: AtomicU64,
+    /// Measures the free space of the disk. Tests replace it.
+    free_disk_bytes: fn(&Path) -> u64,
 }
 
 impl RocksEngine {
@@ -53,7 +56,7 @@ impl RocksEngine {
         families: &[Family],
         cache: &Cache,
     ) -> Result<RocksEngine> {
-        let engine = RocksEngine::open_with(path, families, || {
+        let engine = RocksEngine::open_with(path, families, cache, || {
             let descriptors = descriptors(profile, families, cache);
             DB::open_cf_descriptors(&database_options(profile), path, descriptors)
         })?;
@@ -74,7 +77,7 @@ impl RocksEngine {
         families: &[Family],
         cache: &Cache,
     ) -> Result<RocksEngine> {
-        RocksEngine::open_with(path, families, || {
+        RocksEngine::open_with(path, families, cache, || {
             let descriptors = descriptors(&Profile::Log, families, cache);
             let options = database_options(&Profile::Log);
             DB::open_cf_descriptors_read_only(&options, path, descriptors, false)
@@ -84,6 +87,7 @@ impl RocksEngine {
     fn open_with(
         path: &Path,
         families: &[Family],
+        cache: &Cache,
         open: impl FnOnce() -> std::result::Result<DB, rocksdb::Error>,
     ) -> Result<RocksEngine> {
         let db = open().map_err(|error| Error::Open {
@@ -94,8 +98,10 @@ impl RocksEngine {
             db,
             families: families.to_vec(),
             path: path.to_path_buf(),
+            cache: cache.clone(),
             corruption: OnceLock::new(),
             flushed_sequence: AtomicU64::new(0),
+            free_disk_bytes: compaction::free_disk_bytes,
         })
     }
 
@@ -266,7 +272,11 @@ impl RocksEngine {
             self.compact_tombstones()?;
         }
         self.merge_small_files()?;
-        self.maintain_blobs()
+        self.maintain_blobs()?;
+        if is_idle {
+            self.uncache_deleted_blobs()?;
+        }
+        Ok(())
     }
 
     pub(crate) fn release(&self, family: Family, from: &[u8], to: &[u8]) -> EngineResult<()> {

@@ -1,11 +1,11 @@
 //! All RocksDB settings and their rationale. There are two profiles: the log (synced, short-lived records) and the
 //! state (never synced, replayed from the log).
 
+use super::Cache;
 use crate::Family;
 use crate::log_store::LOG_FAMILY;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel,
-    Options,
+    BlockBasedIndexType, BlockBasedOptions, DBCompressionType, DBRecoveryMode, LogLevel, Options,
 };
 
 /// What a database is for.
@@ -67,11 +67,6 @@ const BLOB_FILE_BYTES: u64 = 8 << 20;
 /// Evicts all blocks of a deleted file from the cache, which would otherwise stay full even if the store is empty.
 const UNCACHE_DELETED_FILES: &str = "uncache_aggressiveness=10000";
 
-/// The block cache. Both databases share it, so that one setting bounds its memory.
-pub(crate) fn block_cache(bytes: usize) -> Cache {
-    Cache::new_lru_cache(bytes)
-}
-
 pub(crate) fn database_options(profile: &Profile) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
@@ -106,7 +101,7 @@ pub(crate) fn database_options(profile: &Profile) -> Options {
 
 pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(cache);
+    table.set_block_cache(&cache.blocks);
     table.set_block_size(BLOCK_BYTES);
     // Index and filter live in the cache too, so that its size bounds all table memory.
     table.set_cache_index_and_filter_blocks(true);
@@ -178,7 +173,7 @@ fn ascending_options(cache: &Cache) -> Options {
     options.set_target_file_size_base(ASCENDING_LEVEL_BYTES);
     options.set_enable_blob_files(true);
     options.set_blob_file_size(BLOB_FILE_BYTES);
-    options.set_blob_cache(cache);
+    options.set_blob_cache(&cache.blocks);
     options
 }
 

@@ -11,9 +11,10 @@
 
 use super::{LOG_FAMILIES, META_FAMILY, seal, unseal};
 use crate::data_dir::file_error;
-use crate::engine::{Change, Changes, Durability, Engine, MemoryMarker, Profile, RocksEngine};
+use crate::engine::{
+    Cache, Change, Changes, Durability, Engine, MemoryMarker, Profile, RocksEngine,
+};
 use crate::{Error, Result};
-use rocksdb::Cache;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -197,7 +197,7 @@ impl StateStore {
     }
 
     /// Reclaims the disk space of deleted data until done or `keep_going` returns false. Blocks, but reads and writes
-    /// continue meanwhile.
+    /// continue meanwhile. If the disk is too full to rewrite some files, it does the rest and then fails.
     pub fn reclaim(&self, keep_going: impl Fn() -> bool) -> Result<()> {
         self.engine().reclaim(&keep_going)
     }

@@ -3,9 +3,8 @@
 
 use crate::data_dir::file_error;
 use crate::data_dir::files::create_private_dir;
-use crate::engine::{Engine, MemoryStateDir, Profile, RocksEngine};
+use crate::engine::{Cache, Engine, MemoryStateDir, Profile, RocksEngine};
 use crate::{Family, Result};
-use rocksdb::Cache;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

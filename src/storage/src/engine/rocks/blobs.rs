@@ -23,6 +23,8 @@ const STEP_TABLES: usize = 4;
 /// A table file with larger entries than this, beyond its own metadata, holds values instead of references.
 const INLINE_ENTRY_BYTES: usize = 128;
 const TABLE_METADATA_BYTES: usize = 4 << 10;
+/// A cache this many times larger than the files holds mostly deleted values, unless they compress very well.
+const STALE_CACHE_FACTOR: u64 = 4;
 
 /// Totals of the blob files.
 #[derive(Clone, Copy, Debug)]
@@ -30,8 +32,6 @@ struct Blobs {
     files: u64,
     live_bytes: u64,
     garbage_bytes: u64,
-    /// What a step may write.
-    spare_disk_bytes: u64,
 }
 
 impl Blobs {
@@ -72,20 +72,37 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Collects all garbage, stopping early once `keep_going` returns false.
-    pub(super) fn reclaim_blobs(&self, keep_going: &dyn Fn() -> bool) -> EngineResult<()> {
+    /// Clears the block cache if the store has shrunk far below it. RocksDB evicts the blocks of a deleted table file,
+    /// but not the values of a deleted blob file.
+    pub(super) fn uncache_deleted_blobs(&self) -> EngineResult<()> {
         if !self.families.contains(&FAMILY) {
             return Ok(());
+        }
+        let table_bytes: usize = self.db.live_files()?.iter().map(|table| table.size).sum();
+        let stored_bytes = table_bytes as u64 + self.blobs()?.live_bytes;
+        if self.cache.blocks.get_usage() as u64 > stored_bytes * STALE_CACHE_FACTOR {
+            self.cache.clear();
+        }
+        Ok(())
+    }
+
+    /// Collects all garbage, stopping early once `keep_going` returns false. Returns false if the disk has no room.
+    pub(super) fn reclaim_blobs(&self, keep_going: &dyn Fn() -> bool) -> EngineResult<bool> {
+        if !self.families.contains(&FAMILY) {
+            return Ok(true);
         }
         while keep_going() && self.extract_inline_values()? {}
         // Bounded, because writes add garbage meanwhile. Steps shrink with the number of files, so one lap is too few.
         for _ in 0..2 * self.blobs()?.steps() {
             let blobs = self.blobs()?;
-            if blobs.garbage_bytes == 0 || !keep_going() || !self.copy_oldest_blobs(blobs)? {
+            if blobs.garbage_bytes == 0 || !keep_going() {
                 break;
             }
+            if !self.copy_oldest_blobs(blobs)? {
+                return Ok(false);
+            }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Moves some values that version 0.3.0 wrote into table files to blob files, and returns whether it did. They
@@ -99,18 +116,15 @@ impl RocksEngine {
             EngineResult::Ok(tables)
         };
         let tables = inline_tables()?;
-        let fitting = tables
-            .iter()
-            .filter(|table| table.size as u64 <= self.spare_disk_bytes());
-        for table in fitting.take(STEP_TABLES) {
-            self.rewrite(FAMILY, table.start_key.as_ref(), table.start_key.as_ref());
+        for table in tables.iter().take(STEP_TABLES) {
+            self.rewrite(FAMILY, table.start_key.as_ref(), table.start_key.as_ref())?;
         }
         Ok(!tables.is_empty() && inline_tables()?.len() < tables.len())
     }
 
     /// Returns false if the disk has no room for the copy.
     fn copy_oldest_blobs(&self, blobs: Blobs) -> EngineResult<bool> {
-        if blobs.step_bytes_max() > blobs.spare_disk_bytes {
+        if blobs.step_bytes_max() > self.spare_disk_bytes() {
             log::warn!(
                 "the disk is too full to rewrite the blob files, which hold {} MiB of deleted values",
                 blobs.garbage_bytes >> 20
@@ -123,13 +137,12 @@ impl RocksEngine {
                 ("enable_blob_garbage_collection", enabled),
                 ("blob_garbage_collection_age_cutoff", share.as_str()),
             ];
-            self.db.set_options_cf(self.family(FAMILY), &options)
+            EngineResult::Ok(self.db.set_options_cf(self.family(FAMILY), &options)?)
         };
         // The table files hold only references, so rewriting all of them is quick.
-        let copied = collect("true").map(|()| self.rewrite(FAMILY, None, None));
+        let copied = collect("true").and_then(|()| self.rewrite(FAMILY, None, None));
         // Also after an error, because RocksDB applies options before it fails to save them.
-        collect("false").and(copied)?;
-        Ok(true)
+        collect("false").and(copied)
     }
 
     fn blobs(&self) -> EngineResult<Blobs> {
@@ -142,7 +155,6 @@ impl RocksEngine {
             files: property("rocksdb.num-blob-files")?,
             live_bytes: property("rocksdb.live-blob-file-size")?.saturating_sub(garbage_bytes),
             garbage_bytes,
-            spare_disk_bytes: self.spare_disk_bytes(),
         })
     }
 }

@@ -1,4 +1,4 @@
-use super::super::rocks_options::block_cache;
+use super::super::block_cache;
 use super::*;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use std::borrow::Cow;

@@ -1,5 +1,6 @@
 use super::*;
 use crate::engine::{Change, Durability, Profile, block_cache};
+use crate::error::EngineError;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -39,7 +40,7 @@ fn write(engine: &RocksEngine, puts: impl Iterator<Item = u8>, deletes: impl Ite
     engine
         .write(&puts.chain(deletes).collect(), Durability::Flushed)
         .unwrap();
-    engine.rewrite(FAMILY, None, None);
+    engine.rewrite(FAMILY, None, None).unwrap();
 }
 
 fn assert_holds(engine: &RocksEngine, numbers: impl Iterator<Item = u8>) {
@@ -63,7 +64,6 @@ fn tolerated_garbage_is_a_quarter_of_a_large_store() {
             files: 1,
             live_bytes: live_mib * MIB,
             garbage_bytes,
-            spare_disk_bytes: 0,
         };
         assert!(!with(tolerated_mib * MIB).is_wasteful(), "{live_mib}");
         assert!(with(tolerated_mib * MIB + 1).is_wasteful(), "{live_mib}");
@@ -93,17 +93,54 @@ fn long_lived_values_do_not_keep_their_files() {
 #[test]
 fn values_are_copied_only_if_the_disk_has_room() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path());
+    let mut engine = open(dir.path());
     write(&engine, 0..40, 0..0);
     write(&engine, 0..0, 0..20);
-    for (spare_disk_bytes, has_room) in [(MIB, false), (2 * MIB, true)] {
-        let blobs = Blobs {
-            spare_disk_bytes,
-            ..engine.blobs().unwrap()
-        };
-        assert_eq!(engine.copy_oldest_blobs(blobs).unwrap(), has_room);
-        assert_eq!(engine.blobs().unwrap().garbage_bytes == 0, has_room);
-        assert_holds(&engine, 20..40);
+    engine.free_disk_bytes = |_| 8 * MIB;
+    assert!(matches!(
+        engine.reclaim(&|| true),
+        Err(EngineError::NoSpace(_))
+    ));
+    assert!(engine.blobs().unwrap().garbage_bytes > 0);
+    engine.free_disk_bytes = |_| 16 * MIB;
+    engine.reclaim(&|| true).unwrap();
+    assert_eq!(engine.blobs().unwrap().garbage_bytes, 0);
+    assert_holds(&engine, 20..40);
+}
+
+#[test]
+fn tables_are_not_rewritten_on_a_full_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = open(dir.path());
+    write(&engine, 10..20, 0..0);
+    engine.free_disk_bytes = |_| 0;
+    assert!(matches!(
+        engine.reclaim(&|| true),
+        Err(EngineError::NoSpace(_))
+    ));
+    assert!(!engine.rewrite(FAMILY, None, None).unwrap());
+    for (key, is_in_a_table) in [(9, false), (10, true), (19, true), (20, false)] {
+        let key = Some(&vec![key]);
+        assert_eq!(engine.rewrite(FAMILY, key, key).unwrap(), !is_in_a_table);
+    }
+}
+
+#[test]
+fn idle_store_uncaches_only_deleted_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let cached_when_idle = || {
+        engine.flush().unwrap();
+        engine.flush().unwrap();
+        engine.cache.blocks.get_usage() / VALUE_BYTES
+    };
+    // The second round shows that the cache fills again.
+    for _ in 0..2 {
+        write(&engine, 0..4, 0..0);
+        assert_holds(&engine, 0..4);
+        assert!(cached_when_idle() >= 4);
+        write(&engine, 0..0, 0..4);
+        assert_eq!(cached_when_idle(), 0);
     }
 }
 
@@ -133,7 +170,7 @@ fn values_in_table_files_move_to_blob_files() {
         .set_options_cf(engine.family(FAMILY), &inline)
         .unwrap();
     write(&engine, 0..100, 0..0);
-    engine.rewrite(FAMILY, None, None);
+    engine.rewrite(FAMILY, None, None).unwrap();
     drop(engine);
 
     let engine = open(dir.path());
