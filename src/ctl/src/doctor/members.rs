@@ -348,7 +348,8 @@ fn check_member(client: &Client, entry: &MemberStatus, leader: Option<u64>) -> V
                     format!("{}: {error}", member.alias),
                 )
                 .advise(
-                    "clients cannot reach the advertised address: correct advertise_http, or the firewall",
+                    "clients cannot reach the advertised address: correct advertise_http, the firewall, or the hosts \
+                     in the member's certificate",
                 ),
             ]
         }

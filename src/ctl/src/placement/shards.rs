@@ -139,6 +139,10 @@ fn explanation(explained: &ExplanationView) -> String {
     let load = explained.load.as_ref();
     let remarks = [
         (
+            explained.nodes.is_empty(),
+            "the cluster has no brokers: start one",
+        ),
+        (
             load.is_some_and(|load| load.too_hot),
             "the shard is too hot for any broker: throttle its clients, or spread its keys over more shards",
         ),

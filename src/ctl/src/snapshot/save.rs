@@ -34,7 +34,11 @@ pub async fn run(
         }
     };
     if path.exists() {
-        return Err(failed("write")(io::ErrorKind::AlreadyExists.into()));
+        let exists = io::Error::new(
+            io::ErrorKind::AlreadyExists,
+            "the file already exists; choose another name",
+        );
+        return Err(failed("write")(exists));
     }
     let parent = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
