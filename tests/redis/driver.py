@@ -95,6 +95,25 @@ def fifty_transfers_lose_no_write(directory: Path) -> None:
 
 
 @test
+def restoring_the_center_keeps_the_servers_running(directory: Path) -> None:
+    rig = filled(directory)
+    backup = str(directory / "backup.snap")
+    rig.ctl("snapshot", "save", backup)
+    # The brokers get epochs that the backup does not know.
+    rig.ctl("restart", "start", "--wait")
+    check_keys(rig)
+    servers = {node: rig.local(node).info()["run_id"] for node in NODES}
+    rig.center.kill()
+    rig.center.wait()
+    (directory / "center").rename(directory / "lost")
+    member = ["--node-id=1", "--cluster-name=placement-center"]
+    rig.ctl("snapshot", "restore", backup, f"--data-path={directory}/center", *member)
+    rig.start_center()
+    check_keys(rig)
+    assert {node: rig.local(node).info()["run_id"] for node in NODES} == servers
+
+
+@test
 def sentinel_clients_follow_a_kill_a_transfer_and_a_partition(directory: Path) -> None:
     rig = filled(directory)
     script = Path(os.environ["IOREDIS"]) / "writer.js"

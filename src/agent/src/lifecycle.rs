@@ -7,7 +7,7 @@ use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::core::{Event, Fate, Held, ProgramEvent};
 use crate::endpoint::{self, Published};
-use crate::error::{Error, Failure};
+use crate::error::{Error, Failure, is_lost_in_restore};
 use crate::fleet;
 use crate::health;
 use crate::hook::{Call, HookError, Kind};
@@ -237,10 +237,12 @@ impl Agent {
     async fn serve(&mut self, session: &Session) -> Result<End, Error> {
         let mut fatal = None;
         let leaving = async {
+            let mut is_restored = false;
             fatal = tokio::select! {
                 reason = session.broker.ended() => {
                     log::warn!("the center does not know this registration: {reason}");
-                    (!self.config.is_ephemeral()).then_some(Error::Unregistered(reason))
+                    is_restored = is_lost_in_restore(&reason, session.broker.member().epoch);
+                    (!self.config.is_ephemeral() && !is_restored).then_some(Error::Unregistered(reason))
                 }
                 result = shut_down(session, &mut self.signals) => result.err(),
             };
@@ -251,6 +253,12 @@ impl Agent {
             }
             if self.signals.is_stopping {
                 End::Shutdown
+            } else if is_restored {
+                // This happens to all brokers at once, so restarting the program could lose every copy of its data.
+                End::Failed(
+                    Fate::Keep,
+                    Failure("the center was restored from a backup".to_owned()),
+                )
             } else {
                 End::Restart
             }
