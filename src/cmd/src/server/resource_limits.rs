@@ -6,8 +6,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// File descriptors reserved for storage, logs and peers. Failing to open a storage file is fatal.
 const FILES_RESERVED: u64 = 1024;
-/// One more is reserved for this much of the quota: large values fill files of 8 MiB, which also hold deleted ones.
-const QUOTA_BYTES_PER_FILE: u64 = 4 << 20;
 
 /// Number of listeners that each allow `limits.connections_max`.
 const CLIENT_PORTS: u64 = 2;
@@ -27,8 +25,7 @@ pub fn raise_open_files() -> u64 {
 /// Caps the connection limit and the write buffer. Returns a warning for each change.
 pub fn lower(config: &mut Config, open_files: u64) -> Vec<String> {
     let mut lowered = Vec::new();
-    let value_files = config.storage.quota_bytes / QUOTA_BYTES_PER_FILE;
-    let reserved = (FILES_RESERVED + value_files).min(open_files / 2);
+    let reserved = FILES_RESERVED.min(open_files / 2);
     let room = ((open_files - reserved) / CLIENT_PORTS).max(1);
     let room = usize::try_from(room).unwrap_or(usize::MAX);
     let configured = config.limits.connections_max;
@@ -65,9 +62,11 @@ mod tests {
     fn connection_limit_reserves_files_for_storage() {
         let configured = Config::default().limits.connections_max;
         assert_eq!(lowered(u64::MAX), (configured, 0));
-        assert_eq!(lowered(2 * configured as u64 + 3072), (configured, 0));
-        assert_eq!(lowered(8192), (2560, 1));
-        assert_eq!(lowered(4096), (1024, 1));
+        assert_eq!(
+            lowered(2 * configured as u64 + FILES_RESERVED),
+            (configured, 0)
+        );
+        assert_eq!(lowered(4096), (1536, 1));
         assert_eq!(lowered(1024), (256, 1));
         assert_eq!(lowered(0), (1, 1));
     }
