@@ -230,13 +230,17 @@ fn path_parameters(path: &str, about: &RouteDoc) -> Vec<(Parameter, &'static str
 fn parameters(operation: &Operation) -> Vec<Value> {
     let about = &operation.about;
     let shape = |parameter: &Parameter, location: &str, required: bool| {
-        json!({
+        let mut shape = json!({
             "name": parameter.name,
             "in": location,
             "required": required,
             "description": parameter.text,
             "schema": parameter.values.schema(),
-        })
+        });
+        if location == "query" && matches!(parameter.values, Values::Flag) {
+            shape["allowEmptyValue"] = json!(true);
+        }
+        shape
     };
     let path = path_parameters(&operation.path, about)
         .into_iter()
