@@ -49,6 +49,10 @@ fn run_schemathesis(tester: &Path, center: &Cluster, more: &[&str]) -> Result<()
         ])
         .args(more)
         .arg(format!("{url}/v1/openapi.json"))
+        .env(
+            "SCHEMATHESIS_HOOKS",
+            binary::workspace().join("tests/api/hooks.py"),
+        )
         .current_dir(binary::scratch()?)
         .output()
         .context("run the tester")?;
