@@ -39,7 +39,7 @@ CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
 NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS) --status-level pass --color never
 # grpc would log each certificate that a test has refused as "Corruption detected".
 UNITTEST = GRPC_VERBOSITY=NONE PLACEMENT_BINARIES="$(TEST_BINARIES)" \
-    bin/python.sh python -m unittest discover --verbose -s tests/python
+    bin/python.sh python tests/python/parallel.py tests/python
 quote = '$(subst ','\'',$(1))'
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)

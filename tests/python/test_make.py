@@ -1,6 +1,7 @@
 """The scripts behind `make run` and `make test`: the check of prerequisites, and the total."""
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -64,3 +65,11 @@ class Total(unittest.TestCase):
     def test_a_suite_that_fails_or_crashes_fails_the_run(self) -> None:
         total = self.total("exit 101", "echo 'Ran 5 tests in 1.0s'; echo 'FAILED (failures=1, errors=1)'; exit 1")
         self.assertEqual(total, (1, "total: 3 passed, 3 failed, 0 skipped"))
+
+    def test_a_module_that_crashes_among_parallel_ones_fails_the_run(self) -> None:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        source = "import os, unittest\nclass Case(unittest.TestCase):\n    def test(self): "
+        (directory / "test_crashes.py").write_text(source + "os._exit(3)")
+        (directory / "test_passes.py").write_text(source + "pass")
+        command = shlex.join([sys.executable, str(ROOT / "tests/python/parallel.py"), str(directory)])
+        self.assertEqual(self.total(command), (1, "total: 1 passed, 1 failed, 0 skipped"))
