@@ -108,6 +108,8 @@ async fn leases_expire_after_leader_change() {
     attach(&members[0], "long", 2).await;
     let gone = members.remove(leader(&members).await);
     gone.stop().await;
+    // If the transfer timed out, the election can take longer than a request waits for a leader.
+    leader(&members).await;
     assert_eq!(renew(&members[0], &[2]).await, [3600], "it has survived");
     until("the unrenewed lease has expired", async || {
         cluster::read(&members[1], "short").await.is_none()
