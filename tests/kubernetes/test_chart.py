@@ -208,7 +208,11 @@ class Operations(unittest.TestCase):
         self.install("--set=replicas=5")
         self.release.await_members(5)
         self.take_down_first_pod()
-        run("helm", "upgrade", NAME, CHART, "--reuse-values", "--set=replicas=3", "--timeout=90s")
+        try:
+            run("helm", "upgrade", NAME, CHART, "--reuse-values", "--set=replicas=3", "--timeout=90s")
+        except CommandError:
+            print_logs()
+            raise
         run("kubectl", "wait", "--for=delete", "pod", pod_name(3), pod_name(4))
         self.put(self.release.container(1))
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use placement_center::members::MemberRef;
-use placement_center::set::{is_surplus, would_join_again};
+use placement_center::set::{is_surplus, presences, removable};
 use rest::members::MembersView;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -31,7 +31,7 @@ pub async fn run(client: &Client, output: &Output, set: &str, count: usize) -> R
     Ok(output.message(&json!({ "removed": removed }), &message)?)
 }
 
-/// Returns whether no surplus member is left. It tries all of them, because one removal may make another safe.
+/// Returns whether no surplus member is left. It goes on after a refusal, because one removal may make another safe.
 async fn attempt(client: &Client, set: &str, count: usize, removed: &mut Vec<u64>) -> bool {
     let Ok(view) = client
         .get::<MembersView>("/v1/members")
@@ -43,8 +43,13 @@ async fn attempt(client: &Client, set: &str, count: usize, removed: &mut Vec<u64
         .members
         .iter()
         .filter(|member| is_surplus(set, count, &member.peer_address));
+    let addresses: Vec<&str> = surplus
+        .clone()
+        .map(|member| member.peer_address.as_str())
+        .collect();
+    let due = removable(&presences(&addresses).await);
     for member in surplus.clone() {
-        if would_join_again(&member.peer_address).await {
+        if !due.contains(&member.peer_address.as_str()) {
             notify(&format!("waiting for {} to stop", member.peer_address));
         } else if let Err(error) =
             client.delete::<Response>(&super::path(&MemberRef::Id(member.id), ""))

@@ -107,9 +107,15 @@ impl SafeStop {
         let Some(count) = pod.desired_count().await else {
             return;
         };
-        for member in self.cluster.published.members.members().iter() {
-            let address = &member.peer_address;
-            if is_surplus(&pod.set, count, address) && !notices::would_join_again(address).await {
+        let members = self.cluster.published.members.members();
+        let surplus: Vec<&str> = members
+            .iter()
+            .map(|member| member.peer_address.as_str())
+            .filter(|address| is_surplus(&pod.set, count, address))
+            .collect();
+        let due = decide::removable(&notices::presences(&surplus).await);
+        for member in members.iter() {
+            if due.contains(&member.peer_address.as_str()) {
                 let what = format!(
                     "remove member {}, because the set has shrunk to {count}",
                     member.id

@@ -14,9 +14,9 @@ mod pod;
 mod restore;
 mod volume;
 
-pub use decide::is_surplus;
+pub use decide::{Presence, is_surplus, removable};
 pub use departure::SafeStop;
-pub use notices::would_join_again;
+pub use notices::presences;
 pub use pod::Pod;
 pub use restore::restore;
 

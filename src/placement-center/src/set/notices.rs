@@ -3,12 +3,13 @@
 //! the notices, which therefore cannot change. No notice can make this version bootstrap a cluster.
 
 use super::SetMember;
-use super::decide::Peer;
+use super::decide::{Peer, Presence};
 use super::pod::{GRPC_PORT, METRICS_PORT};
 use crate::config::host_of;
 use crate::members::MembersView;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use futures::future::join_all;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Full, Limited};
 use hyper::server::conn::http1;
@@ -73,9 +74,18 @@ async fn is_stopping(address: &str) -> bool {
         .is_some_and(|(_, text)| text == stop_notice(address))
 }
 
-/// Whether the container with this peer address would undo its removal: it runs, and has not been sent SIGTERM.
-pub async fn would_join_again(address: &str) -> bool {
-    get(address, METRICS_PORT, "/livez").await.is_some() && !is_stopping(address).await
+/// Finds out what the containers with these peer addresses are doing.
+pub async fn presences<'a>(addresses: &[&'a str]) -> Vec<(&'a str, Presence)> {
+    let found = join_all(addresses.iter().copied().map(presence)).await;
+    addresses.iter().copied().zip(found).collect()
+}
+
+async fn presence(address: &str) -> Presence {
+    match get(address, METRICS_PORT, "/livez").await {
+        None => Presence::Gone,
+        Some(_) if is_stopping(address).await => Presence::Stopping,
+        Some(_) => Presence::Running,
+    }
 }
 
 /// The state of a pod of version 0.3.0.

@@ -136,3 +136,32 @@ fn only_high_ordinals_of_the_same_set_are_surplus() {
         assert!(!is_surplus("pc", 3, address), "{address}");
     }
 }
+
+#[test]
+fn pruning_keeps_the_member_that_stays_for_the_quorum() {
+    // Five members shrink to three while `a` is down.
+    let is_spare = |own, other| {
+        let others = [
+            ("a", Peer::Unknown),
+            ("b", Peer::Ready),
+            ("c", Peer::Ready),
+            (other, Peer::Stopping),
+        ];
+        can_be_spared(own, &others, Intent::Unknown)
+    };
+    assert!(is_spare("e", "d") && !is_spare("d", "e"));
+    let staying = ("d", Presence::Stopping);
+    assert_eq!(removable(&[staying, ("e", Presence::Stopping)]), ["e"]);
+    assert_eq!(removable(&[("e", Presence::Stopping), staying]), ["e"]);
+    assert!(removable(&[staying, ("e", Presence::Running)]).is_empty());
+    assert_eq!(removable(&[staying, ("e", Presence::Gone)]), ["e"]);
+    assert_eq!(removable(&[staying]), ["d"]);
+}
+
+#[test]
+fn pruning_begins_with_the_members_that_are_gone() {
+    for last in [Presence::Running, Presence::Stopping] {
+        let surplus = [("c", Presence::Gone), ("d", Presence::Gone), ("e", last)];
+        assert_eq!(removable(&surplus), ["c", "d"]);
+    }
+}
