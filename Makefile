@@ -52,7 +52,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
-	demo-workers demo-workers-stop bench-agent dns-test manual reference release
+	demo-workers demo-workers-stop bench-agent dns-test manual reference release redis-tools
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -211,8 +211,12 @@ chart-test: needs-conda needs-chart test-programs
 	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
 	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
 
+redis-tools: needs-redis
+	@bin/conda.sh "$(TOOLS)/redis8" redis-server=8
+	@bin/conda.sh "$(TOOLS)/valkey" valkey-server=9
+
 redis-test: ## test Redis under the agent's driver and under the example's hooks; installs Redis and ioredis
-redis-test: needs-redis needs-lint test-programs
+redis-test: redis-tools needs-lint test-programs
 	@cp -r tests/redis/ioredis "$(TARGET_DIR)"
 	@npm install --prefix "$(TARGET_DIR)/ioredis" --ignore-scripts --no-audit --no-fund --loglevel=error
 	@status=0; no_tests=5; \
@@ -288,7 +292,7 @@ bench-agent: build ## measure what it costs the agent to measure 300 shards
 	@PLACEMENT_BINARIES="$(TARGET_DIR)/release" $(CARGO) bench --profile release --locked --workspace --bench agent
 
 bench-redis: ## run Redis under the agent and under Sentinel through random faults; ARGS=1-100 are the seeds
-bench-redis: needs-redis test-programs
+bench-redis: redis-tools test-programs
 	@$(EXAMPLE_TESTS) tests/redis/oracle.py $(ARGS)
 
 deny: ## check the licenses and sources of the dependencies

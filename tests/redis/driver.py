@@ -15,7 +15,7 @@ from redis import RedisError
 
 import client
 import troubles
-from managed import SENTINEL_PORT, SERVER, Setup, UnderDriver
+from managed import SENTINEL_PORT, Setup, UnderDriver
 from rig import (
     BINARIES,
     BRIDGE,
@@ -276,7 +276,7 @@ def hung_primary_is_replaced_even_against_caps(directory: Path) -> None:
 @test
 def snapshot_is_adopted_with_an_append_only_file_and_nothing_is_not(directory: Path) -> None:
     rig = UnderDriver(directory, Setup(["appendonly yes"]))
-    write_snapshot(directory / "host2", KEYS, SERVER)
+    write_snapshot(directory / "host2", KEYS, rig.setup.executable)
     for node in NODES:
         rig.boot(node)
     rig.create_group("--adopt-from=1")
@@ -327,7 +327,9 @@ def replicas_that_cannot_connect_are_never_healthy_nor_elected(directory: Path) 
 @test
 def replica_of_a_foreign_server_is_not_elected(directory: Path) -> None:
     rig = filled(directory)
-    rig.spawn("foreign", [SERVER, "--bind", BRIDGE, "--protected-mode", "no", "--repl-diskless-sync-delay", "0"])
+    rig.spawn(
+        "foreign", [rig.setup.executable, "--bind", BRIDGE, "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
+    )
     foreign = client.connect(f"{BRIDGE}:6379")
     until("the foreign server", foreign.ping)
     old = rig.primary()
@@ -345,7 +347,7 @@ def replica_of_a_foreign_server_is_not_elected(directory: Path) -> None:
 @test
 def unusable_configurations_are_named(directory: Path) -> None:
     (directory / "agent.toml").write_text(
-        f'center = "127.0.0.1:1"\ncluster = "a:b"\nredis = {{ conf = "redis.conf", server = "{SERVER}" }}'
+        f'center = "127.0.0.1:1"\ncluster = "a:b"\nredis = {{ conf = "redis.conf", server = "{Setup().executable}" }}'
     )
     command = [
         str(BINARIES / "placement-agent"),

@@ -14,7 +14,13 @@ from redis.sentinel import Sentinel
 import client
 from rig import BRIDGE, NODES, PORT, Agents, Hosts, run, send_signal, until
 
-SERVER = os.environ.get("REDIS_SERVER", "redis-server")
+# As in the Makefile.
+TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "placement-center/tools"
+SERVERS = {
+    "redis7": "redis-server",
+    "redis8": str(TOOLS / "redis8/bin/redis-server"),
+    "valkey": str(TOOLS / "valkey/bin/valkey-server"),
+}
 SENTINEL_PORT = 26379
 # The center's default lease.
 DOWN_AFTER_MS = 4000
@@ -31,6 +37,12 @@ class Setup:
     uses_names: bool = False
     settings: str = ""
     """Further keys of the agents."""
+    server: str = os.environ.get("REDIS_SERVER", "redis7")
+    """A key of `SERVERS`, or an executable."""
+
+    @property
+    def executable(self) -> str:
+        return SERVERS.get(self.server, self.server)
 
     def login(self) -> dict[str, Any]:
         logins = {"password": {"password": PASSWORD}, "acl": {"username": "app", "password": PASSWORD}}
@@ -127,7 +139,7 @@ class Managed(Hosts, ABC):
         return bool(self.local(self.primary()).wait(2, 200) == 2)
 
     def server_pids(self, node: int) -> list[int]:
-        return self.pids(node, Path(SERVER).name)
+        return self.pids(node, Path(self.setup.executable).name)
 
     def halt(self, nodes: list[int], number: signal.Signals) -> None:
         """With SIGKILL a power loss, otherwise the stop of the service."""
@@ -170,7 +182,7 @@ class UnderDriver(Agents, Managed):
         self.sentinels = [(self.host(node), SENTINEL_PORT) for node in NODES]
         (self.example / "redis.conf").write_text(self.conf())
         (self.example / "agent.toml").write_text(
-            f'center = []\ncluster = "redis:demo"\nredis.conf = "redis.conf"\nredis.server = "{SERVER}"\n'
+            f'center = []\ncluster = "redis:demo"\nredis.conf = "redis.conf"\nredis.server = "{setup.executable}"\n'
             f'redis.sentinel.listen = "0.0.0.0:{SENTINEL_PORT}"\n'
             f'redis.sentinel.tls = "{setup.security == "tls"}"\n{setup.settings}'
         )
@@ -250,10 +262,12 @@ class UnderSentinel(Managed):
         return self
 
     def boot(self, node: int) -> None:
-        self.spawn_on(node, [SERVER, str(self.directory / f"redis{node}.conf")])
+        self.spawn_on(node, [self.setup.executable, str(self.directory / f"redis{node}.conf")])
 
     def start_sentinel(self, node: int) -> None:
-        self.watchers[node] = self.spawn(f"sentinel{node}", [SERVER, f"sentinel{node}.conf", "--sentinel"])
+        self.watchers[node] = self.spawn(
+            f"sentinel{node}", [self.setup.executable, f"sentinel{node}.conf", "--sentinel"]
+        )
 
     def switch_over(self) -> None:
         self.discovery().sentinels[0].sentinel_failover("cache")
