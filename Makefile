@@ -23,7 +23,7 @@ TEST_BINARIES := $(TARGET_DIR)/test/release
 endif
 SERVER := $(TARGET_DIR)/release/placement-center
 # The commits of the releases, oldest first.
-RELEASES := 3e66a85 c568056 2cd13bd
+RELEASES := 3e66a85 c568056 2cd13bd 754ee18
 PUBLIC_CRATES := placement-client protocol consensus storage replica
 TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center/tools
 export PATH := $(PATH):$(TOOLS)/bin
@@ -177,8 +177,9 @@ upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	@for release in $(or $(OLD),$(RELEASES)); do \
 	    old=$$(tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
-	    [[ $$("$$old" --help) == *--storage-large-values-raise-format* ]] && other=1 || other=2; \
-	    skip+=" --skip ::format_$${other}_"; \
+	    format=1; [[ $$("$$old" --help) != *--storage-large-values-raise-format* ]] || format=2; \
+	    [[ $$("$$old" --help) != *--placement-failover-raises-format* ]] || format=3; \
+	    for other in 1 2 3; do ((other == format)) || skip+=" --skip ::format_$${other}_"; done; \
 	    "$$old" --version; \
 	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
 	        $(or $(ARGS),upgrade::); \

@@ -118,6 +118,7 @@ missing_packages() {
       [ -d /usr/local/lib/faketime ] || echo libfaketime
     command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
     command -v openssl >/dev/null || echo openssl
+    command -v redis-server >/dev/null || echo redis-server
     command -v jq >/dev/null || echo jq
     command -v zstd >/dev/null || echo zstd
     command -v etcdctl >/dev/null || echo etcd-client

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, GRPC, HTTP};
 use crate::format::directory_format;
-use crate::pinned::{DEADLINE, Release, V0_2, V0_3, agent, run};
+use crate::pinned::{DEADLINE, Release, V0_2, V0_3, V0_4, agent, run};
 
 /// Ends the leases of killed brokers soon.
 const SHORT_LEASES: &str = "--placement-lease-ms 5000 --placement-fence-percent 100";
@@ -146,6 +146,44 @@ fn agents_keep_their_released_addresses_and_adopted_records() -> Result<()> {
             .all(|(id, before)| records(id).is_ok_and(|now| now == *before))
             .then_some(())
     })
+}
+
+#[test]
+fn agents_with_a_login_resume_their_jobs_and_their_only_copy() -> Result<()> {
+    let fixture = center_with(V0_4, "agents.tar.gz")?;
+    let records = || fs::read(fixture.directory.path().join("store1/records"));
+    let released = records()?;
+    let _workers = resume_agents(&fixture, "worker:main", 2)?;
+    let _store = resume_agents(&fixture, "store:main", 1)?;
+    wait_for("store:main/shards", "/shards/0/leader", json!(1))?;
+    assert_eq!(records()?, released);
+    Ok(())
+}
+
+#[test]
+fn redis_resumes_with_the_keys_that_one_replica_lacks() -> Result<()> {
+    let client = binary::require("redis-cli")?;
+    let fixture = center_with(V0_4, "agents.tar.gz")?;
+    let conf = fixture.directory.path().join("redis.conf");
+    fs::write(&conf, fs::read_to_string(&conf)? + "bind 127.0.0.1\n")?;
+    let ports = ports::several::<3>()?;
+    let mut agents = Vec::new();
+    for (id, port) in (1..).zip(ports) {
+        let mut command = Command::new(binary::placement_agent()?);
+        let flags =
+            format!("--conf redis.toml --node {id} --rack r{id} --zone z1 --data redis{id}");
+        command.args(flags.split(' '));
+        command.arg(format!("--address=127.0.0.1:{port}"));
+        agents.push(resume(&fixture, "redis:main", id, command)?);
+    }
+    for port in ports {
+        let mut count = Command::new(&client);
+        count.args(["-p", &port.to_string(), "-a", "redis-password", "dbsize"]);
+        wait::until("all keys", DEADLINE, || {
+            (run(&mut count).ok()? == b"101\n").then_some(())
+        })?;
+    }
+    Ok(())
 }
 
 /// The restart of its target cancels the stored move.

@@ -24,13 +24,13 @@ page() {
     /^ *```/ { runs = 0 }
     runs
     /^ *```sh$/ && last !~ /<!-- by hand/ { runs = numbers == "" || index(" " numbers " ", " " (++count) " ") }
-    NF { last = $0 }' "docs/$1.md")
+    NF { last = $0 }' "$(find README.md docs -name "$1.md" -print -quit)")
   eval "${commands:?$1 has no such block}"
 }
 
 readme() {
   bin/start.sh
-  page ../README
+  page README
   kv_quickstart http://127.0.0.1:8871
   bin/stop.sh
   replicated_counter
@@ -66,7 +66,7 @@ works() {
 }
 
 agent() {
-  page agent
+  if [[ -e docs/agent.md ]]; then page agent; else page workers; fi
   bin/start.sh
   cp worker.sh config
   works worker:main placement-agent --conf config/placement-agent.toml --data "$PWD/agent"
@@ -151,7 +151,7 @@ fi
 
 parts=(readme manual demo tls)
 # PART:PATH, for the releases that have the path.
-for optional in agent:docs/agent.md workers:example/python redis:example/redis mqtt:example/mqtt \
+for optional in agent:config/placement-agent.toml workers:example/python redis:example/redis mqtt:example/mqtt \
   postgres:example/postgres; do
   if git -C "$pins" cat-file -e "$commit:${optional#*:}" 2>/dev/null; then
     parts+=("${optional%:*}")

@@ -1,5 +1,5 @@
-//! A fleet under a center of version 0.3.0 and this build: both agree on its state under either leader, and the center
-//! rolls back until a broker's CPU is recorded.
+//! A fleet under a center of a release and this build: both agree on its state under either leader, and the center
+//! rolls back while the release reads its data format.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -103,19 +103,18 @@ fn administer(center: &Cluster, member: u64) -> Result<()> {
     send("GET health", Value::Null).map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released server: make upgrade-test"]
-async fn format_2_members_agree_on_a_fleet_and_roll_back_until_it_reports_cpu() -> Result<()> {
-    let old = Some(old_server()?);
-    let mut center = Cluster::start(cluster::Plan {
-        program: old.clone(),
+/// Three released members, and six workers that share a group.
+async fn released_fleet(
+    cpu_rx: watch::Receiver<bool>,
+    error_tx: watch::Sender<String>,
+) -> Result<(Cluster, Vec<JoinHandle<()>>)> {
+    let center = Cluster::start(cluster::Plan {
+        program: Some(old_server()?),
         config: "[storage]\ncorruption_check_interval_ms = 1000".to_owned(),
         ..cluster::Plan::default()
     })?;
     let client = Options::new(center.urls()).deadline(DEADLINE).client()?;
     let name = named("worker", "main");
-    let (cpu_tx, cpu_rx) = watch::channel(false);
-    let (error_tx, error_rx) = watch::channel(String::new());
     let mut workers = Vec::new();
     for id in 1..=6 {
         let broker = client
@@ -133,6 +132,37 @@ async fn format_2_members_agree_on_a_fleet_and_roll_back_until_it_reports_cpu() 
     client
         .create_assignment_group(&name, "jobs", SHARDS, Rules::default())
         .await?;
+    let settings = json!({ "report_interval_ms": 300, "cooldown_ms": 0 });
+    request(&center, 1, "PATCH load/settings", settings, |_| true)?;
+    Ok((center, workers))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a released server: make upgrade-test"]
+async fn format_3_members_agree_on_a_fleet_that_reports_cpu_and_roll_back() -> Result<()> {
+    let (_cpu_tx, cpu_rx) = watch::channel(true);
+    let (mut center, _workers) = released_fleet(cpu_rx, watch::Sender::default()).await?;
+    for program in [None, Some(old_server()?)] {
+        for id in center.ids() {
+            switch(&mut center, id, program.clone())?;
+            make_leader(&center, 2)?;
+            administer(&center, 1)?;
+            compare_state_hashes(&center, 2)?;
+        }
+        assert_eq!(directory_format(&center.member(1)?.data())?, 3);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a released server: make upgrade-test"]
+async fn format_2_members_agree_on_a_fleet_and_roll_back_until_it_reports_cpu() -> Result<()> {
+    let old = Some(old_server()?);
+    let (cpu_tx, cpu_rx) = watch::channel(false);
+    let (error_tx, error_rx) = watch::channel(String::new());
+    let (mut center, mut workers) = released_fleet(cpu_rx, error_tx).await?;
+    let client = Options::new(center.urls()).deadline(DEADLINE).client()?;
+    let name = named("worker", "main");
     let adoption = client
         .create(&name, NewGroup::new("kept", 1).adopt_from(2))
         .await;
@@ -140,8 +170,6 @@ async fn format_2_members_agree_on_a_fleet_and_roll_back_until_it_reports_cpu() 
         format!("{adoption:?}").contains("needs version 0.4.0"),
         "{adoption:?}"
     );
-    let settings = json!({ "report_interval_ms": 300, "cooldown_ms": 0 });
-    request(&center, 1, "PATCH load/settings", settings, |_| true)?;
 
     cpu_tx.send(true)?;
     // Member 1 is upgraded after the first round, so each version then forwards to the other.

@@ -69,11 +69,17 @@ mod tests {
     }
 
     #[test]
-    fn format_2_gets_no_further_registry_commands() {
-        let registry = REGISTRY_VARIANTS_V1..variants::<registry::Command>().unwrap();
-        assert!(registry.start <= registry.end);
-        for added in registry.map(variant).map(command::Command::Registry) {
-            assert!(of_kind(&added) > 2, "version 0.3.0 cannot apply {added:?}");
+    fn released_formats_get_no_further_registry_commands() {
+        const REGISTRY_VARIANTS_V3: u8 = 15;
+        let count = variants::<registry::Command>().unwrap();
+        assert!(count >= REGISTRY_VARIANTS_V3);
+        for index in REGISTRY_VARIANTS_V1..count {
+            let closed = if index < REGISTRY_VARIANTS_V3 { 2 } else { 3 };
+            let format = of_kind(&command::Command::Registry(variant(index)));
+            assert!(
+                format > closed,
+                "a release of format {format} cannot apply variant {index}"
+            );
         }
     }
 

@@ -138,6 +138,19 @@ fn format_2_gets_no_further_variants() {
 }
 
 #[test]
+fn format_3_gets_no_further_variants_or_fields() {
+    let layouts = include_str!("../encoding/layouts.rs");
+    let lists = layouts.split("since 3 {").skip(1);
+    let fields = lists.flat_map(|list| list.split('}').next().unwrap().matches(':'));
+    assert_eq!(fields.count(), 19, "a new field needs a later format");
+    assert_eq!(
+        layouts.matches("@ 3 ").count(),
+        16,
+        "a new variant needs a later format"
+    );
+}
+
+#[test]
 fn one_command_adopts_with_the_whole_policy_and_only_the_source_in_sync() {
     let mut rig = Rig::populated();
     let Reply::Group(id) = rig.apply(&Command::CreateGroup(adoption())).reply else {
