@@ -1,11 +1,14 @@
-//! Caps settings that cannot take effect: connection limits beyond the file descriptor limit, and oversized write
-//! buffers.
+//! Divides the file descriptors between connections and storage, and caps oversized write buffers.
 
 use placement_center::config::{Config, WRITE_BUFFER_BYTES_MAX};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// File descriptors reserved for storage, logs and peers. Failing to open a storage file is fatal.
+/// File descriptors that clients never get: half for storage, half for logs, peers, probes and DNS. Failing to open a
+/// storage file is fatal.
 const FILES_RESERVED: u64 = 1024;
+
+/// Storage merges its files when their average size falls below this. Most are eight times as large.
+const FILE_BYTES_MIN: u64 = 1 << 20;
 
 /// Number of listeners that each allow `limits.connections_max`.
 const CLIENT_PORTS: u64 = 2;
@@ -22,7 +25,7 @@ pub fn raise_open_files() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Caps the connection limit and the write buffer. Returns a warning for each change.
+/// Caps the connection limit, the open files of storage and the write buffer. Returns a warning for each changed key.
 pub fn lower(config: &mut Config, open_files: u64) -> Vec<String> {
     let mut lowered = Vec::new();
     let reserved = FILES_RESERVED.min(open_files / 2);
@@ -35,6 +38,13 @@ pub fn lower(config: &mut Config, open_files: u64) -> Vec<String> {
              (`ulimit -Hn`, LimitNOFILE= of systemd)"
         ));
         config.limits.connections_max = room;
+    }
+    let promised = CLIENT_PORTS * config.limits.connections_max as u64 + reserved / 2;
+    let spare = open_files.saturating_sub(promised);
+    let stored_bytes_max = config.storage.quota_bytes + config.raft.log_retention_bytes;
+    // Without a limit, reads are a little faster, and a start checks every table file.
+    if spare < FILES_RESERVED + stored_bytes_max / FILE_BYTES_MIN {
+        config.storage.open_files_max = usize::try_from(spare).ok();
     }
     if config.storage.write_buffer_bytes > WRITE_BUFFER_BYTES_MAX {
         lowered.push(format!(
@@ -69,6 +79,21 @@ mod tests {
         assert_eq!(lowered(4096), (1536, 1));
         assert_eq!(lowered(1024), (256, 1));
         assert_eq!(lowered(0), (1, 1));
+    }
+
+    #[test]
+    fn storage_gets_the_files_that_connections_leave() {
+        for (open_files, quota_gib, expected) in [
+            (1024, 8, Some(256)),
+            (10_000, 8, Some(1296)),
+            (65_536, 8, None),
+            (65_536, 500, Some(56_832)),
+        ] {
+            let mut config = Config::default();
+            config.storage.quota_bytes = quota_gib << 30;
+            lower(&mut config, open_files);
+            assert_eq!(config.storage.open_files_max, expected);
+        }
     }
 
     #[test]

@@ -156,6 +156,8 @@ pub struct StorageConfig {
     pub memory_bytes: usize,
     /// Cache of uncompressed blocks, shared by all stores.
     pub block_cache_bytes: usize,
+    /// The file descriptors that the stores may use, if they could need more. Not a key: the system's limit decides it.
+    pub open_files_max: Option<usize>,
     /// Write buffer size of each column family of the state; see [`WRITE_BUFFER_BYTES_MAX`].
     pub write_buffer_bytes: usize,
     /// Whether a large value raises the data format to the one that stores it once.
@@ -286,6 +288,7 @@ impl Default for StorageConfig {
         StorageConfig {
             memory_bytes: 0,
             block_cache_bytes: 64 * MIB,
+            open_files_max: None,
             write_buffer_bytes: 32 * MIB,
             large_values_raise_format: true,
             quota_bytes: 8192 * MIB as u64,

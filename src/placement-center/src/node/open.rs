@@ -97,10 +97,11 @@ fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
         block_cache_bytes: config.storage.block_cache_bytes,
         write_buffer_bytes: config.storage.write_buffer_bytes,
     };
-    DataDir::open(&config.data_path, &options).map_err(|source| StartError::Open {
-        path: config.data_path.clone(),
-        source,
-    })
+    DataDir::open_with_file_limit(&config.data_path, &options, config.storage.open_files_max)
+        .map_err(|source| StartError::Open {
+            path: config.data_path.clone(),
+            source,
+        })
 }
 
 /// Loads the state and starts the group; replay continues in the background.

@@ -69,9 +69,19 @@ pub struct Stores {
 impl DataDir {
     /// Locks and opens the directory, creating whatever is missing. Creates nothing if the path is unusable.
     pub fn open(path: &Path, options: &OpenOptions) -> Result<(DataDir, Stores)> {
+        DataDir::open_with_file_limit(path, options, None)
+    }
+
+    /// Like [`DataDir::open`], but keeps at most about `open_files_max` files open, and reopens the others to read
+    /// them. With a limit, damage to a table file may be found only by such a read.
+    pub fn open_with_file_limit(
+        path: &Path,
+        options: &OpenOptions,
+        open_files_max: Option<usize>,
+    ) -> Result<(DataDir, Stores)> {
         let (lock, format) = files::prepare(path)?;
         let identity = IdentityFile::open(path)?;
-        let cache = block_cache(options.block_cache_bytes);
+        let cache = block_cache(options.block_cache_bytes).with_open_files_max(open_files_max);
         let state_dir = StateDir::disk(
             path,
             Profile::State {

@@ -58,7 +58,7 @@ impl RocksEngine {
     ) -> Result<RocksEngine> {
         let engine = RocksEngine::open_with(path, families, cache, || {
             let descriptors = descriptors(profile, families, cache);
-            DB::open_cf_descriptors(&database_options(profile), path, descriptors)
+            DB::open_cf_descriptors(&database_options(profile, cache), path, descriptors)
         })?;
         if let Profile::Log = profile {
             engine
@@ -79,7 +79,7 @@ impl RocksEngine {
     ) -> Result<RocksEngine> {
         RocksEngine::open_with(path, families, cache, || {
             let descriptors = descriptors(&Profile::Log, families, cache);
-            let options = database_options(&Profile::Log);
+            let options = database_options(&Profile::Log, cache);
             DB::open_cf_descriptors_read_only(&options, path, descriptors, false)
         })
     }

@@ -66,8 +66,10 @@ const LOG_BLOB_BYTES_MIN: u64 = 4 << 10;
 const BLOB_FILE_BYTES: u64 = 8 << 20;
 /// Evicts all blocks of a deleted file from the cache, which would otherwise stay full even if the store is empty.
 const UNCACHE_DELETED_FILES: &str = "uncache_aggressiveness=10000";
+/// Each shard of the cache of open files rounds its share up, so RocksDB's 64 would exceed a small limit.
+const OPEN_FILES_SHARD_BITS: i32 = 2;
 
-pub(crate) fn database_options(profile: &Profile) -> Options {
+pub(crate) fn database_options(profile: &Profile, cache: &Cache) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
@@ -89,6 +91,10 @@ pub(crate) fn database_options(profile: &Profile) -> Options {
     options.set_max_log_file_size(INFO_LOG_BYTES);
     options.set_keep_log_file_num(INFO_LOG_FILES);
     options.set_max_manifest_file_size(4 << 20);
+    if let Some(open_files_max) = cache.open_files_max {
+        options.set_max_open_files(open_files_max);
+        options.set_table_cache_num_shard_bits(OPEN_FILES_SHARD_BITS);
+    }
     if let Profile::Log = profile {
         // Overwriting a recycled file keeps its size, so a sync writes no metadata.
         options.set_recycle_log_file_num(RECYCLED_LOG_FILES);

@@ -4,7 +4,7 @@
 //! keeps its whole file. RocksDB's own collection copies the oldest files in every compaction, whether or not they hold
 //! garbage, so it is switched on only for single steps.
 
-use super::compaction::{SMALL_FILE_BYTES, SMALL_FILES_MAX};
+use super::compaction::{SMALL_FILE_BYTES, SMALL_FILES_MAX, is_counted};
 use super::{EngineResult, RocksEngine};
 use crate::Family;
 
@@ -111,7 +111,9 @@ impl RocksEngine {
         let inline_tables = || {
             let mut tables = self.tables(FAMILY)?;
             tables.retain(|table| {
-                table.size > INLINE_ENTRY_BYTES * table.num_entries as usize + TABLE_METADATA_BYTES
+                is_counted(table)
+                    && table.size
+                        > INLINE_ENTRY_BYTES * table.num_entries as usize + TABLE_METADATA_BYTES
             });
             EngineResult::Ok(tables)
         };

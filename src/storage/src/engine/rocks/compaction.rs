@@ -77,6 +77,7 @@ impl RocksEngine {
             let entries: u64 = tables.iter().map(|table| table.num_entries).sum();
             let tombstones: u64 = tables.iter().map(|table| table.num_deletions).sum();
             if IDLE_COMPACTION_BYTES.contains(&bytes)
+                && tables.iter().all(is_counted)
                 && tombstones * ENTRIES_PER_TOMBSTONE >= entries
             {
                 self.rewrite(*family, None, None)?;
@@ -142,6 +143,11 @@ impl RocksEngine {
             .compact_range_cf_opt(self.family(family), from, to, &options);
         Ok(true)
     }
+}
+
+/// With a limit on open files, RocksDB reads the counts of only a few more files after each flush or compaction.
+pub(super) fn is_counted(table: &LiveFile) -> bool {
+    table.num_entries > 0
 }
 
 /// A file system that does not report its size sets no limit.

@@ -158,6 +158,34 @@ fn small_flushes_do_not_pile_up_blob_files() {
 }
 
 #[test]
+fn blob_files_stay_within_the_limit_on_open_files() {
+    const LIMIT: usize = 60;
+    let open_files = |limit| {
+        let dir = tempfile::tempdir().unwrap();
+        let profile = Profile::State {
+            write_buffer_bytes: 64 << 20,
+        };
+        let cache = block_cache(1 << 20).with_open_files_max(limit);
+        let engine = RocksEngine::open(dir.path(), &profile, &[FAMILY], &cache).unwrap();
+        let one_value_per_file = [("blob_file_size", "1")];
+        engine
+            .db
+            .set_options_cf(engine.family(FAMILY), &one_value_per_file)
+            .unwrap();
+        write(&engine, 0..100, 0..0);
+        assert_holds(&engine, 0..100);
+        let root = dir.path().canonicalize().unwrap();
+        let descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        descriptors
+            .filter_map(|entry| fs::read_link(entry.path()).ok())
+            .filter(|path| path.starts_with(&root))
+            .count()
+    };
+    assert!(open_files(None) > LIMIT);
+    assert!(open_files(Some(LIMIT)) <= LIMIT);
+}
+
+#[test]
 fn values_in_table_files_move_to_blob_files() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
