@@ -128,3 +128,13 @@ fn log_config_accepts_quoted_numbers_tilde_and_bom() -> Result<()> {
     ensure!(host.path("home/server.log").exists() && !host.path("~").exists());
     Ok(())
 }
+
+#[test]
+fn default_log_configuration_is_found_from_a_closed_directory() -> Result<()> {
+    let host = Host::new()?;
+    host.volume("config", 0o600)?;
+    succeed(host.server().arg("--check-config"))?;
+    fs::write(host.path("log4rs.yaml"), "misspelled: 1")?;
+    host.share(&host.path("log4rs.yaml"), 0o640)?;
+    ensure_rejected(&host, "", "misspelled")
+}

@@ -198,3 +198,14 @@ fn mistakes_in_a_set_are_named() -> Result<()> {
     }
     Ok(())
 }
+
+/// The systemd unit restarts the server after exit code 1, but not after 2.
+#[test]
+fn only_an_address_that_may_still_arrive_is_worth_a_restart() -> Result<()> {
+    let machines = Machines::new("")?;
+    for (flag, code) in [("--addr=127.0.0.4", 1), ("--set-members=127.0.0.1:1", 2)] {
+        let output = machines.0.server().arg(flag).output()?;
+        ensure!(output.status.code() == Some(code), "{flag}: {output:?}");
+    }
+    Ok(())
+}

@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::args;
 pub use memory::configure_allocator;
-use placement_center::config::settings::Effective;
+use placement_center::config::settings::{self, Effective};
 use placement_center::logging::{LogOptions, Logging};
 use signals::{Hangups, Signals};
 use stop::Stop;
@@ -95,7 +95,14 @@ fn run_server(
         });
     let effective = match checked {
         Ok(effective) => effective,
-        Err(error) => return fail(code::WRONG_CONFIGURATION, &error),
+        Err(error) => {
+            // As for an address that cannot be bound, a service manager should try again.
+            let code = match error.downcast_ref() {
+                Some(settings::Error::AwaitsNetwork(_)) if !arguments.check_config => code::FAILED,
+                _ => code::WRONG_CONFIGURATION,
+            };
+            return fail(code, &error);
+        }
     };
     if arguments.check_config {
         return check_config(&effective);

@@ -51,16 +51,34 @@ impl Config {
         !self.set.members.is_empty()
     }
 
+    /// The entries of `set.members` that have this server's port.
+    fn own_set_candidates(&self) -> impl Iterator<Item = &String> {
+        let port = format!(":{}", self.peer_port);
+        self.set
+            .members
+            .iter()
+            .filter(move |address| address.ends_with(&port))
+    }
+
+    /// Whether `invalid` may only mean that the machine's address, or its record in DNS, has not arrived yet.
+    pub(super) fn awaits_network(&self, invalid: &Invalid) -> bool {
+        *invalid == self.own_entry_missing() && self.own_set_candidates().next().is_some()
+    }
+
+    fn own_entry_missing(&self) -> Invalid {
+        let reason = format!(
+            "exactly one entry must lead to this server (peer_addr = {}, peer_port = {}): if the network is up, \
+             correct those, or name the entry in advertise_peer",
+            self.peer_addr, self.peer_port
+        );
+        invalid("set.members", format!("{:?}", self.set.members), reason)
+    }
+
     /// The one entry of `set.members` that leads to this server. The machine's name is tried first, because that works
     /// while DNS is down.
     pub(super) fn find_own_set_address(&self) -> Option<String> {
-        let port = format!(":{}", self.peer_port);
         let only = |is_own: &dyn Fn(&str) -> bool| {
-            let mut own = self
-                .set
-                .members
-                .iter()
-                .filter(|address| address.ends_with(&port) && is_own(address));
+            let mut own = self.own_set_candidates().filter(|address| is_own(address));
             own.next().filter(|_| own.next().is_none()).cloned()
         };
         let is_bound = |socket: SocketAddr| match self.peer_addr.is_unspecified() {
@@ -109,11 +127,7 @@ impl Config {
             Some(own) => reject(&format!(
                 "it must list this server, whose advertise_peer is {own}"
             )),
-            None => reject(&format!(
-                "exactly one entry must lead to this server (peer_addr = {}, peer_port = {}): correct those, or name \
-                 the entry in advertise_peer",
-                self.peer_addr, self.peer_port
-            )),
+            None => Err(self.own_entry_missing()),
         }
     }
 }

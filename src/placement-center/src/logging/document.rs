@@ -103,7 +103,8 @@ impl Document {
     pub fn read(options: &LogOptions) -> Result<Document, Error> {
         match encoding::read(&options.file, FILE_BYTES_MAX) {
             Ok(text) => Document::parse(&options.file.display().to_string(), &text),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !options.is_file_explicit => {
+            // Also in a working directory that this user may not search.
+            Err(_) if !options.is_file_explicit && !options.file.exists() => {
                 Document::parse("(built in)", BUILT_IN)
             }
             Err(reason) => Err(Error::Unreadable {

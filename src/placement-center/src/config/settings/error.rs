@@ -63,6 +63,9 @@ pub enum Error {
         /// Where it was written.
         origin: Origin,
     },
+    /// An error that can end without a change of the settings, once the machine has its address.
+    #[error(transparent)]
+    AwaitsNetwork(Box<Error>),
     /// A value of the wrong type or outside its range, or one that contradicts another.
     #[error("{key} = {value} is not allowed: {allowed} ({origin})")]
     Invalid {

@@ -1,6 +1,7 @@
 //! The `[log]` section: log4rs file, log directory and level.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
 
@@ -21,6 +22,19 @@ impl Default for LogSettings {
             config: PathBuf::from("config/log4rs.yaml"),
             path: PathBuf::from("./logs"),
             level: LevelFilter::Info,
+        }
+    }
+}
+
+impl LogSettings {
+    /// Replaces a default file that the working directory lacks with the one beside the configuration file, if any.
+    pub(super) fn look_beside(&mut self, configuration: &Path) {
+        let beside = configuration.with_file_name("log4rs.yaml");
+        if self.config == LogSettings::default().config
+            && !self.config.exists()
+            && File::open(&beside).is_ok()
+        {
+            self.config = beside;
         }
     }
 }

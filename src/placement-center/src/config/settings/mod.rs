@@ -134,6 +134,12 @@ impl Effective {
         effective.settings.node.force_bump = layers.force_bump;
         effective.read_token_file()?;
         effective.derive();
+        if let Some(path) = &layers.file {
+            effective
+                .settings
+                .log
+                .look_beside(&spelling::expanded(path));
+        }
         effective.check_etcd_variables(layers)?;
         effective.check()?;
         Ok(effective)
@@ -228,7 +234,10 @@ impl Effective {
                     node.validate_bootstrap()
                 }
             })
-            .map_err(|invalid| self.located(invalid))?;
+            .map_err(|invalid| match node.awaits_network(&invalid) {
+                true => Error::AwaitsNetwork(Box::new(self.located(invalid))),
+                false => self.located(invalid),
+            })?;
         let tls = &node.tls;
         for (key, addr, authority, authority_key) in [
             ("addr", node.addr, &tls.client.ca, "tls.client_ca"),

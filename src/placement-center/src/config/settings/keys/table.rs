@@ -143,7 +143,7 @@ pub const KEYS: &[Key] = keys! {
     /// Serve the Status RPC without a login when authentication is enabled; RabbitMQ calls it before logging in.
     "auth.anonymous_status" => field!(Switch, node.auth.anonymous_status),
 
-    /// log4rs configuration. If the default file is missing, a built-in copy is used.
+    /// log4rs configuration. The default falls back to log4rs.yaml beside the --conf file, then to a built-in copy.
     "log.log_config" => field!(Path, log.config),
     /// Directory of all log files; replaces ${log_path} in the log4rs configuration.
     "log.log_path" => field!(Path, log.path),
