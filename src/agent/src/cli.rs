@@ -1,9 +1,9 @@
-//! The command line, including the two hidden commands through which the agent starts processes.
+//! The command line, including the hidden commands that start and end processes.
 
 use crate::config::{Config, Overrides, WITHOUT_FILE};
 use crate::error::Error;
 use crate::guard::supervise;
-use crate::{lifecycle, logger, process};
+use crate::{leftovers, lifecycle, logger, process};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -44,6 +44,9 @@ enum Internal {
     /// See `guard`.
     #[command(hide = true)]
     Guard(supervise::Options),
+    /// See `leftovers`.
+    #[command(hide = true)]
+    ClearUnit { unit: String },
     /// See `process::exec`.
     #[command(hide = true)]
     Exec {
@@ -71,6 +74,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
     match arguments.internal {
         Some(Internal::Guard(options)) => {
             let result = supervise::run(&options).map_err(Error::system("guard the program"));
+            return result.map_or_else(|error| fail(&error, 1), |()| 0);
+        }
+        Some(Internal::ClearUnit { unit }) => {
+            let result = leftovers::clear(&unit).map_err(Error::system("end the unit's processes"));
             return result.map_or_else(|error| fail(&error, 1), |()| 0);
         }
         Some(Internal::Exec {

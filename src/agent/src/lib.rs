@@ -18,6 +18,7 @@
 mod cli;
 mod config;
 
+mod leftovers;
 mod lifecycle;
 mod scratch;
 mod session;

@@ -85,7 +85,7 @@ pub fn find_user(name: &str) -> io::Result<User> {
     found.ok_or_else(|| io::Error::other(format!("there is no user {name:?}")))
 }
 
-fn children(parent: Pid) -> Vec<Pid> {
+pub fn children(parent: Pid) -> Vec<Pid> {
     let entries = |path: &str| fs::read_dir(path).into_iter().flatten().flatten();
     let parse = |text: &str| Pid::from_raw(text.parse().ok()?);
     if Path::new("/proc/thread-self/children").exists() {
