@@ -107,7 +107,13 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
     match loaded {
         Err(error) => fail(&error, EXIT_USAGE),
         Ok((_, config)) if arguments.check_config => {
-            let mistakes = config.mistakes();
+            let mut mistakes = config.mistakes();
+            mistakes.extend(
+                config
+                    .driver()
+                    .into_iter()
+                    .flat_map(|driver| driver.launch.try_out()),
+            );
             if !mistakes.is_empty() {
                 return fail(&Error::file(source, mistakes.join("\n  ")), EXIT_USAGE);
             }

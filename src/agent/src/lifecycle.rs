@@ -214,6 +214,9 @@ impl Agent {
             () = self.signals.next() => return Ok(End::Shutdown),
             failure = program.ended() => {
                 log::error!("{failure}");
+                if let Some(driver) = config.driver() {
+                    driver.launch.explain_exit().await;
+                }
                 return Ok(End::Failed(Fate::Kill, failure));
             }
         };

@@ -1,14 +1,30 @@
 //! Reads a `redis.conf` as Redis does, for the few directives that concern the agent.
 
 use crate::config::FILE_BYTES_MAX;
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 const INCLUDE_DEPTH_MAX: usize = 16;
 
+/// One directive.
+#[derive(Debug)]
+pub(super) struct Line {
+    /// In lower case.
+    pub(super) name: String,
+    pub(super) arguments: Vec<String>,
+    /// As it was written.
+    pub(super) text: String,
+    /// `FILE:LINE`.
+    pub(super) place: String,
+}
+
 #[derive(Debug)]
 pub(super) struct Conf {
-    /// Each directive's name in lower case, and its arguments.
-    lines: Vec<(String, Vec<String>)>,
+    /// With those of included files in place of each `include`.
+    pub(super) lines: Vec<Line>,
+    /// A file in an encoding that the agent reads, but Redis does not.
+    pub(super) misencoded: Option<PathBuf>,
     /// Where Redis would run with this file alone, and so where relative paths start.
     pub(super) directory: PathBuf,
 }
@@ -17,6 +33,7 @@ impl Conf {
     pub(super) fn read(path: &Path, directory: &Path) -> Result<Conf, String> {
         let mut conf = Conf {
             lines: Vec::new(),
+            misencoded: None,
             directory: directory.to_owned(),
         };
         conf.include(path, 0).map(|()| conf)
@@ -26,13 +43,8 @@ impl Conf {
         let failed = |problem: &dyn std::fmt::Display| format!("{}: {problem}", path.display());
         let bytes =
             input::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
-        if matches!(
-            bytes[..],
-            [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]
-        ) {
-            return Err(failed(
-                &"Redis cannot read a byte order mark: save the file as plain UTF-8",
-            ));
+        if is_misencoded(path) {
+            self.misencoded = Some(path.to_owned());
         }
         for (number, line) in (1..).zip(String::from_utf8_lossy(&bytes).lines()) {
             if line.trim_ascii().is_empty() || line.trim_ascii().starts_with('#') {
@@ -45,8 +57,10 @@ impl Conf {
                 .to_lowercase()
                 .replace("slave", "replica")
                 .replace("primary", "master");
+            if name == "dir" {
+                self.directory.extend(words.first());
+            }
             match (name.as_str(), words.first()) {
-                ("dir", Some(directory)) => self.directory.push(directory),
                 ("include", _) if depth == INCLUDE_DEPTH_MAX => {
                     return Err(failed(&"it includes itself"));
                 }
@@ -60,9 +74,13 @@ impl Conf {
                     }
                 }
                 ("include", Some(path)) => self.include(&self.directory.join(path), depth + 1)?,
-                _ => {}
+                _ => self.lines.push(Line {
+                    name,
+                    arguments: words,
+                    text: line.to_owned(),
+                    place: format!("{}:{number}", path.display()),
+                }),
             }
-            self.lines.push((name, words));
         }
         Ok(())
     }
@@ -72,8 +90,8 @@ impl Conf {
         self.lines
             .iter()
             .rev()
-            .filter(move |(name, _)| name == directive)
-            .map(|(_, words)| words.as_slice())
+            .filter(move |line| line.name == directive)
+            .map(|line| line.arguments.as_slice())
     }
 
     /// The value that is in effect, unless it is empty.
@@ -101,6 +119,18 @@ impl Conf {
             _ => renamed.unwrap_or(name),
         }
     }
+}
+
+/// Whether a file begins with a byte order mark, or as UTF-16 does without one.
+fn is_misencoded(path: &Path) -> bool {
+    let mut head = [0; 3];
+    File::open(path)
+        .and_then(|mut file| file.read_exact(&mut head))
+        .is_ok()
+        && matches!(
+            head,
+            [0xef, 0xbb, 0xbf] | [0xff, 0xfe, _] | [0xfe, 0xff, _] | [0, _, _] | [_, 0, _]
+        )
 }
 
 /// The words of a line. Unlike in a shell, `#` and `\` are ordinary characters outside quotes.

@@ -124,14 +124,10 @@ impl Connection {
         if let Some((user, password)) = login {
             open.send(&[&["AUTH", &user, &password]]).await?;
         }
-        let mut optional: Vec<&[&str]> = vec![
+        let optional: [&[&str]; 2] = [
             &["CLIENT", "SETNAME", "placement-agent"],
             &["CLIENT", "NO-EVICT", "ON"],
         ];
-        // Without persistence, stopping all agents would otherwise delete the data.
-        if !open.conf.is("appendonly", "yes") && open.conf.get("shutdown-on-sigterm").is_none() {
-            optional.push(&["CONFIG", "SET", "shutdown-on-sigterm", "save"]);
-        }
         let _ = open.send(&optional).await;
         Ok(open)
     }

@@ -1,9 +1,14 @@
 //! How the server is started: with the user's `redis.conf`, followed by a file with what the agent has to set.
 
+mod log_file;
+mod saving;
+mod trial;
+
 use super::conf::{Conf, quote};
 use super::{NOWHERE, join_address, sentinel, split_address};
 use crate::config::{Config, FILE_BYTES_MAX, lenient};
 use crate::{process, records};
+use log_file::LogFile;
 use serde::Deserialize;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -57,6 +62,7 @@ pub struct Launch {
     directory: PathBuf,
     /// The system user that runs the server.
     owner: Option<String>,
+    log_file: LogFile,
 }
 
 impl Launch {
@@ -67,6 +73,7 @@ impl Launch {
             data: config.data.clone(),
             directory: config.directory.clone(),
             owner: config.user.clone(),
+            log_file: LogFile::default(),
         };
         let (host, port) = split_address(address);
         if join_address(host, port.trim_start_matches(['+', '0'])) != address {
@@ -129,6 +136,12 @@ impl Launch {
     }
 
     fn check(&self, conf: &Conf) -> Result<(), String> {
+        if let Some(path) = &conf.misencoded {
+            return Err(format!(
+                "{}: Redis reads neither a byte order mark nor UTF-16: save the file as plain UTF-8",
+                path.display()
+            ));
+        }
         let problem = if conf.is("cluster-enabled", "yes") {
             "`cluster-enabled yes` makes Redis elect its primaries itself".to_owned()
         } else if conf.is("replica-read-only", "no") {
@@ -184,6 +197,7 @@ impl Launch {
             return Vec::new();
         };
         let mut mistakes = Vec::from_iter(self.obstacle(&conf));
+        mistakes.extend(saving::mistake(&conf));
         let has_data = |directory: &Path| {
             data_files(&conf)
                 .iter()
@@ -249,18 +263,15 @@ impl Launch {
                 quote(&conf.path(name)?.to_string_lossy())
             ))
         }));
+        text.extend(saving::directive(conf, || self.version()));
         Ok(text)
     }
 
     pub(super) fn prepare(&self) -> Result<(), String> {
         let conf = self.conf()?;
         self.check(&conf)?;
-        if let Some(log) = conf.get("logfile") {
-            log::info!(
-                "starting Redis, which logs to {}",
-                self.data.join(log).display()
-            );
-        }
+        self.log_file
+            .begin_run(conf.get("logfile").map(|name| self.data.join(name)));
         let text = self.overrides(&conf)?;
         let overrides = self.data.join(OVERRIDES);
         // On a full disk, the server can still start with the file that it had.
@@ -282,6 +293,16 @@ impl Launch {
             )?;
         }
         Ok(())
+    }
+
+    /// Repeats the end of the server's log in the agent's, after it has exited during its start.
+    pub async fn explain_exit(self: &Arc<Self>) {
+        let lines = self
+            .off_thread(|launch| Ok(launch.log_file.last_lines()))
+            .await;
+        for line in lines.unwrap_or_default() {
+            log::error!("Redis has logged: {line}");
+        }
     }
 
     /// Writes a file that only the server may read.
