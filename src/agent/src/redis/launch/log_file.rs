@@ -31,6 +31,8 @@ impl LogFile {
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
         let bytes = start
+            // Reading a pipe or a terminal would block.
+            .filter(|(path, _)| path.is_file())
             .and_then(|(path, offset)| tail(&path, offset).ok())
             .unwrap_or_default();
         let mut lines: Vec<String> = String::from_utf8_lossy(&bytes)
