@@ -42,7 +42,7 @@ UNITTEST = GRPC_VERBOSITY=NONE PLACEMENT_BINARIES="$(TEST_BINARIES)" \
     bin/python.sh python tests/python/parallel.py tests/python
 quote = '$(subst ','\'',$(1))'
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
-SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh)
+SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh tests/systemd/*.sh)
 SCRIPTS += $(wildcard example/*/*.sh tests/agent/*.sh tests/redis/*.sh tests/release/*.sh)
 PYTHON := $(wildcard example/*/*.py tests/*/*.py src/python/*.py src/python/*/*.py)
 # The tests of the examples run the binaries of PROFILE.
@@ -52,7 +52,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
-	demo-workers demo-workers-stop bench-agent dns-test manual reference release redis-tools
+	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -170,6 +170,11 @@ installation-test: ## test the documents, packages and monitoring files; install
 installation-test: needs-installation test-programs
 	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
 	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/installation.py)
+
+systemd-test: ## run the package and its guides on machines with a live systemd, as root; installs systemd-nspawn
+	@reason=$$(tests/systemd/run.sh 2>&1) || { echo "systemd-test: skipped: $$reason"; exit; }; \
+	$(MAKE) needs-systemd test-programs; \
+	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(TEST_BINARIES)" $(lastword $(RELEASES)) $(addprefix -k ,$(ARGS))
 
 # The flags of a release tell which tests apply to it.
 upgrade-test: ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries

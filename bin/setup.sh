@@ -107,6 +107,10 @@ missing_packages() {
     command -v dnsmasq >/dev/null || [ -x /usr/sbin/dnsmasq ] || echo dnsmasq-base
     command -v dig >/dev/null || echo bind9-dnsutils
     command -v protoc-gen-go >/dev/null || echo protoc-gen-go
+  elif [ "$wanted" = systemd ]; then
+    command -v systemd-nspawn >/dev/null || echo systemd-container
+    command -v mmdebstrap >/dev/null || echo mmdebstrap
+    command -v ssh-keygen >/dev/null || echo openssh-client
   elif [ "$wanted" = pgo ]; then
     "$(dirname "$0")/profdata.sh" --version >/dev/null 2>&1 ||
       rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/llvm-\1/p'

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 
 suites=(check test test-long corruption-test upgrade-test semver-test console-test installation-test api-test
   compat-test chart-test agent-test redis-test postgres-test lookup-test dns-test workflow-test deny advisories
-  manual fuzz)
+  systemd-test manual fuzz)
 logs=${1:?usage: tests/all.sh LOG_DIRECTORY [SUITE...]}
 for suite in "${@:2}"; do
   if [[ " ${suites[*]} " != *" $suite "* ]]; then
@@ -37,6 +37,7 @@ obstacle() {
         echo "needs root and namespaces"
       fi
       ;;
+    systemd-test) tests/systemd/run.sh 2>&1 || true ;;
     redis-test) unshare --map-root-user --net --pid --fork true 2>/dev/null || echo "needs namespaces" ;;
     postgres-test | lookup-test) unshare --net --pid --fork true 2>/dev/null || echo "needs root and namespaces" ;;
     advisories)

@@ -44,4 +44,4 @@ need has_loop_devices "root and loop devices" disks:: write_stalled_on_full_disk
 need is_root "root" another_user
 need has_memory_cgroups "a memory cgroup" within_the_limit
 need has_namespaces "network namespaces" documents::
-need has_overlay_root "root, namespaces and overlayfs" deb_installs production_guide
+need has_overlay_root "root, namespaces and overlayfs" deb_installs

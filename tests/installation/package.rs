@@ -106,15 +106,3 @@ fn deb_installs_runs_and_purges() -> Result<()> {
     println!("{}", printed(&script.arg(&packages.deb).output()?)?);
     Ok(())
 }
-
-#[test]
-#[ignore = "needs root, namespaces, overlayfs and Prometheus: make installation-test"]
-fn production_guide_works_on_three_machines() -> Result<()> {
-    binary::require_from("prometheus", "installation")?;
-    let packages = Packages::build()?;
-    let mut script = Command::new("unshare");
-    script.args("--mount --net --pid --fork --kill-child --mount-proc python3".split(' '));
-    script.arg(binary::workspace().join("tests/installation/production.py"));
-    println!("{}", printed(&script.arg(&packages.deb).output()?)?);
-    Ok(())
-}
