@@ -6,5 +6,6 @@ mod check_config;
 mod host;
 mod large_values;
 mod metrics_port;
+mod redis_conf;
 mod set;
 mod volumes;
