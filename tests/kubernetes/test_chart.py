@@ -289,15 +289,18 @@ class Operations(unittest.TestCase):
         self.assertEqual(self.release.ctl("kv", "get", "a").strip(), "b")
 
     def test_lookups_are_served(self) -> None:
-        self.install("--set=replicas=1,dns.clusters={redis:main}")
+        # As Helm 3 does. Upgrades inherit it.
+        self.install("--set=replicas=1", "--server-side=false")
+        self.release.await_members(1)
+        self.release.upgrade("dns.clusters={redis:main}")
         self.release.await_members(1)
         (pod,) = self.release.pods().values()
         (address,) = self.release.addresses()
-        ports = {(port["name"], port["protocol"]): port for port in pod.object["spec"]["containers"][0]["ports"]}
+        named = {port["name"]: port["containerPort"] for port in pod.object["spec"]["containers"][0]["ports"]}
         service = json.loads(run("kubectl", "get", "service", f"{NAME}-dns", "--output=json"))
         targets = {port["protocol"]: port["targetPort"] for port in service["spec"]["ports"]}
         for protocol, flag in {"UDP": "+notcp", "TCP": "+tcp"}.items():
-            number = ports[targets[protocol], protocol]["containerPort"]
+            number = named.get(targets[protocol], targets[protocol])
             self.assertIn(pod.name, run("dig", f"@{address}", f"-p{number}", flag, "placement.internal", "NS"))
 
     def test_wrong_cluster_domain_is_named(self) -> None:

@@ -12,7 +12,8 @@ spec:
   # Stale answers are for a loss of the quorum, during which no pod is ready.
   publishNotReadyAddresses: {{ gt (int .Values.dns.staleSeconds) 0 }}
   selector: {{- include "placement-center.memberLabels" . | nindent 4 }}
+  # Not by name: an upgrade that is merged on the client keeps only one of two container ports with the same number.
   ports:
-    - {name: dns, port: 53, targetPort: dns, protocol: UDP}
-    - {name: dns-tcp, port: 53, targetPort: dns-tcp, protocol: TCP}
+    - {name: dns, port: 53, targetPort: 8853, protocol: UDP}
+    - {name: dns-tcp, port: 53, targetPort: 8853, protocol: TCP}
 {{- end }}

@@ -125,6 +125,7 @@ spec:
             - {name: metrics, containerPort: 8973}
             - {name: notice, containerPort: 8974}
             {{- if (.Values.dns).clusters }}
+            {{- /* Keep both, in this order: a Service that chart 0.4.0 created may still name them. */}}
             - {name: dns, containerPort: 8853, protocol: UDP}
             - {name: dns-tcp, containerPort: 8853, protocol: TCP}
             {{- end }}
