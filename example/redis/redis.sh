@@ -102,6 +102,9 @@ status() {
             # Keeps the agent from registering a Redis that could not lead yet.
             if (info["loading"] && !info["master_port"]) { print "Redis is loading its data" > "/dev/stderr"; exit 1 }
             if (ENVIRON["PLACEMENT_SHARDS"] ~ /["\\]/) { print "the group needs a plain name" > "/dev/stderr"; exit 1 }
+            # After loading an append-only file, Redis 8 has only an estimate, until it leads or replicates.
+            if (info["aof_enabled"] && !info["repl_backlog_active"] && info["role"] != "master")
+                info["master_repl_offset"] = 0
             # There are two while a new shard waits for the drop of the last.
             count = split(ENVIRON["PLACEMENT_SHARDS"], shards, "\n")
             printf "{\"shards\": {"

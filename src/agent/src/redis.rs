@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::hook::{Cause, Kind};
 use crate::values::Values;
 use connection::{Connection, Refusal};
-use epochs::Epochs;
+use epochs::{Epochs, Position};
 use info::Info;
 use launch::Launch;
 use serde_json::{Map, Value, json};
@@ -38,6 +38,7 @@ pub struct Driver {
     pub launch: Arc<Launch>,
     connection: Connection,
     epochs: RefCell<Epochs>,
+    epochs_file: epochs::File,
     /// When the CPU time was last read in this run, that time in seconds, and the millicores before then.
     cpu: Cell<Option<(Time, f64, f64)>>,
 }
@@ -45,9 +46,11 @@ pub struct Driver {
 impl Driver {
     pub fn new(options: Options, address: &str, config: &Config) -> Result<Driver, String> {
         let launch = Arc::new(Launch::new(options, address, config)?);
+        let (epochs_file, checkpoint) = epochs::File::open(&config.data);
         Ok(Driver {
             connection: Connection::new(launch.clone()),
-            epochs: RefCell::new(Epochs::load(&config.data)),
+            epochs: RefCell::new(Epochs::new(checkpoint)),
+            epochs_file,
             launch,
             cpu: Cell::default(),
         })
@@ -56,7 +59,8 @@ impl Driver {
     /// Readies the data directory for a start of the server.
     pub async fn prepare(&self) -> Result<(), String> {
         self.connection.reset().await;
-        self.epochs.borrow_mut().restart();
+        self.epochs
+            .replace_with(|last_run| Epochs::new(last_run.checkpoint.clone()));
         self.cpu.take();
         self.launch.off_thread(Launch::prepare).await
     }
@@ -72,17 +76,12 @@ impl Driver {
                     .to_string()
                     .into_bytes());
             }
-            Kind::Lead => {
-                let info = self.replicate(None).await?;
-                self.epochs.borrow_mut().lead(epoch, &info);
-            }
+            Kind::Lead => self.replicate(epoch, None).await?,
             Kind::Follow => {
-                let info = self
-                    .replicate(Some(split_address(&values.get("leader"))))
-                    .await?;
-                self.epochs.borrow_mut().follow(epoch, &info);
+                let leader = values.get("leader");
+                self.replicate(epoch, Some(split_address(&leader))).await?;
             }
-            Kind::Stop => drop(self.replicate(Some(NOWHERE)).await?),
+            Kind::Stop => self.replicate(epoch, Some(NOWHERE)).await?,
             // `FLUSHALL` is often disabled, and would keep the offset from which a replica resumes.
             Kind::Drop if !self.info().await?.is_pristine() => return Err(Cause::WantsOffline),
             Kind::Offline if values.get("step") == "drop" => {
@@ -90,7 +89,7 @@ impl Driver {
                     .off_thread(Launch::delete_data)
                     .await
                     .map_err(Cause::Driver)?;
-                self.epochs.borrow_mut().clear();
+                self.epochs.take();
             }
             Kind::Drop | Kind::Offline | Kind::Ready | Kind::Config | Kind::Broadcast => {}
         }
@@ -101,12 +100,21 @@ impl Driver {
         Ok(Info::parse(&self.connection.send(&[&["INFO"]]).await?))
     }
 
-    /// Makes the server a replica of `source`, or the primary. Returns its state right after that.
-    async fn replicate(&self, source: Option<(&str, &str)>) -> Result<Info, Refusal> {
+    /// The position of the server's data. Keeps what is needed to find it again after a restart.
+    async fn observe(&self, info: &Info) -> Position {
+        let position = self.epochs.borrow_mut().observe(info);
+        let checkpoint = self.epochs.borrow().checkpoint.clone();
+        self.epochs_file.save(checkpoint).await;
+        position
+    }
+
+    /// Makes the server a replica of `source`, or the primary.
+    async fn replicate(&self, epoch: u64, source: Option<(&str, &str)>) -> Result<(), Refusal> {
         let before = self.info().await?;
-        self.epochs.borrow_mut().log_end(&before);
+        self.epochs.borrow_mut().observe(&before);
+        self.epochs.borrow_mut().assign(epoch, source);
         if before.source() == source {
-            return Ok(before);
+            return Ok(());
         }
         let (host, port) = source.unwrap_or(("NO", "ONE"));
         // Clients look for the primary again only when their connection ends. Some of a demoted one's come straight
@@ -125,7 +133,8 @@ impl Driver {
                 &commands[..1]
             })
             .await?;
-        self.info().await
+        self.observe(&self.info().await?).await;
+        Ok(())
     }
 
     /// `names` has one shard per line. There are two while a new shard waits for the drop of the last.
@@ -159,15 +168,15 @@ impl Driver {
         if info.is_loading() && self.cpu.get().is_none() {
             return Err(Refusal::Failed("Redis is loading its data".to_owned()));
         }
+        let position = self.observe(&info).await;
         // A primary that refuses writes for its disk refuses this too.
         if info.source().is_none() && info.disk_problem().is_some() {
             self.connection.send(&[&["PING"]]).await?;
         }
-        let (epoch, position) = self.epochs.borrow_mut().log_end(&info);
         let millicores = self.millicores(&info);
         let mut shard = info.shard_status(millicores);
-        shard["epoch"] = epoch.into();
-        shard["position"] = position.into();
+        shard["epoch"] = position.epoch.into();
+        shard["position"] = position.offset.into();
         Ok(json!({
             "load": {
                 "cpu_percent": 100.0 * millicores / CPU_MILLICORES as f64,

@@ -1,163 +1,226 @@
-//! The leader epoch of a server's last write, which Redis does not know. Offsets of different epochs cannot be
-//! compared, so the first offset of each is kept in a file, like Kafka's leader epoch checkpoint.
+//! The position of a server's data: the leader epoch of its last write, which Redis does not know, and its offset in
+//! that epoch. No I/O.
+//!
+//! An offset orders two data sets only if both have the same replication id, and not always then:
+//!
+//! | The server has | Its offset is | Its position is |
+//! |---|---|---|
+//! | loaded a snapshot | exact, but maybe of a history that was abandoned | in the epoch of the snapshot's id |
+//! | loaded one that a primary wrote without a backlog | 0 | just after the backlog ended |
+//! | loaded an append-only file | 0, or since Redis 8 estimated from file sizes | the file's epoch, and unknown in it |
+//! | no backlog, as a primary without replicas | frozen, or counts commands | at least 1, in its own epoch |
+//! | been promoted by hand | counted on, under a new id | where it left the old id |
+//! | copied a foreign server, or loaded a foreign file | unrelated | [`Position::UNKNOWN`] |
+//! | emptied itself for a full copy that broke off | that of the deleted data | [`Position::EMPTY`] |
+
+mod file;
+
+pub(super) use file::File;
 
 use super::info::Info;
+use super::{NOWHERE, join_address};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
 
-const FILE: &str = "placement-redis.epochs";
 const STARTS_MAX: usize = 64;
+/// In place of the id of a primary without a backlog, which its snapshots do not record.
+const NO_BACKLOG: &str = "-";
 
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-struct Stored {
-    /// Each epoch with its first offset, ascending.
-    starts: Vec<(u64, u64)>,
-    was_primary: bool,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    pub(super) epoch: u64,
+    /// 0 if it is unknown.
+    pub(super) offset: u64,
 }
 
+impl Position {
+    const EMPTY: Position = Position::new(0, 0);
+    /// Beats only an empty server.
+    const UNKNOWN: Position = Position::new(0, 1);
+
+    const fn new(epoch: u64, offset: u64) -> Position {
+        Position { epoch, offset }
+    }
+}
+
+/// What outlasts a restart, like Kafka's leader epoch checkpoint. Version 0.4.0 reads and writes the first two fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Checkpoint {
+    /// Each epoch with its first offset, in order. An epoch is repeated if the replication id has changed in it.
+    starts: Vec<(u64, u64)>,
+    /// In the last epoch.
+    was_primary: bool,
+    /// The replication id of each start; empty if it was not recorded.
+    ids: Vec<String>,
+    /// The epoch that the append-only file reaches. A primary's file has all of its epoch, and so reaches the next.
+    log_epoch: Option<u64>,
+}
+
+impl Checkpoint {
+    fn starts_of(&self, id: &str) -> impl DoubleEndedIterator<Item = (u64, u64)> {
+        let starts = self.starts.iter().zip(&self.ids);
+        starts.filter_map(move |(start, own)| (own == id).then_some(*start))
+    }
+
+    fn locate(&self, id: &str, offset: u64) -> Option<Position> {
+        let reached = self.starts_of(id).rfind(|(_, start)| *start <= offset);
+        // A start is noted a moment after the id has changed.
+        let (epoch, _) = reached.or_else(|| self.starts_of(id).next())?;
+        Some(Position::new(epoch, offset.max(1)))
+    }
+
+    fn note(&mut self, id: &str, epoch: u64, offset: u64) {
+        if self.starts_of(id).any(|(known, _)| known == epoch) {
+            return;
+        }
+        // Epochs start over in a center that was created anew.
+        let kept = self.starts.partition_point(|(known, _)| *known <= epoch);
+        let range = kept.saturating_sub(STARTS_MAX - 1)..kept;
+        self.starts = [&self.starts[range.clone()], &[(epoch, offset)]].concat();
+        self.ids = [&self.ids[range], &[id.to_owned()]].concat();
+    }
+
+    /// The position of a server that has just loaded its files.
+    fn position_at_start(&self, info: &Info) -> Option<Position> {
+        if info.has_log() {
+            let last = self.starts.last();
+            let epoch = self
+                .log_epoch
+                .or(last.map(|(epoch, _)| epoch + u64::from(self.was_primary)))?;
+            let has_history = info.has_data() || info.has_logged_writes();
+            return (has_history && epoch > 0).then_some(Position::new(epoch, 0));
+        }
+        if info.offset() == 0 {
+            let (epoch, start) = self.starts_of(NO_BACKLOG).next_back()?;
+            return info.has_data().then_some(Position::new(epoch, start + 1));
+        }
+        self.locate(info.replication_id(), info.offset())
+            .or_else(|| self.locate("", info.offset()))
+    }
+}
+
+#[derive(Debug)]
+struct Role {
+    epoch: u64,
+    /// The address of the primary; `None` on the primary.
+    source: Option<String>,
+}
+
+/// Follows one run of the server.
 #[derive(Debug, Default)]
 pub(super) struct Epochs {
-    path: PathBuf,
-    stored: Stored,
-    /// `None` until this run of the server has led or replicated.
-    current: Option<u64>,
-    /// The epoch of the primary from which it has had nothing yet, and its offset at the `follow` hook.
-    awaited: Option<(u64, u64)>,
-    /// Counts the changes, and the newest of them that is on disk.
-    version: u64,
-    written: Arc<Mutex<u64>>,
+    pub(super) checkpoint: Checkpoint,
+    role: Option<Role>,
+    /// The replication id and the offset at the last look.
+    last: Option<(String, u64)>,
+    /// The replication id and the position after loading, until the server has led or replicated.
+    loaded: Option<(String, Position)>,
+    /// A full copy has begun, and has not succeeded.
+    is_copying: bool,
+    /// The append-only file keeps the data from before a full copy until it has been rewritten.
+    is_log_outdated: bool,
 }
 
 impl Epochs {
-    /// Without the file, the data has epoch 0 and loses every comparison with data of a known epoch.
-    pub(super) fn load(data: &Path) -> Epochs {
-        let path = data.join(FILE);
-        let stored = fs::read(&path)
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-            .unwrap_or_default();
+    pub(super) fn new(mut checkpoint: Checkpoint) -> Epochs {
+        checkpoint
+            .ids
+            .resize(checkpoint.starts.len(), String::new());
         Epochs {
-            path,
-            stored,
+            checkpoint,
             ..Epochs::default()
         }
     }
 
-    pub(super) fn restart(&mut self) {
-        self.current = None;
-        self.awaited = None;
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.stored = Stored::default();
-        self.save();
-    }
-
-    pub(super) fn lead(&mut self, epoch: u64, info: &Info) {
-        self.begin(epoch, info.offset(), true);
-    }
-
-    pub(super) fn follow(&mut self, epoch: u64, info: &Info) {
-        self.awaited = Some((epoch, info.offset()));
-        self.log_end(info);
-    }
-
-    /// The epoch and the position of the server's data.
-    pub(super) fn log_end(&mut self, info: &Info) -> (u64, u64) {
-        let offset = info.offset();
-        if let Some((epoch, before)) = self
-            .awaited
-            .filter(|(_, before)| info.is_linked() || offset > *before)
-        {
-            self.begin(epoch, before.min(offset), false);
-        }
-        let mut starts = self.stored.starts.iter();
-        match self.current {
-            // Redis counts no offsets until its first replica connects.
-            Some(epoch) => (epoch, offset.max(info.has_data().into())),
-            // An append-only file has no offset. It reaches into the last epoch, and on a primary to the end of that.
-            None if offset == 0 && info.has_data() && info.number("aof_enabled") > 0 => (
-                starts
-                    .next_back()
-                    .map_or(0, |(epoch, _)| epoch + u64::from(self.stored.was_primary)),
-                0,
-            ),
-            None if info.is_pristine() => (0, 0),
-            None => (
-                starts
-                    .rfind(|(_, start)| *start <= offset)
-                    .map_or(0, |(epoch, _)| *epoch),
-                offset.max(1),
-            ),
-        }
-    }
-
-    fn begin(&mut self, epoch: u64, offset: u64, is_primary: bool) {
-        self.awaited = None;
-        if self.current.replace(epoch) == Some(epoch) {
-            return;
-        }
-        let starts = &mut self.stored.starts;
-        starts.retain(|(earlier, start)| *earlier < epoch && *start <= offset);
-        starts.push((epoch, offset));
-        starts.drain(..starts.len().saturating_sub(STARTS_MAX));
-        self.stored.was_primary = is_primary;
-        self.save();
-    }
-
-    /// In the background, so that a slow or full disk holds up no failover.
-    fn save(&mut self) {
-        self.version += 1;
-        let version = self.version;
-        let written = self.written.clone();
-        let stored = self.stored.clone();
-        let path = self.path.clone();
-        tokio::task::spawn_blocking(move || {
-            let mut written = written.lock().unwrap_or_else(PoisonError::into_inner);
-            let write = |file: &mut File| file.write_all(&serde_json::to_vec(&stored)?);
-            if version > *written
-                && let Err(error) = crate::records::replace(&path, write)
-            {
-                log::warn!("cannot write {}: {error}", path.display());
-            }
-            *written = version.max(*written);
+    /// Notes that the server is about to be made a replica of `source`, or the primary.
+    pub(super) fn assign(&mut self, epoch: u64, source: Option<(&str, &str)>) {
+        self.role = (source != Some(NOWHERE)).then(|| Role {
+            epoch,
+            source: source.map(|(host, port)| join_address(host, port)),
         });
+    }
+
+    /// Takes in the server's state, and returns the position of its data.
+    pub(super) fn observe(&mut self, info: &Info) -> Position {
+        let id = info.replication_id();
+        let unknown = if info.has_data() {
+            Position::UNKNOWN
+        } else {
+            Position::EMPTY
+        };
+        if self.last.is_none() {
+            if info.is_loading() {
+                return unknown;
+            }
+            let position = self.checkpoint.position_at_start(info).unwrap_or(unknown);
+            self.loaded = Some((id.to_owned(), position));
+            self.checkpoint.log_epoch = info.has_log().then_some(position.epoch);
+        }
+        self.track_history(info);
+        if self.is_copying && !info.has_data() {
+            return Position::EMPTY;
+        }
+        let (former_id, former_end) = info.former_history();
+        if let Some((loaded_id, position)) = &self.loaded
+            && [id, former_id].contains(&loaded_id.as_str())
+        {
+            return *position;
+        }
+        let position = self
+            .checkpoint
+            .locate(id, info.offset())
+            .or_else(|| self.checkpoint.locate(former_id, former_end))
+            .unwrap_or(unknown);
+        self.track_log(info, position.epoch);
+        // An empty primary has nothing that its replicas would have to reach.
+        let offset = if info.is_pristine() {
+            0
+        } else {
+            position.offset
+        };
+        Position { offset, ..position }
+    }
+
+    /// Records the replication id, if the server has got it in the role that it was given.
+    fn track_history(&mut self, info: &Info) {
+        let id = info.replication_id();
+        let offset = info.offset();
+        let last = self.last.replace((id.to_owned(), offset));
+        let replaced = last.filter(|(last_id, _)| last_id != id);
+        let source = info.source().map(|(host, port)| join_address(host, port));
+        let is_primary = source.is_none();
+        // The link may have come and gone between two looks.
+        let has_received = replaced
+            .as_ref()
+            .is_some_and(|(_, before)| *before != offset);
+        let is_active = is_primary || info.is_linked() || has_received;
+        let has_copied =
+            !is_primary && replaced.is_some_and(|(last_id, _)| last_id != info.former_history().0);
+        self.is_copying = info.is_copying() || self.is_copying && !is_active;
+        self.is_log_outdated = !info.is_log_settled()
+            && (self.is_log_outdated || has_copied || info.is_copying() || !info.has_log());
+        let role = self.role.as_ref();
+        let Some(role) = role.filter(|role| is_active && role.source == source) else {
+            return;
+        };
+        self.loaded = None;
+        self.checkpoint.was_primary = is_primary;
+        self.checkpoint.note(id, role.epoch, offset);
+        if is_primary && !info.has_backlog() {
+            self.checkpoint.note(NO_BACKLOG, role.epoch, offset);
+        }
+    }
+
+    fn track_log(&mut self, info: &Info, epoch: u64) {
+        let checkpoint = &mut self.checkpoint;
+        if !self.is_log_outdated {
+            checkpoint.log_epoch = Some(epoch + u64::from(checkpoint.was_primary && epoch > 0));
+        } else if info.source().is_none() {
+            // It takes writes that the file does not get.
+            checkpoint.log_epoch = checkpoint.log_epoch.map(|logged| logged.min(epoch));
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(offset: u64, fields: &str) -> Info {
-        Info::parse(&format!(
-            "master_repl_offset:{offset}\ndb0:keys=1\n{fields}"
-        ))
-    }
-
-    #[tokio::test]
-    async fn data_keeps_its_epoch_through_a_restart() {
-        let directory = tempfile::tempdir().unwrap();
-        let mut epochs = Epochs::load(directory.path());
-        epochs.lead(3, &at(100, ""));
-        epochs.follow(5, &at(900, ""));
-        assert_eq!(
-            epochs.log_end(&at(900, "")),
-            (3, 900),
-            "it has had nothing from the new primary"
-        );
-        epochs.restart();
-        assert_eq!(epochs.log_end(&at(0, "aof_enabled:1")), (4, 0));
-
-        epochs.follow(5, &at(900, ""));
-        assert_eq!(epochs.log_end(&at(700, "master_link_status:up")), (5, 700));
-        epochs.restart();
-        assert_eq!(epochs.log_end(&at(0, "aof_enabled:1")), (5, 0));
-        assert_eq!(epochs.log_end(&at(200, "")), (3, 200), "an old snapshot");
-        assert_eq!(epochs.log_end(&at(800, "")), (5, 800));
-        assert_eq!(epochs.log_end(&Info::parse("aof_enabled:1")), (0, 0));
-    }
-}
+mod tests;

@@ -59,6 +59,44 @@ impl Info {
         self.number("master_repl_offset")
     }
 
+    pub(super) fn replication_id(&self) -> &str {
+        self.text("master_replid")
+    }
+
+    /// The replication id that its own continues, and the last offset under that one.
+    pub(super) fn former_history(&self) -> (&str, u64) {
+        let end = self.number("second_repl_offset").saturating_sub(1);
+        (self.text("master_replid2"), end)
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        self.number("repl_backlog_active") > 0
+    }
+
+    /// Whether it writes an append-only file.
+    pub(super) fn has_log(&self) -> bool {
+        self.number("aof_enabled") > 0
+    }
+
+    /// Whether that file has commands after its base.
+    pub(super) fn has_logged_writes(&self) -> bool {
+        self.number("aof_current_size") > self.number("aof_base_size")
+    }
+
+    /// Whether that file awaits no rewrite.
+    pub(super) fn is_log_settled(&self) -> bool {
+        self.has_log()
+            && !self.is_copying()
+            && self.number("aof_rewrite_in_progress") == 0
+            && self.number("aof_rewrite_scheduled") == 0
+            && self.text("aof_last_bgrewrite_status") != "err"
+    }
+
+    /// Whether it receives or loads a whole data set.
+    pub(super) fn is_copying(&self) -> bool {
+        self.number("master_sync_in_progress") > 0 || self.is_loading()
+    }
+
     pub(super) fn is_loading(&self) -> bool {
         self.number("loading") > 0
     }
@@ -105,7 +143,7 @@ impl Info {
         let leader = self.source().filter(|source| *source != NOWHERE);
         json!({
             "leading": self.source().is_none(),
-            "following": self.is_linked() || self.number("master_sync_in_progress") > 0 || self.is_loading(),
+            "following": self.is_linked() || self.is_copying(),
             "leader": leader.map(|(host, port)| join_address(host, port)),
             "has_data": self.has_data(),
             "followers": self.followers(),

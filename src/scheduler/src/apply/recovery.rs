@@ -175,20 +175,29 @@ impl State {
 
 impl Shard {
     /// The reports that an unclean election should compare. A replica that was out of sync takes part only if it is
-    /// ahead of all that were in sync last: programs that forget their position in a restart all report 0.
+    /// known to be ahead of all that were in sync last.
     pub fn contenders(&self, reports: &[LogReport]) -> Vec<LogReport> {
         let was_in_sync =
             |report: &LogReport| self.last_known_isr().any(|node| node == report.node);
-        let best = reports
-            .iter()
-            .filter(|report| was_in_sync(report))
-            .map(rank)
-            .max();
         let contends = |report: &LogReport| {
-            was_in_sync(report) || Some(rank(report)) > best || mutant!(TiesGoByOrder)
+            let mut last_in_sync = reports.iter().filter(|other| was_in_sync(other));
+            was_in_sync(report)
+                || last_in_sync.all(|other| is_known_ahead(report, other))
+                || mutant!(TiesGoByOrder)
         };
         reports.iter().copied().filter(contends).collect()
     }
+}
+
+/// A program can forget its epoch or its offset in a restart. It then reports 0 for that one, and 0 for both only if it
+/// is empty.
+fn is_known_ahead(report: &LogReport, other: &LogReport) -> bool {
+    let is_comparable = match (other.last_epoch, other.end) {
+        (0, 1..) => report.end > 0,
+        (1.., 0) => report.last_epoch != other.last_epoch,
+        _ => true,
+    };
+    is_comparable && rank(report) > rank(other)
 }
 
 /// Orders logs by last epoch, then by length: a later epoch beats any number of older records.
@@ -197,4 +206,29 @@ fn rank(report: &LogReport) -> (u64, u64) {
         return (report.end, report.last_epoch);
     }
     (report.last_epoch, report.end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_offset_or_epoch_proves_no_lead() {
+        let report = |(last_epoch, end)| LogReport {
+            node: NodeId(1),
+            node_epoch: 1,
+            last_epoch,
+            end,
+        };
+        for (stale, in_sync, expected) in [
+            ((5, 800), (5, 0), false),
+            ((5, 0), (0, 1), false),
+            ((5, 800), (5, 700), true),
+            ((6, 0), (5, 0), true),
+            ((5, 0), (0, 0), true),
+        ] {
+            let is_ahead = is_known_ahead(&report(stale), &report(in_sync));
+            assert_eq!(is_ahead, expected, "{stale:?} against {in_sync:?}");
+        }
+    }
 }
