@@ -1,10 +1,15 @@
 //! What the center wants of this broker for one shard, taken from the layout. Pure.
 
 use crate::records::Record;
-use placement_client::cluster::{IsrMember, Layout, NodeState, Shard, is_assignment_group};
+use placement_client::cluster::{
+    IsrMember, Layout, NodeState, Shard, Unclean, is_assignment_group,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+
+/// Marks a broker that waits for the failsafe lease of the leader that it succeeds.
+pub const FAILSAFE_LABEL: &str = "failsafe";
 
 /// The name by which the program knows a shard. Displays as `GROUP/NUMBER`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -25,6 +30,8 @@ pub struct Assignment {
     pub record: Record,
     pub shard: Shard,
     pub min_isr: usize,
+    /// Whether a replica that is not known to be complete can be elected.
+    pub allows_unclean: bool,
     /// The replica count of its group.
     pub replicas_wanted: u32,
     /// Whether this registration is the leader. It also needs the lease.
@@ -44,9 +51,16 @@ pub struct Peer {
     pub is_live: bool,
     /// Whether it is shutting down, and so may not join one.
     pub is_stopping: bool,
+    /// Whether it has the [`FAILSAFE_LABEL`].
+    pub is_failsafe: bool,
 }
 
 impl Peer {
+    /// Whether the center has given it up without its consent.
+    pub fn is_fenced(&self) -> bool {
+        !self.is_live && !self.is_stopping
+    }
+
     fn stays(&self) -> bool {
         self.is_live && !self.is_stopping
     }
@@ -71,6 +85,10 @@ impl Assignment {
                 address: node.addresses.first().cloned().unwrap_or_default(),
                 is_live: matches!(node.state(), NodeState::Serving | NodeState::Draining),
                 is_stopping: node.stopping,
+                is_failsafe: node
+                    .labels
+                    .as_ref()
+                    .is_some_and(|labels| labels.others.contains_key(FAILSAFE_LABEL)),
             };
             Some((*id, peer))
         };
@@ -87,6 +105,7 @@ impl Assignment {
             },
             shard: shard.clone(),
             min_isr: policy.min_isr as usize,
+            allows_unclean: policy.unclean() != Unclean::Never,
             replicas_wanted: policy.replicas,
             leads: shard.leader == me.node && shard.leader_node_epoch == me.epoch,
             peers: hosts.filter_map(peer).collect(),

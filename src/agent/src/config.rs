@@ -5,6 +5,7 @@ pub mod lenient;
 mod overrides;
 mod timing;
 
+use crate::assignment::FAILSAFE_LABEL;
 use crate::core::{Settings, Supervision};
 use crate::error::Error;
 use crate::hook::{Hook, Kind};
@@ -84,6 +85,8 @@ pub struct Config {
     pub synchronous: bool,
     #[serde(default, deserialize_with = "lenient::switch")]
     keep_roles: bool,
+    #[serde(default, deserialize_with = "lenient::switch")]
+    failsafe: Option<bool>,
     #[serde(default, deserialize_with = "lenient::text")]
     pub user: Option<String>,
     pub program: Option<Program>,
@@ -195,6 +198,16 @@ impl Config {
         text: &str,
         sentinel_listen: Option<SocketAddr>,
     ) -> Result<(), String> {
+        let can_be_failsafe = self.redis.is_some() && !self.keep_roles;
+        if *self.failsafe.get_or_insert(can_be_failsafe) {
+            if !can_be_failsafe {
+                return Err(
+                    "`failsafe` needs the section `redis`, and excludes `keep_roles`".to_owned(),
+                );
+            }
+            self.labels
+                .insert(FAILSAFE_LABEL.to_owned(), true.to_string());
+        }
         let Some(mut options) = self.redis.take() else {
             return sentinel_listen.map_or(Ok(()), |_| {
                 Err("--sentinel-listen needs the section `redis`".to_owned())
@@ -287,6 +300,7 @@ impl Config {
             },
             is_durable: self.durable,
             is_synchronous: self.synchronous,
+            is_failsafe: self.failsafe == Some(true),
             is_single: self.max_replicas == Some(1),
             has_driver: self.driver().is_some(),
         }

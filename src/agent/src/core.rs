@@ -34,6 +34,8 @@ pub struct Settings {
     pub supervision: Supervision,
     pub is_durable: bool,
     pub is_synchronous: bool,
+    /// See `shard::failsafe`.
+    pub is_failsafe: bool,
     /// The program holds one data set.
     pub is_single: bool,
     /// The hooks are those of the Redis driver, whose requests take effect in the order in which they were sent.

@@ -17,7 +17,6 @@ use crate::lease::Lease;
 use crate::process;
 use crate::values::Values;
 use rustix::process::{Pid, Signal, kill_process};
-use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::io::{self, Write};
@@ -273,7 +272,7 @@ impl Link {
 }
 
 fn boottime_ns() -> u64 {
-    nanoseconds(Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default())
+    nanoseconds(crate::clock::since_boot())
 }
 
 fn nanoseconds(time: Duration) -> u64 {

@@ -1,5 +1,6 @@
 //! The lease as the agent uses it: leading ends before the lease does, because stopping a program takes time.
 
+use crate::clock::{self, Time};
 use crate::core::LeaseState;
 use crate::guard::Link;
 use placement_client::broker::{Broker, LeadershipLease};
@@ -14,6 +15,8 @@ use tokio::time::Instant;
 pub const TICK: Duration = Duration::from_millis(20);
 /// The last of this many parts of a lease is left for stopping: 0.7 seconds with the center's defaults.
 const PARTS: u32 = 5;
+/// The part of a failsafe lease that is left for stopping.
+const FAILSAFE_STOP_TIME: Duration = Duration::from_millis(400);
 /// An agent that has not read the lease for this long is stuck, as on a full standard error, and gives it up.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 
@@ -25,6 +28,8 @@ pub struct Lease {
     end: Cell<Instant>,
     /// The length of a lease. Falls gradually: a short one may be a late response, or a new setting of the center.
     length: Cell<Duration>,
+    /// The end of the lease from the followers, while the center is late.
+    failsafe: Cell<Option<Time>>,
     guards: Arc<Mutex<Guards>>,
 }
 
@@ -33,7 +38,7 @@ pub struct Lease {
 struct Guards {
     /// By the address of the link.
     links: HashMap<usize, Weak<Link>>,
-    /// The latest end seen. The center elects no successor before it, even if it has revoked the lease.
+    /// The latest end seen. No successor starts before it, even if the center has revoked the lease.
     deadline: Instant,
     /// When the agent's main thread was last seen to run.
     alive_at: Instant,
@@ -47,6 +52,7 @@ impl Lease {
             granted,
             end: Cell::new(now),
             length: Cell::default(),
+            failsafe: Cell::default(),
             guards: Arc::new(Mutex::new(Guards {
                 links: HashMap::new(),
                 deadline: now,
@@ -88,7 +94,34 @@ impl Lease {
         }
     }
 
-    /// How much longer the program may lead; zero once it has to stop.
+    /// Falls back on a lease from the followers, if the center has neither renewed its own in time nor revoked it.
+    pub fn offer_failsafe(&self, end: Option<Time>) {
+        let is_late =
+            self.granted.expires().is_some() && self.remaining() < self.length.get() / PARTS;
+        let end = end.filter(|_| is_late);
+        let before = self.failsafe.replace(end);
+        match (before, end) {
+            (None, Some(_)) => log::warn!(
+                "the center does not respond: leading for as long as all replicas follow"
+            ),
+            (Some(_), None) if is_late => {
+                log::warn!("not all replicas are known to follow any more")
+            }
+            _ => {}
+        }
+        if let Some(end) = end.filter(|_| end != before) {
+            lock(&self.guards).extend(Instant::now() + end.saturating_sub(clock::now()));
+        }
+    }
+
+    /// Whether the followers let the program lead.
+    pub fn is_failsafe(&self) -> bool {
+        self.failsafe
+            .get()
+            .is_some_and(|end| clock::now() + FAILSAFE_STOP_TIME < end)
+    }
+
+    /// How much longer the center lets the program lead.
     pub fn remaining(&self) -> Duration {
         let end = self.granted.expires().map(Instant::from_std);
         let left = end.map_or(Duration::ZERO, |end| end - Instant::now());
@@ -100,10 +133,10 @@ impl Lease {
     }
 
     pub fn state(&self) -> LeaseState {
-        let allows_leading = !self.remaining().is_zero();
+        let is_granted = !self.remaining().is_zero();
         LeaseState {
-            allows_leading,
-            is_exclusive: allows_leading && self.granted.is_exclusive(),
+            allows_leading: is_granted || self.is_failsafe(),
+            is_exclusive: is_granted && self.granted.is_exclusive(),
             length: self.length.get(),
         }
     }
@@ -128,20 +161,23 @@ impl Lease {
 }
 
 impl Guards {
-    fn renew(&mut self, granted: &LeadershipLease) {
-        let now = Instant::now();
-        if let Some(end) = granted
-            .expires()
-            .map(Instant::from_std)
-            .filter(|it| *it > self.deadline)
-        {
+    fn extend(&mut self, end: Instant) {
+        if end > self.deadline {
             self.deadline = end;
             self.links.retain(|_, link| {
                 link.upgrade()
-                    .inspect(|it| it.set_deadline(Some(end)))
+                    .inspect(|link| link.set_deadline(Some(end)))
                     .is_some()
             });
-        } else if self.deadline <= now {
+        }
+    }
+
+    fn renew(&mut self, granted: &LeadershipLease) {
+        let now = Instant::now();
+        if let Some(end) = granted.expires() {
+            self.extend(Instant::from_std(end));
+        }
+        if self.deadline <= now {
             // In case a guard is paused.
             self.links
                 .retain(|_, link| link.upgrade().is_some_and(|link| link.expire()));

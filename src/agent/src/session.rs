@@ -156,6 +156,7 @@ impl Session {
             {
                 self.handle(Event::Program(ProgramEvent::LeaseEnded));
             }
+            self.lease.offer_failsafe(self.core().failsafe_until());
             self.handle(Event::Tick);
             self.instruct_guard();
             self.broker

@@ -18,6 +18,9 @@ use tokio::time::{Instant, sleep, timeout};
 const NAMES_MAX: usize = 1_000;
 const NAMES_BYTES_MAX: usize = 100_000;
 
+/// Pause between two runs in failsafe mode. A leader that was replaced learns it only from losing its followers.
+const FAILSAFE_INTERVAL: Duration = Duration::from_millis(50);
+
 /// What the program says about itself. Every field is optional.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -140,6 +143,7 @@ pub async fn watch(session: &Session) -> Infallible {
     loop {
         match retry.take() {
             Some(pause) => sleep(pause).await,
+            None if session.lease.is_failsafe() => sleep(FAILSAFE_INTERVAL).await,
             None => drop(timeout(timing.status, session.wants_status.notified()).await),
         }
         if session.core().is_halted() {

@@ -30,7 +30,7 @@ pub(super) struct Program {
     condemned: Option<String>,
     /// Since when other brokers have led all of its shards, while it is condemned.
     replaced_since: Option<Time>,
-    is_exiting: bool,
+    pub(super) is_exiting: bool,
     is_given_up: bool,
 }
 

@@ -101,6 +101,10 @@ impl Core {
             }
             (Condition::Failing, ..) => (Condition::Failing, own()),
             _ if shard.blocks_successor() => (Condition::Starting, "still stopping as the leader"),
+            _ if shard.should_lead() && shard.awaits_predecessor() => (
+                Condition::Starting,
+                "waiting until the old leader has stopped",
+            ),
             (Condition::Starting, ..) if !progress.is_empty() => (Condition::Starting, progress),
             (_, Some(error), _) => (Condition::Starting, error),
             (Condition::Ready, _, Some((condition, detail)))
@@ -229,7 +233,9 @@ impl Core {
             let leader_epoch = assignment.shard.leader_epoch;
             let is_compared = assignment.is_in_handover() && !self.settings.is_synchronous;
             let is_stopped = is_frozen || shard.may_lead.is_none() && shard.role == Role::Stopped;
-            if !(is_stopped || is_compared && shard.may_lead.is_none()) {
+            let is_catching_up =
+                is_compared && shard.may_lead.is_none() && !shard.follows_predecessor();
+            if !(is_stopped || is_catching_up) {
                 continue;
             }
             let since = earlier

@@ -1,6 +1,7 @@
 //! The state of one shard. The modules below change it, in a [`Step`].
 
 mod data;
+mod failsafe;
 mod following;
 mod hooks;
 mod observe;
@@ -10,6 +11,7 @@ mod step;
 use super::isr::Isr;
 use super::*;
 use crate::backoff::Backoff;
+use failsafe::{Promise, Support};
 use following::Following;
 use hooks::Attempt;
 use placement_client::cluster::ShardId;
@@ -60,6 +62,7 @@ pub struct Shard {
     /// When the current attempts to stop leading run out of time.
     stop_by: Option<Time>,
     following: Option<Following>,
+    promises: Vec<Promise>,
     has_process: bool,
     runs: Runs,
 }
@@ -114,6 +117,9 @@ impl Shard {
                 .as_ref()
                 .is_none_or(|held| held.is_stopped)
                 .then_some(Goal::Stop),
+            promises: Vec::from_iter(
+                (core.settings.is_failsafe && held.is_some()).then(|| Promise::inherited(core.now)),
+            ),
             record: held.map(|held| held.record),
             lacks_group: false,
             may_lead: None,

@@ -51,6 +51,7 @@ impl World {
             supervision: Supervision::Server,
             is_durable: world.below(4) == 0,
             is_synchronous: true,
+            is_failsafe: seed % 2 == 1,
             is_single: true,
             has_driver: false,
         };
@@ -258,5 +259,26 @@ fn a_follower_that_is_promoted_by_hand_loses_the_role_and_keeps_its_data() {
             world.hosts[1].log.concat().contains(expected),
             "it has not registered anew",
         );
+    }
+}
+
+#[test]
+fn a_failsafe_leader_goes_on_without_the_center_until_a_follower_is_gone() {
+    for seed in seeds(10) {
+        let mut world = World::new(seed, 2);
+        (0..world.hosts.len()).for_each(|at| world.strike(at, Fault::LosesCenter, 100));
+        world.run(60);
+        let leader = &world.hosts[0];
+        world.check(
+            leader.acts_as_leader() == leader.settings.is_failsafe,
+            "only failsafe mode goes on",
+        );
+        world.strike(1, Fault::CutOff, 10);
+        world.run(2);
+        world.check(
+            !world.hosts[0].acts_as_leader(),
+            "it leads without a follower",
+        );
+        world.settle();
     }
 }

@@ -13,7 +13,7 @@ pub use new_group::NewGroup;
 pub use protocol::placement::v1::{
     Caps, ClusterName, Config, GetLoadResponse, Group, GroupMode, IsrMember, Labels, Load,
     LoadSettings, Node, NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLeader,
-    ShardLogEnd, ShardState, ShardStatus,
+    ShardLogEnd, ShardState, ShardStatus, Unclean,
 };
 pub(crate) use scheduling::scheduling;
 pub use scheduling::{BrokerLoad, is_assignment_group};

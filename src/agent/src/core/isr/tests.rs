@@ -19,6 +19,7 @@ impl Leader {
             address: node.to_string(),
             is_live: true,
             is_stopping: false,
+            is_failsafe: true,
         };
         let name = ShardName {
             group: "g".to_owned(),
@@ -38,6 +39,7 @@ impl Leader {
                 ..Shard::default()
             },
             min_isr: 2,
+            allows_unclean: false,
             replicas_wanted: 3,
             leads: true,
             peers: [2, 3].map(|node| (node, peer(node))).into(),

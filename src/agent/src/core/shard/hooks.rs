@@ -35,6 +35,7 @@ impl Step<'_> {
     }
 
     pub(super) fn pursue(&mut self, goal: Goal) {
+        self.promise(&goal);
         self.shard.reached = None;
         if goal.kind() == Kind::Lead {
             self.shard.may_lead = self.shard.id().map(|id| id.group);

@@ -12,6 +12,9 @@ impl Step<'_> {
         }
         self.shard.observed_until = sample.started;
         let status = sample.status.shard(&self.shard.name);
+        if self.core.settings.is_failsafe {
+            self.observe_failsafe(status.and_then(|status| status.position));
+        }
         let leading = status.and_then(|status| status.leading);
         self.shard.has_usurped &= leading == Some(true);
         match (&self.shard.reached, leading, assignment.zip(status)) {

@@ -16,6 +16,7 @@ pub struct Leadership {
     pub probed: (Condition, String),
     /// When the failures of that hook have lasted too long; `None` while it succeeds.
     ready_by: Option<Time>,
+    pub(super) support: Support,
 }
 
 #[derive(Debug)]
@@ -56,6 +57,7 @@ impl Step<'_> {
         self.shard.leadership = Some(Leadership {
             probed: (condition, String::new()),
             ready_by,
+            support: Support::default(),
         });
         self.shard.runs.started = self.core.now;
         self.shard.isr.begin(self.core.now);
@@ -77,10 +79,8 @@ impl Step<'_> {
             return;
         };
         let Err((started, error)) = result else {
-            *leadership = Leadership {
-                probed: (Condition::Ready, String::new()),
-                ready_by: None,
-            };
+            leadership.probed = (Condition::Ready, String::new());
+            leadership.ready_by = None;
             return;
         };
         let deadline = *leadership

@@ -76,6 +76,7 @@ impl Step<'_> {
             return;
         }
         self.observe(assignment.as_deref());
+        self.expire_promises();
         let goal = self.goal();
         self.shard
             .following
@@ -110,7 +111,7 @@ impl Step<'_> {
             return Goal::Stop;
         };
         let epoch = assignment.shard.leader_epoch;
-        if assignment.leads && self.core.allows_leading() {
+        if assignment.leads && self.core.allows_leading() && !self.shard.awaits_predecessor() {
             if self.core.settings.supervision == Supervision::PerShard {
                 return Goal::Lead {
                     epoch,
@@ -134,6 +135,10 @@ impl Step<'_> {
         let last_led = self.shard.last_led.as_ref();
         let catching_up = last_led
             .filter(|led| !self.core.settings.is_synchronous && assignment.is_handover_from(led));
+        // In failsafe mode, a leader that the center cannot reach stops only when its followers leave it.
+        let catching_up = catching_up.filter(|led| {
+            !self.core.settings.is_failsafe || !assignment.peers[&led.shard.leader].is_fenced()
+        });
         let source = catching_up.unwrap_or(assignment);
         match source.leader_to_follow() {
             Some(leader) if self.core.has_hook(Kind::Follow) && !self.shard.has_usurped => {

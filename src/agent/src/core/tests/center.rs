@@ -181,6 +181,7 @@ impl Center {
                     address: node.to_string(),
                     is_live: broker.is_live,
                     is_stopping: false,
+                    is_failsafe: true,
                 },
             )
         });
@@ -188,6 +189,7 @@ impl Center {
             record: record(),
             shard: self.shard.clone(),
             min_isr: self.min_isr(),
+            allows_unclean: false,
             replicas_wanted: self.brokers.len() as u32,
             leads: self.shard.leader == me,
             peers: peers.collect(),

@@ -7,6 +7,8 @@ use crate::status::{ShardStatus, Status};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     CutOff,
+    /// It still reaches the other brokers.
+    LosesCenter,
     AgentPaused,
     /// The program does nothing, and then acts on a `lead` that it got meanwhile.
     Hangs,
@@ -21,7 +23,8 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Fault; 8] = [
+    pub(super) const ALL: [Fault; 9] = [
+        Fault::LosesCenter,
         Fault::CutOff,
         Fault::AgentPaused,
         Fault::Hangs,
@@ -43,6 +46,7 @@ pub(super) struct Host {
     /// `None` between two registrations.
     core: Option<Core>,
     lease_end: Time,
+    guard_deadline: Time,
     events: Vec<Event>,
     /// With its start.
     task: Option<(Task, Time)>,
@@ -88,6 +92,7 @@ impl Host {
             calls: Vec::new(),
             core: None,
             lease_end: now,
+            guard_deadline: now,
             events: Vec::new(),
             task: None,
             status_at: now,
@@ -193,7 +198,9 @@ impl Host {
             }
             return;
         };
-        if !self.has(Fault::CutOff) {
+        let has_center = !self.has(Fault::CutOff) && !self.has(Fault::LosesCenter);
+        let failsafe_end = core.failsafe_until().filter(|_| !has_center);
+        if has_center {
             center.hear(self.node, core, now);
             if center.brokers[&self.node].is_live {
                 self.lease_end = now + LEASE;
@@ -217,7 +224,9 @@ impl Host {
             }
         }
         self.events.push(Event::Tick);
-        let allows_leading = now + LEASE / 5 < self.lease_end;
+        let end = self.lease_end.max(failsafe_end.unwrap_or_default());
+        self.guard_deadline = self.guard_deadline.max(end);
+        let allows_leading = now + LEASE / 5 < end;
         for event in std::mem::take(&mut self.events) {
             let Some(core) = &mut self.core else { return };
             core.handle(
@@ -225,7 +234,7 @@ impl Host {
                 now,
                 LeaseState {
                     allows_leading,
-                    is_exclusive: allows_leading,
+                    is_exclusive: now + LEASE / 5 < self.lease_end,
                     length: LEASE,
                 },
             );
@@ -239,7 +248,7 @@ impl Host {
         match self
             .core
             .as_ref()
-            .filter(|core| core.may_lead() && now >= self.lease_end && !self.is_frozen)
+            .filter(|core| core.may_lead() && now >= self.guard_deadline && !self.is_frozen)
         {
             Some(core) if core.is_volatile() => {
                 self.is_frozen = true;

@@ -1,0 +1,181 @@
+//! Failsafe mode: a lease that a leader gets from its followers while the center does not respond.
+//!
+//! * A follower that acknowledges more than the leader had at some time has heard from it since. If all that the center
+//!   could elect have, the leader goes on until [`FAILSAFE_LEASE`] after that time.
+//! * A follower does not lead until that long after it last heard from a leader, unless that one is known to have
+//!   stopped.
+//!
+//! The position of an idle leader must keep moving, as it does in Redis.
+
+use super::*;
+use crate::assignment::Peer;
+use crate::status::ShardStatus;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// All agents must agree on it, whatever their version and settings. It covers a second until Redis pings and another
+/// until the acknowledgement, and ends before the center's default lease lets a dead host's successor start.
+const FAILSAFE_LEASE: Duration = Duration::from_secs(4);
+/// Allowance for clocks that run at different rates.
+const DRIFT: Duration = Duration::from_millis(40);
+
+/// The leader's side.
+#[derive(Debug, Default)]
+pub(super) struct Support {
+    /// Its recent positions, each with a time at which it had no more than that.
+    marks: VecDeque<(Time, u64)>,
+}
+
+/// The follower's side: a leader that may count on it.
+#[derive(Debug)]
+pub(super) struct Promise {
+    /// `None`: any, because an earlier registration has made the promise.
+    to: Option<(u32, Peer)>,
+    until: Time,
+    /// It may have received more since the last status.
+    is_attached: bool,
+    position: Option<u64>,
+}
+
+impl Promise {
+    pub(super) fn inherited(now: Time) -> Promise {
+        Promise {
+            to: None,
+            until: now + FAILSAFE_LEASE,
+            is_attached: false,
+            position: None,
+        }
+    }
+
+    /// The center replaces a live leader only after it has stepped down, and one that is stopping counts on no follower.
+    fn binds(&self, assignment: &Assignment) -> bool {
+        let Some((node, leader)) = &self.to else {
+            return assignment.peers.values().any(Peer::is_fenced);
+        };
+        assignment.peers.get(node).is_none_or(|peer| {
+            // An agent stops its program before it registers again.
+            peer.address != leader.address || peer.epoch == leader.epoch && peer.is_fenced()
+        })
+    }
+}
+
+impl Shard {
+    /// Whether a leader that the center has given up may still lead on this replica's word.
+    pub(in crate::core) fn awaits_predecessor(&self) -> bool {
+        self.current().is_some_and(|assignment| {
+            self.promises
+                .iter()
+                .any(|promise| promise.binds(assignment))
+        })
+    }
+
+    /// Whether it may still get records from such a leader, so that its position is not final.
+    pub(in crate::core) fn follows_predecessor(&self) -> bool {
+        let mut attached = self.promises.iter().filter(|promise| promise.is_attached);
+        self.current()
+            .is_some_and(|assignment| attached.any(|promise| promise.binds(assignment)))
+    }
+
+    fn supported_until(&self, status: &ShardStatus) -> Option<Time> {
+        let assignment = self.current().filter(|assignment| assignment.leads)?;
+        let marks = &self.leadership.as_ref()?.support.marks;
+        let mut electable = self.isr.required(assignment);
+        electable.extend(&assignment.shard.elr);
+        if assignment.allows_unclean {
+            electable.extend(&assignment.shard.replicas);
+            electable.extend(
+                self.isr
+                    .complete_learners()
+                    .iter()
+                    .map(|learner| learner.node),
+            );
+        }
+        electable.remove(&assignment.shard.leader);
+        let mut acknowledged = u64::MAX;
+        for node in electable {
+            let peer = assignment
+                .peers
+                .get(&node)
+                .filter(|peer| peer.is_failsafe)?;
+            acknowledged = acknowledged.min(*status.followers.get(&peer.address)?);
+        }
+        let (heard_after, _) = marks
+            .iter()
+            .rfind(|(_, position)| *position < acknowledged)?;
+        Some(*heard_after + FAILSAFE_LEASE - DRIFT)
+    }
+}
+
+impl Core {
+    /// Until when no other broker starts to lead the program's shards, whatever the center decides.
+    pub fn failsafe_until(&self) -> Option<Time> {
+        if !self.settings.is_failsafe || self.program.is_exiting {
+            return None;
+        }
+        let led = self.shards().filter(|shard| shard.may_lead.is_some());
+        led.map(|shard| shard.supported_until(self.sample.status.shard(&shard.name)?))
+            .min()?
+    }
+}
+
+impl Step<'_> {
+    /// Call it before the hook of `goal` starts.
+    pub(super) fn promise(&mut self, goal: &Goal) {
+        match goal {
+            Goal::Lead { .. } => self.shard.promises.clear(),
+            Goal::Follow { .. } if self.core.settings.is_failsafe => {
+                let to = self
+                    .shard
+                    .last_led
+                    .as_ref()
+                    .and_then(|led| Some((led.shard.leader, led.leader_to_follow()?.clone())));
+                self.shard.promises.retain(|promise| {
+                    promise
+                        .to
+                        .as_ref()
+                        .is_none_or(|(_, peer)| peer.address != goal.leader())
+                });
+                self.shard.promises.push(Promise {
+                    to,
+                    is_attached: true,
+                    ..Promise::inherited(self.core.now)
+                });
+            }
+            Goal::Follow { .. } | Goal::Stop => {}
+        }
+    }
+
+    /// Takes in the position from a status that began after the last hook.
+    pub(super) fn observe_failsafe(&mut self, position: Option<u64>) {
+        let now = self.core.now;
+        let source = self.shard.reached.as_ref().map(Goal::leader);
+        for promise in self
+            .shard
+            .promises
+            .iter_mut()
+            .filter(|promise| promise.is_attached)
+        {
+            if std::mem::replace(&mut promise.position, position) != position || position.is_none()
+            {
+                promise.until = now + FAILSAFE_LEASE;
+            }
+            promise.is_attached =
+                promise.to.as_ref().map(|(_, peer)| peer.address.as_str()) == source;
+        }
+        if let Some((leadership, position)) = self.shard.leadership.as_mut().zip(position) {
+            let marks = &mut leadership.support.marks;
+            marks.retain(|(time, _)| now < *time + FAILSAFE_LEASE);
+            marks.push_back((self.core.sample.started, position));
+        }
+    }
+
+    pub(super) fn expire_promises(&mut self) {
+        let mut promises = std::mem::take(&mut self.shard.promises);
+        promises.retain(|promise| promise.is_attached || !self.has_passed(promise.until));
+        let is_attached = promises.iter().any(|promise| promise.is_attached);
+        self.shard.promises = promises;
+        if is_attached && self.shard.reached == Some(Goal::Stop) {
+            self.core.actions.push(Action::WantStatus);
+        }
+    }
+}
