@@ -103,7 +103,7 @@ fn lead_hook_that_was_cut_off_stays_in_doubt_after_a_retry() -> Result<()> {
 }
 
 #[test]
-fn agent_that_is_stuck_on_its_log_loses_its_shard() -> Result<()> {
+fn agent_whose_log_is_not_read_hands_over_and_exits() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.configure(SUPERVISED)?;
     for node in 1..=2 {
@@ -118,6 +118,8 @@ fn agent_that_is_stuck_on_its_log_loses_its_shard() -> Result<()> {
     let owner = fleet.wait_for_work(1, &[])?[0].node;
     fs::write(fleet.path(format!("data{owner}/fault.status")), "fill-log")?;
     fleet.wait_for_work(1, &[owner])?;
+    fleet.process(owner).signal(Signal::Terminate)?;
+    ensure!(fleet.process(owner).wait(DEADLINE)?.success());
     fleet.check_single_owner()
 }
 

@@ -137,10 +137,12 @@ fn serve(config: Config, client: placement_client::Client) -> Result<(), Error> 
         .map_err(Error::system("start the runtime"))?;
     let result = LocalSet::new().block_on(&runtime, Box::pin(lifecycle::run(config, client)));
     runtime.shutdown_background();
+    logger::flush();
     result
 }
 
 fn fail(error: &Error, code: u8) -> u8 {
-    eprintln!("placement-agent: {error}");
+    logger::print(format!("placement-agent: {error}"));
+    logger::flush();
     code
 }

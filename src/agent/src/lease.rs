@@ -17,7 +17,7 @@ pub const TICK: Duration = Duration::from_millis(20);
 const PARTS: u32 = 5;
 /// The part of a failsafe lease that is left for stopping.
 const FAILSAFE_STOP_TIME: Duration = Duration::from_millis(400);
-/// An agent that has not read the lease for this long is stuck, as on a full standard error, and gives it up.
+/// An agent that has not read the lease for this long is stuck, as on a disk that hangs, and gives it up.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 
 /// The broker's lease. The client renews it in the background.
