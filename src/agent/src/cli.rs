@@ -33,6 +33,9 @@ struct Arguments {
     /// Check the configuration and exit
     #[arg(long)]
     check_config: bool,
+    /// See `lifecycle::step_down`.
+    #[arg(long, hide = true)]
+    step_down: bool,
     #[command(flatten)]
     overrides: Overrides,
     #[command(subcommand)]
@@ -120,6 +123,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
             println!("{} is valid", source.display());
             0
         }
+        Ok((_, config)) if arguments.step_down => {
+            block_on(lifecycle::step_down(&config)).map_or_else(|error| fail(&error, 1), |()| 0)
+        }
         Ok((client, config)) => serve(config, client).map_or_else(|error| fail(&error, 1), |()| 0),
     }
 }
@@ -129,13 +135,17 @@ fn serve(config: Config, client: placement_client::Client) -> Result<(), Error> 
     for mistake in config.mistakes() {
         log::warn!("{mistake}");
     }
+    block_on(lifecycle::run(config, client))
+}
+
+fn block_on(work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     // The workers run only the client. With two, its heartbeats do not wait while it applies a large layout.
     let runtime = Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
         .map_err(Error::system("start the runtime"))?;
-    let result = LocalSet::new().block_on(&runtime, Box::pin(lifecycle::run(config, client)));
+    let result = LocalSet::new().block_on(&runtime, Box::pin(work));
     runtime.shutdown_background();
     logger::flush();
     result

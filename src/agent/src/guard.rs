@@ -1,8 +1,8 @@
 //! The guard: a process between the agent and each program or hook. It owns the command's whole process tree, and kills
 //! it when the lease ends or the agent exits, so this also happens while the agent is paused. This is the agent's side.
 //!
-//! A program whose data a kill would delete is *spared*: it is frozen when the lease ends, and gets SIGTERM when the
-//! agent exits.
+//! A program whose data a kill would delete is *spared*: it is frozen when the lease ends, and gets its `stop`
+//! hooks and SIGTERM when the agent exits.
 //!
 //! The guard's standard input is a socket. The agent sends orders of 8 bytes: one of the constants below, or a deadline
 //! in nanoseconds of `CLOCK_BOOTTIME`, which stays correct however late it is read. The first one starts the command,
@@ -67,6 +67,13 @@ pub enum Ending {
     NotStarted(String),
 }
 
+impl Ending {
+    /// Whether it has ended without being killed by its guard.
+    pub fn is_voluntary(&self) -> bool {
+        matches!(self, Ending::Exited(_) | Ending::Detached)
+    }
+}
+
 /// A command under a guard. Dropping it ends all of its processes, without waiting for them.
 #[derive(Debug)]
 pub struct Guarded {
@@ -101,6 +108,7 @@ pub fn command(
                 .and_then(|it| it.stop_signal)
                 .map(|it| format!("--stop-signal={it}")),
         )
+        .args(config.driver().map(|_| "--repeat-signal"))
         .args(flag)
         .arg("--")
         .args(values.substitute(command))
@@ -145,7 +153,7 @@ impl Guarded {
         self.link.terminate();
         let ending = timeout(limit, self.ended()).await;
         self.kill().await;
-        matches!(ending, Ok(Ending::Exited(_) | Ending::Detached))
+        ending.is_ok_and(|ending| ending.is_voluntary())
     }
 
     /// Returns when every process is gone. Cancel safe.
@@ -227,6 +235,10 @@ impl Link {
         }
     }
 
+    pub fn is_spared(&self) -> bool {
+        self.is_spared.load(Relaxed)
+    }
+
     pub fn thaw(&self) {
         self.send(THAW);
     }
@@ -249,7 +261,7 @@ impl Link {
 
     /// Has the guard act on a deadline that has passed, even if it is paused. Returns whether it takes further orders.
     pub fn expire(&self) -> bool {
-        let is_spared = self.is_spared.load(Relaxed);
+        let is_spared = self.is_spared();
         if is_spared {
             self.wake()
         } else {

@@ -39,6 +39,7 @@ mod ports;
 mod program;
 mod records;
 mod redis;
+mod saving;
 mod status;
 
 mod guard;

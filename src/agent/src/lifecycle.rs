@@ -3,30 +3,33 @@
 //! A program that restarts may have lost data, so each of its runs registers as a new incarnation. The center then
 //! takes it out of every ISR until it has caught up.
 
+mod startup;
+
+pub use startup::step_down;
+
 use crate::backoff::Backoff;
 use crate::config::Config;
-use crate::core::{Event, Fate, Held, ProgramEvent};
+use crate::core::{Event, Fate, ProgramEvent};
 use crate::endpoint::{self, Published};
 use crate::error::{Error, Failure, is_lost_in_restore};
 use crate::fleet;
 use crate::health;
-use crate::hook::{Call, HookError, Kind};
 use crate::lease::TICK;
-use crate::pacing::Pacer;
 use crate::process;
-use crate::program::Program;
+use crate::program::{Grace, Program};
 use crate::records::Records;
 use crate::redis::sentinel;
 use crate::reports;
 use crate::scratch;
 use crate::session::Session;
 use crate::signals::Signals;
-use crate::status::{self, Sample};
-use futures::future::join_all;
+use futures::FutureExt;
 use placement_client::Client;
-use placement_client::broker::{Broker, DataDirectory, ShutdownEnd};
+use placement_client::broker::{DataDirectory, ShutdownEnd};
+use startup::{prepare, register};
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -37,8 +40,6 @@ use tokio::time::{Instant, sleep, timeout};
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// How long an exiting agent waits for the processes that it has killed.
 const EXIT_TIME: Duration = Duration::from_secs(5);
-/// A starting program may fail its hooks for this long before that is logged.
-const STARTUP_GRACE: Duration = Duration::from_secs(1);
 
 struct Agent {
     config: Rc<Config>,
@@ -147,9 +148,7 @@ impl Agent {
                     (Fate::Keep, Failure("registering again".to_owned()))
                 }
                 End::Restart => {
-                    self.signals
-                        .unless_repeated(program.stop(self.config.timing.shutdown))
-                        .await?;
+                    self.stop(&program).await?;
                     (Fate::Kill, Failure("restarting".to_owned()))
                 }
             };
@@ -167,29 +166,32 @@ impl Agent {
                 () = self.signals.next() => break,
             }
         }
+        self.stop(&program).await
+    }
+
+    async fn stop(&mut self, program: &Program) -> Result<(), Error> {
         let timing = &self.config.timing;
-        let mut limit = timing.shutdown;
+        let mut grace = Grace {
+            idle: timing.shutdown,
+            saving: timing.restart_after,
+        };
         if self.may_have_last_copy && program.running().is_some() {
-            limit = limit.max(timing.restart_after);
+            grace.idle = grace.idle.max(timing.restart_after);
+            grace.saving = Duration::MAX;
             log::info!(
-                "the program may have the last copy of its data, and gets {limit:?} to exit"
+                "the program may have the last copy of its data, and gets {:?} to exit",
+                grace.idle
             );
         }
         self.signals
-            .unless_repeated(program.stop(limit))
+            .unless_repeated(program.stop(&self.config, grace))
             .await
             .map(drop)
     }
 
     async fn run_program(&mut self, program: &Rc<Program>) -> Result<End, Error> {
         let config = self.config.clone();
-        let records = self.records.list()?.into_iter();
-        let mut held: Vec<Held> = records
-            .map(|record| Held {
-                record,
-                is_stopped: false,
-            })
-            .collect();
+        let mut held = startup::held(&self.records)?;
         if program.running().is_none() {
             program
                 .start(&config, None, None)
@@ -230,10 +232,38 @@ impl Agent {
         );
         let session = session.map_err(Error::system("start a thread"))?;
         self.published.set_session(&session);
-        tokio::select! {
-            end = Box::pin(self.serve(&session)) => end,
+        let serving = AssertUnwindSafe(Box::pin(self.serve(&session))).catch_unwind();
+        let end = tokio::select! {
+            biased;
+            _ = session.panicked.wait() => None,
+            end = serving => end.ok(),
             never = session.lease.keep_reading() => match never {},
+        };
+        match end {
+            Some(end) => end,
+            None => self.survive_panic(&session).await,
         }
+    }
+
+    /// The core may be in any state, so what the guard was last told decides whether the program may be killed.
+    async fn survive_panic(&mut self, session: &Session) -> Result<End, Error> {
+        let _ = session.panicked.set(());
+        session.close().await;
+        let program = &session.program;
+        let failure = Failure("internal error".to_owned());
+        log::error!("{failure}; giving up all shards");
+        if let Some(running) = program.running().filter(|running| running.link.is_spared()) {
+            self.may_have_last_copy = true;
+            session.lease.withhold_heartbeats(true);
+            program.is_offline.send_replace(false);
+            let reclaiming = startup::reclaim(session, &running, &self.published);
+            return tokio::select! {
+                result = self.signals.unless_repeated(reclaiming) => result?.map(|()| End::Failed(Fate::Keep, failure)),
+                failure = program.ended() => Ok(End::Failed(Fate::Kill, failure)),
+            };
+        }
+        self.signals.unless_repeated(kill(program)).await?;
+        Ok(End::Failed(Fate::Kill, failure))
     }
 
     /// Serves until the session ends, then makes sure that the program no longer leads.
@@ -305,95 +335,6 @@ async fn kill(program: &Program) {
         running.kill().await;
     }
     process::all_ended().await;
-}
-
-/// Waits until the program is healthy and leads none of the shards that it had. Returns its status.
-async fn prepare(config: &Config, held: &mut [Held], published: &Published) -> Sample {
-    let names: Vec<String> = held.iter().map(|it| it.record.name.to_string()).collect();
-    let (started, mut backoff) = (Instant::now(), Backoff::short());
-    let mut attempt = async || -> Result<Sample, HookError> {
-        // First, because a program that outlived the last agent may still lead.
-        let stopped = stop_all(config, held).await;
-        let sample =
-            status::sample(config, names.clone(), config.timing.deadline(Kind::Status)).await;
-        // One that the agent has just started does not, so a shard whose hook fails need not hold up the others.
-        let is_idle = |it: &Held| {
-            it.is_stopped
-                || sample.as_ref().is_ok_and(|sample| {
-                    sample
-                        .status
-                        .shard(&it.record.name)
-                        .is_none_or(|it| it.leading != Some(true))
-                })
-        };
-        let may_go_on = config.program.is_some()
-            && started.elapsed() >= config.timing.failure
-            && held.iter().any(|it| it.is_stopped)
-            && held.iter().all(is_idle);
-        if may_go_on {
-            sample
-        } else {
-            stopped.and(sample)
-        }
-    };
-    loop {
-        match attempt().await {
-            Ok(sample) => return sample,
-            Err(_) if started.elapsed() < STARTUP_GRACE => {}
-            Err(error) if published.set_error(&error) => log::error!("not registering: {error}"),
-            Err(_) => {}
-        }
-        sleep(backoff.next_delay()).await;
-    }
-}
-
-async fn stop_all(config: &Config, held: &mut [Held]) -> Result<(), HookError> {
-    let pacer = Pacer::default();
-    let stopping = held
-        .iter_mut()
-        .filter(|it| !it.is_stopped)
-        .map(async |held| {
-            let turn = pacer.turn().await;
-            let mut call = Call::new(
-                config,
-                Kind::Stop,
-                &config.values().with_shard(&held.record.name, 0),
-            );
-            call.limit = config.timing.stop;
-            turn.run(call.run()).await.map(|_| held.is_stopped = true)
-        });
-    join_all(stopping).await.into_iter().collect()
-}
-
-async fn register(
-    config: &Config,
-    client: &Client,
-    directory: Option<&DataDirectory>,
-    held: &[Held],
-    published: &Published,
-) -> Result<Broker, Error> {
-    let has_replicas = held.iter().any(|it| it.record.is_replicated);
-    let mut registration = config.registration()?;
-    if let Some(directory) = directory {
-        registration = registration.directory(directory, has_replicas);
-    }
-    if let Some(ports) = &config.ports {
-        registration = registration.caps(ports.caps(config.max_replicas));
-    }
-    let waiting = |reason: &placement_client::Error| {
-        published.set_error(reason);
-        log::warn!("not registered yet: {reason}");
-    };
-    let registered = client.register(&registration, waiting).await;
-    let broker = registered.map_err(Error::registration)?;
-    let (cluster, me) = (&config.cluster, broker.member());
-    config.registered.set(Some(me));
-    log::info!(
-        "registered as broker {} of {cluster}, epoch {}",
-        me.node,
-        me.epoch
-    );
-    Ok(broker)
 }
 
 /// Waits for a signal or its turn in a rolling restart, then for other brokers to take over.

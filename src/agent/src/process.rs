@@ -107,7 +107,13 @@ pub fn children(parent: Pid) -> Vec<Pid> {
 
 /// All processes below this one, parents first. Those that fork or exit meanwhile can hide some.
 pub fn descendants() -> Vec<Pid> {
-    let (mut found, mut visited) = (children(getpid()), 0);
+    descendants_of(getpid())
+}
+
+/// The [`descendants`] of another process.
+pub fn descendants_of(root: Pid) -> Vec<Pid> {
+    let mut found = children(root);
+    let mut visited = 0;
     while let Some(parent) = found.get(visited).copied() {
         found.extend(children(parent));
         visited += 1;

@@ -6,11 +6,24 @@ use crate::guard::{self, Guarded};
 use crate::hook::Kind;
 use crate::lease::Lease;
 use crate::records;
+use crate::redis;
+use crate::saving::Saving;
 use std::cell::RefCell;
+use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+/// How long a program may take to exit after SIGTERM.
+#[derive(Clone, Copy, Debug)]
+pub struct Grace {
+    pub idle: Duration,
+    /// For as long as it is seen to save.
+    pub saving: Duration,
+}
 
 /// Its current run. Dropping this ends it.
 #[derive(Debug, Default)]
@@ -48,13 +61,17 @@ impl Program {
         self.running.borrow().clone()
     }
 
-    /// Stops it on purpose, with SIGKILL after `limit`. Returns whether it has exited before that.
-    pub async fn stop(&self, limit: Duration) -> bool {
+    /// Stops it on purpose, with SIGKILL after the grace period. Returns whether it has exited before that.
+    pub async fn stop(&self, config: &Config, grace: Grace) -> bool {
         self.is_offline.send_replace(true);
         let Some(running) = self.running() else {
             return true;
         };
-        let has_exited = running.terminate(limit).await;
+        let has_exited = tokio::select! {
+            ending = running.ended() => ending.is_voluntary(),
+            () = terminate(&running, config, grace) => false,
+        };
+        running.kill().await;
         if !has_exited {
             log::error!("killed the program, which did not exit after SIGTERM");
         }
@@ -82,4 +99,29 @@ impl Program {
             }
         }
     }
+}
+
+/// Sends SIGTERM, and returns at the end of the grace period.
+async fn terminate(running: &Guarded, config: &Config, grace: Grace) {
+    if grace.saving <= grace.idle {
+        running.link.terminate();
+        return sleep(grace.idle).await;
+    }
+    let guard = running.link.guard;
+    let data = config.data.clone();
+    let watching = spawn_blocking(move || Saving::watch(guard, &data));
+    let waiting = async {
+        let saving = watching.await;
+        running.link.terminate();
+        let delay = config.driver().map(|_| redis::SHUTDOWN_DELAY);
+        sleep(grace.idle + delay.unwrap_or_default()).await;
+        let mut saving = saving.ok()?;
+        loop {
+            let looking = spawn_blocking(move || saving.goes_on().then_some(saving));
+            saving = looking.await.ok()??;
+            log::info!("waiting for the program, which is still saving");
+            sleep(config.timing.shutdown).await;
+        }
+    };
+    let _: Result<Option<Infallible>, _> = timeout(grace.saving, waiting).await;
 }

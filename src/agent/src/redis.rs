@@ -26,6 +26,8 @@ use std::time::Duration;
 
 /// The default of `lag_ms`. A replica acknowledges once a second.
 pub const LAG_DEFAULT: Duration = Duration::from_secs(4);
+/// After SIGTERM, Redis by default waits this long for lagging replicas before it begins to save.
+pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);
 /// Redis runs commands on one core.
 const CPU_MILLICORES: u64 = 1_000;
 /// CPU time is counted in ticks, so a shorter interval gives no useful rate.

@@ -17,12 +17,14 @@ use crate::records::Records;
 use crate::slot::Slot;
 use crate::status::{self, Sample};
 use crate::{load, reports};
+use futures::FutureExt;
 use placement_client::broker::Broker;
 use placement_client::cluster::ShardLogEnd;
 use rustix::process::Pid;
 use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +52,8 @@ pub struct Session {
     pub wants_restart: Notify,
     pub broker_config: BrokerConfig,
     pub calls: Semaphore,
+    /// From then on, the core is not to be trusted.
+    pub panicked: SetOnce<()>,
     this: Weak<Session>,
     core: RefCell<Core>,
     slots: RefCell<BTreeMap<ShardName, Entry>>,
@@ -112,6 +116,7 @@ impl Session {
             slots: RefCell::default(),
             tasks: RefCell::new(Some(JoinSet::new())),
             end: SetOnce::new(),
+            panicked: SetOnce::new(),
             wants_restart: Notify::new(),
             broker_config: BrokerConfig::default(),
             pacers: Default::default(),
@@ -124,7 +129,7 @@ impl Session {
             biased;
             failure = self.program.while_online(|| self.program.ended()) => (Fate::Kill, failure),
             end = self.end.wait() => end.clone(),
-            failure = self.tick() => (Fate::Kill, failure),
+            never = self.tick() => match never {},
             never = Box::pin(self.follow_center()) => match never {},
             never = Box::pin(status::watch(self)) => match never {},
             never = Box::pin(reports::states(self)) => match never {},
@@ -145,8 +150,7 @@ impl Session {
         self.slots.take();
     }
 
-    /// Returns if a task has panicked.
-    async fn tick(&self) -> Failure {
+    async fn tick(&self) -> Infallible {
         loop {
             let started = Instant::now();
             if self
@@ -161,15 +165,8 @@ impl Session {
             self.instruct_guard();
             self.broker
                 .acted_on(self.core().applied_revision(), self.broker_config.applied());
-            while let Some(ended) = self
-                .tasks
-                .borrow_mut()
-                .as_mut()
-                .and_then(JoinSet::try_join_next)
-            {
-                if let Some(error) = ended.err().filter(|error| error.is_panic()) {
-                    return Failure(format!("internal error: {error}"));
-                }
+            if let Some(tasks) = &mut *self.tasks.borrow_mut() {
+                while tasks.try_join_next().is_some() {}
             }
             sleep(TICK.max(PAUSE_FACTOR * started.elapsed())).await;
         }
@@ -213,6 +210,9 @@ impl Session {
 
     /// The first task that follows from the event runs in `turn`.
     fn handle_with(&self, event: Event, mut turn: Option<Turn>) {
+        if self.panicked.initialized() {
+            return;
+        }
         self.core
             .borrow_mut()
             .handle(event, clock::now(), self.lease.state());
@@ -285,12 +285,23 @@ impl Session {
 
     pub fn spawn(&self, work: impl AsyncFnOnce(&Session) + 'static) -> Option<AbortHandle> {
         let session = self.this.upgrade()?;
-        Some(
-            self.tasks
-                .borrow_mut()
-                .as_mut()?
-                .spawn_local(async move { work(&session).await }),
-        )
+        let task = async move {
+            #[cfg(debug_assertions)]
+            let work = async |session: &Session| {
+                // The only way for a test to cause a panic.
+                let trigger = std::env::var_os("PLACEMENT_TEST_PANIC_FILE");
+                assert!(trigger.is_none_or(|path| std::fs::remove_file(path).is_err()));
+                work(session).await;
+            };
+            if AssertUnwindSafe(work(&session))
+                .catch_unwind()
+                .await
+                .is_err()
+            {
+                let _ = session.panicked.set(());
+            }
+        };
+        Some(self.tasks.borrow_mut().as_mut()?.spawn_local(task))
     }
 
     async fn freeze(&self) {

@@ -6,6 +6,7 @@ use crate::core::{Event, Goal, Outcome, ShardEvent, Task};
 use crate::guard::{self, Ending, Guarded};
 use crate::hook::{Call, Kind};
 use crate::ports::Port;
+use crate::program::Grace;
 use crate::redis::legacy;
 use crate::session::Session;
 use crate::status;
@@ -124,7 +125,16 @@ impl Slot {
                 limit,
                 ends_leadership,
             } => {
-                let has_exited = session.program.stop(limit).await;
+                let grace = Grace {
+                    idle: limit,
+                    // A successor is waiting.
+                    saving: if ends_leadership {
+                        limit
+                    } else {
+                        config.timing.restart_after
+                    },
+                };
+                let has_exited = session.program.stop(config, grace).await;
                 if ends_leadership {
                     self.kill_daemons().await;
                 }
