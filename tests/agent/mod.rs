@@ -7,6 +7,7 @@ mod commands;
 mod data;
 mod fleet;
 mod guarantees;
+mod handover;
 mod hooks;
 mod isolation;
 mod last_copy;

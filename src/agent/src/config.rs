@@ -82,7 +82,7 @@ pub struct Config {
     #[serde(default, deserialize_with = "lenient::switch")]
     pub durable: bool,
     #[serde(default, deserialize_with = "lenient::switch")]
-    pub synchronous: bool,
+    pub synchronous: Option<bool>,
     #[serde(default, deserialize_with = "lenient::switch")]
     keep_roles: bool,
     #[serde(default, deserialize_with = "lenient::switch")]
@@ -218,7 +218,10 @@ impl Config {
                 "`redis` takes the place of `program` and of every hook but `ready`, `config` and `broadcast`".to_owned(),
             );
         }
-        if self.durable || self.synchronous || *self.max_replicas.get_or_insert(1) != 1 {
+        if self.durable
+            || *self.synchronous.get_or_insert(false)
+            || *self.max_replicas.get_or_insert(1) != 1
+        {
             return Err(
                 "Redis is neither `durable` nor `synchronous`, and its `max_replicas` is 1"
                     .to_owned(),

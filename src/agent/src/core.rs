@@ -33,7 +33,8 @@ pub struct Settings {
     pub hooks: BTreeSet<Kind>,
     pub supervision: Supervision,
     pub is_durable: bool,
-    pub is_synchronous: bool,
+    /// `None` if the configuration does not say. The program then counts as asynchronous, which loses nothing.
+    pub is_synchronous: Option<bool>,
     /// See `shard::failsafe`.
     pub is_failsafe: bool,
     /// The program holds one data set.

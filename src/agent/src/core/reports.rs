@@ -145,7 +145,8 @@ impl Core {
             state: condition.state().into(),
             detail,
             address: String::new(),
-            needs_administrator: matches!(condition, Condition::Degraded | Condition::Blocked),
+            needs_administrator: matches!(condition, Condition::Degraded | Condition::Blocked)
+                || self.settings.is_synchronous.is_none() && shard.is_handing_over(),
             // In whole seconds, because each change is a new report.
             stopping_ms: stopping.map_or(0, |time| time.as_secs() * 1_000 + 1),
         })
@@ -231,7 +232,8 @@ impl Core {
                 continue;
             };
             let leader_epoch = assignment.shard.leader_epoch;
-            let is_compared = assignment.is_in_handover() && !self.settings.is_synchronous;
+            let is_compared =
+                assignment.is_in_handover() && self.settings.is_synchronous != Some(true);
             let is_stopped = is_frozen || shard.may_lead.is_none() && shard.role == Role::Stopped;
             let is_catching_up =
                 is_compared && shard.may_lead.is_none() && !shard.follows_predecessor();

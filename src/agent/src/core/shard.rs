@@ -6,6 +6,7 @@ mod following;
 mod hooks;
 mod observe;
 mod runs;
+mod settling;
 mod step;
 
 use super::isr::Isr;
@@ -16,6 +17,7 @@ use following::Following;
 use hooks::Attempt;
 use placement_client::cluster::ShardId;
 use runs::{Leadership, Runs};
+use settling::Settling;
 use std::fmt::Display;
 
 /// One shard name. Shards of a deleted and a recreated group take turns in it, since the program knows only the name.
@@ -63,6 +65,7 @@ pub struct Shard {
     stop_by: Option<Time>,
     following: Option<Following>,
     promises: Vec<Promise>,
+    settling: Option<Settling>,
     has_process: bool,
     runs: Runs,
 }
@@ -139,6 +142,7 @@ impl Shard {
             failing: None,
             stop_by: None,
             following: None,
+            settling: None,
             has_process: false,
             runs: Runs::new(),
         }
@@ -199,6 +203,7 @@ impl Shard {
         self.stop_by = None;
         self.failing = None;
         self.following = None;
+        self.settling = None;
         self.doubt.take_if(|_| self.deposed.is_some());
         self.condition = Condition::Starting;
         self.isr.resume(now);

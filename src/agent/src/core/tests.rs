@@ -50,7 +50,7 @@ impl World {
             .into(),
             supervision: Supervision::Server,
             is_durable: world.below(4) == 0,
-            is_synchronous: true,
+            is_synchronous: Some(true),
             is_failsafe: seed % 2 == 1,
             is_single: true,
             has_driver: false,

@@ -82,6 +82,7 @@ impl<H: Host> Core<H> {
             state,
             observed: &observed,
             log_ends: &log_ends,
+            reports: &reports,
             now,
             wait_ms,
         };
@@ -103,7 +104,12 @@ impl<H: Host> Core<H> {
                 .chunks(BATCH_MAX)
                 .map(|batch| Command::ChooseLeaders(batch.to_vec())),
         );
-        commands.extend(crate::checkers(state, &observed, self.host.log_time_ms()));
+        let checked = crate::checkers(state, &observed, self.host.log_time_ms());
+        commands.extend(
+            checked
+                .into_iter()
+                .filter(|command| !succession::deposes(state, command, &successions.resting)),
+        );
         commands.extend(failures.decide(state, &reports, &observed, now));
         let unclean = log_ends.decide(state, now, self.settings.unclean_wait_ms);
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));

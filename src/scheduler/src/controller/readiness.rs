@@ -39,7 +39,7 @@ pub struct ShardStatus {
     pub state: ShardState,
     /// The cause or the progress, for people.
     pub detail: String,
-    /// Another leader would not help.
+    /// Another leader would not help. From the old leader in a handover: its successor may be unable to catch up.
     pub needs_administrator: bool,
     /// Not 0: for how long the broker has been stopping a leadership that it has lost.
     pub stopping_ms: Millis,
@@ -201,6 +201,14 @@ impl Reports {
         status.map_or("", |status| &status.detail)
     }
 
+    /// See [`ShardStatus::needs_administrator`].
+    pub(super) fn needs_administrator(&self, state: &State, id: ShardId, node: NodeId) -> bool {
+        let status = self
+            .of(state, id, node)
+            .and_then(|reported| reported.shards.get(&id));
+        status.is_some_and(|status| status.needs_administrator)
+    }
+
     /// The shards that fail on their leader, and might work on another.
     pub(super) fn failing_leaders<'a>(
         &'a self,
@@ -238,11 +246,7 @@ impl Reports {
         }
         taken_from.retain(|id, _| self.awaits_leader(state, *id));
         for operator in state.running() {
-            let refuses = |to: &NodeId| {
-                self.of(state, operator.shard, *to)
-                    .and_then(|it| it.shards.get(&operator.shard))
-                    .is_some_and(|it| it.needs_administrator)
-            };
+            let refuses = |to: &NodeId| self.needs_administrator(state, operator.shard, *to);
             match operator.to {
                 Some(to) if refuses(&to) => drop(self.refusals.insert((operator.shard, to), now)),
                 Some(to) if self.state(state, operator.shard, to) == Some(ShardState::Ready) => {

@@ -7,25 +7,42 @@
 //! * Otherwise the most advanced replica starts, once all have reported or the time is up.
 
 use super::log_ends::{LogEnds, Position};
+use super::readiness::Reports;
 use crate::constraints::{Candidate, Duty};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::{LeaderChoice, Observations, Session, State};
+use crate::{Command, LeaderChoice, Observations, Session, State};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A leader that shuts down cannot resume, so its followers get this many times the usual wait.
 const SHUTDOWN_FACTOR: u64 = 2;
 
-/// Since when each shard has taken no writes, by its leader epoch.
+/// Each transfer that fails stops a shard's writes for a while. If no successor is to blame, the center leaves the leader
+/// alone for this long, and twice as long after each further failure.
+const BACKOFF_MIN_MS: Millis = 20_000;
+const BACKOFF_MAX_MS: Millis = 3_600_000;
+
 #[derive(Debug, Default)]
-pub(super) struct Successions(BTreeMap<(ShardId, u64), Millis>);
+pub(super) struct Successions {
+    /// Since when each shard has taken no writes, by its leader epoch.
+    began: BTreeMap<(ShardId, u64), Millis>,
+    /// By the leader's registration, since a new one may have another configuration.
+    backoffs: BTreeMap<(NodeKey, NodeEpoch), Backoff>,
+}
+
+#[derive(Debug, Default)]
+struct Backoff {
+    length_ms: Millis,
+    until: Millis,
+}
 
 /// What a pass knows.
 pub(super) struct Inputs<'a> {
     pub(super) state: &'a State,
     pub(super) observed: &'a Observations,
     pub(super) log_ends: &'a LogEnds,
+    pub(super) reports: &'a Reports,
     pub(super) now: Millis,
     pub(super) wait_ms: Millis,
 }
@@ -35,6 +52,10 @@ pub(super) struct Decisions {
     pub(super) choices: Vec<LeaderChoice>,
     /// Successors that did not catch up in time.
     pub(super) slow: BTreeSet<NodeKey>,
+    /// Leaders that resume although their successor is not to blame.
+    resumed: BTreeSet<(NodeKey, NodeEpoch)>,
+    /// Leaders from which the center takes nothing for now, unless they fail or stop.
+    pub(super) resting: BTreeSet<NodeKey>,
     /// Leaderless shards that the checkers must leave to this module.
     pub(super) compared: BTreeSet<ShardId>,
 }
@@ -42,7 +63,7 @@ pub(super) struct Decisions {
 impl Successions {
     pub(super) fn decide(&mut self, inputs: &Inputs<'_>) -> Decisions {
         let state = inputs.state;
-        let before = std::mem::take(&mut self.0);
+        let before = std::mem::take(&mut self.began);
         let mut decisions = Decisions::default();
         if !state
             .nodes
@@ -75,14 +96,12 @@ impl Successions {
             else {
                 continue;
             };
-            self.0.insert(key, since);
+            self.began.insert(key, since);
             if shard.leader.is_none() {
                 decisions.compared.insert(id);
             }
             let chosen = match contest.final_position() {
-                Some((old, target)) => {
-                    contest.after_catch_up(old, target, since, &mut decisions.slow)
-                }
+                Some((old, target)) => contest.after_catch_up(old, target, since, &mut decisions),
                 None => contest.most_advanced(since),
             };
             decisions.choices.extend(chosen.map(|to| LeaderChoice {
@@ -92,8 +111,62 @@ impl Successions {
                 ends_handover: shard.compares_logs(),
             }));
         }
+        self.back_off(inputs, &mut decisions);
         decisions
     }
+
+    fn back_off(&mut self, inputs: &Inputs<'_>, decisions: &mut Decisions) {
+        let now = inputs.now;
+        for leader in &decisions.resumed {
+            let backoff = self.backoffs.entry(*leader).or_default();
+            if now >= backoff.until {
+                backoff.length_ms = (2 * backoff.length_ms).clamp(BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+                backoff.until = now + backoff.length_ms;
+            }
+        }
+        self.backoffs.retain(|(key, epoch), backoff| {
+            let works = |broker: &Node| {
+                broker.epoch == *epoch
+                    && broker.may_follow()
+                    && broker.symptom() != Some(Symptom::Unreachable)
+            };
+            now < backoff.until + BACKOFF_MAX_MS && inputs.state.node(*key).is_some_and(works)
+        });
+        let running = self
+            .backoffs
+            .iter()
+            .filter(|(_, backoff)| now < backoff.until);
+        decisions.resting = running.map(|((key, _), _)| *key).collect();
+    }
+}
+
+/// Whether a checker's command may take a leadership from one of the brokers.
+pub(super) fn deposes(state: &State, command: &Command, brokers: &BTreeSet<NodeKey>) -> bool {
+    brokers.iter().any(|broker| {
+        let leads = |id: ShardId| {
+            state
+                .group(id.group)
+                .is_some_and(|group| group.cluster == broker.cluster)
+                && state
+                    .shard(id)
+                    .is_some_and(|shard| shard.is_led_by(broker.node))
+        };
+        match command {
+            Command::ElectBatch { node, .. } => node == broker,
+            Command::TransferLeader { shard, .. } => leads(*shard),
+            Command::StepOperator { operator, .. } => state.running().any(|running| {
+                running.id == *operator && running.from == Some(broker.node) && leads(running.shard)
+            }),
+            Command::AdvancePlan { plan } => {
+                state.active_plan(broker.cluster).is_some_and(|active| {
+                    let transfers =
+                        |step: &Move| matches!(step, Move::Leader { shard, .. } if leads(*shard));
+                    active.id == *plan && active.moves.iter().any(transfers)
+                })
+            }
+            _ => false,
+        }
+    })
 }
 
 /// The choice of one shard's leader.
@@ -182,7 +255,7 @@ impl Contest<'_> {
         old: &Node,
         target: Position,
         since: Millis,
-        slow: &mut BTreeSet<NodeKey>,
+        decisions: &mut Decisions,
     ) -> Option<NodeId> {
         let successor = self.shard.leader?.node;
         let caught_up = || {
@@ -199,13 +272,21 @@ impl Contest<'_> {
         if old.symptom() == Some(Symptom::Unreachable) {
             return self.best(self.candidates());
         }
-        slow.insert(self.key(successor));
+        if self
+            .inputs
+            .reports
+            .needs_administrator(self.inputs.state, self.id, old.id)
+        {
+            decisions.resumed.insert((self.key(old.id), old.epoch));
+        } else {
+            decisions.slow.insert(self.key(successor));
+        }
         if old.stopping {
             let is_due =
                 caught_up().next().is_some() || waited >= SHUTDOWN_FACTOR * self.inputs.wait_ms;
             return self.best(self.candidates()).filter(|_| is_due);
         }
-        // Whatever wants the old leader gone tries again, and then passes over this successor.
+        // Whatever wants the old leader gone tries again, after a backoff or with another successor.
         Some(old.id)
     }
 

@@ -45,7 +45,7 @@ impl Step<'_> {
             }
             (Some(Goal::Follow { .. }), _, Some((assignment, status))) => {
                 self.core.is_asynchronous |=
-                    status.position.is_some() && !self.core.settings.is_synchronous;
+                    status.position.is_some() && self.core.settings.is_synchronous != Some(true);
                 self.judge_following(assignment, status);
             }
             _ => {}

@@ -77,6 +77,7 @@ impl Step<'_> {
         }
         self.observe(assignment.as_deref());
         self.expire_promises();
+        self.settle_records();
         let goal = self.goal();
         self.shard
             .following
@@ -99,7 +100,7 @@ impl Step<'_> {
             goal.kind()
         };
         if self.may_retry(Some(goal.kind())) && self.take_turn(queue) {
-            if let Some(assignment) = assignment {
+            if let Some(assignment) = assignment.filter(|_| self.shard.settling.is_none()) {
                 self.shard.epoch = assignment.shard.leader_epoch;
             }
             self.pursue(goal);
@@ -110,6 +111,9 @@ impl Step<'_> {
         let Some(assignment) = self.shard.current() else {
             return Goal::Stop;
         };
+        if let Some(settling) = &self.shard.settling {
+            return settling.goal.clone();
+        }
         let epoch = assignment.shard.leader_epoch;
         if assignment.leads && self.core.allows_leading() && !self.shard.awaits_predecessor() {
             if self.core.settings.supervision == Supervision::PerShard {
@@ -133,8 +137,9 @@ impl Step<'_> {
         }
         // The old leader may have acknowledged records that are still on their way.
         let last_led = self.shard.last_led.as_ref();
-        let catching_up = last_led
-            .filter(|led| !self.core.settings.is_synchronous && assignment.is_handover_from(led));
+        let catching_up = last_led.filter(|led| {
+            self.core.settings.is_synchronous != Some(true) && assignment.is_handover_from(led)
+        });
         // In failsafe mode, a leader that the center cannot reach stops only when its followers leave it.
         let catching_up = catching_up.filter(|led| {
             !self.core.settings.is_failsafe || !assignment.peers[&led.shard.leader].is_fenced()

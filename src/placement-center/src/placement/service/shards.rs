@@ -199,18 +199,21 @@ impl Shards<'_> {
             let compared = elected.filter(Shard::compares_logs);
             let handover =
                 async { while local.read(is_pending) && changes.changed().await.is_ok() {} };
-            let catch_up = compared
-                .as_ref()
-                .map_or(Duration::ZERO, |_| self.leader.config.position_wait);
+            let catch_up = compared.as_ref().map_or(Duration::ZERO, |_| {
+                self.leader.config.position_wait + HANDOVER_WAIT
+            });
             let soon = store.deadline.no_later_than(HANDOVER_WAIT + catch_up);
             let _ = soon.within(&store.raft.abort, handover).await;
             let ((_, current), revision) = shard_at(store, shard, revision).await?;
             match compared.and_then(|elected| elected.leader.zip(current.leader)) {
-                Some((wanted, leader)) if wanted != leader => Err(scheduler::Rejection::Waiting(format!(
-                    "broker {} did not catch up within placement.position_wait_ms, so broker {} leads",
-                    wanted.node, leader.node
-                )).into()),
-                Some(_) if current.compares_logs() => Err(crate::error::ServiceError::TimedOut(crate::error::Outcome::Unknown)),
+                Some((wanted, leader)) if wanted != leader => {
+                    let reason =
+                        local.read(|state| failed_catch_up(state, shard, wanted.node, leader.node));
+                    Err(scheduler::Rejection::Waiting(reason).into())
+                }
+                Some(_) if current.compares_logs() => Err(crate::error::ServiceError::TimedOut(
+                    crate::error::Outcome::Unknown,
+                )),
                 _ => Ok(((shard, current), revision)),
             }
         };
@@ -251,4 +254,23 @@ pub(super) async fn shard_at(
     let read = |state: &State| Some(((id, state.shard(id)?.clone()), state.revision()));
     let found = store.read_at(revision, read).await?;
     Ok(found.ok_or(Rejection::Unknown(Missing::Shard(id)))?)
+}
+
+/// Why `leader` leads after a transfer to `wanted`.
+fn failed_catch_up(state: &State, shard: ShardId, wanted: NodeId, leader: NodeId) -> String {
+    let successor = state.group(shard.group).and_then(|group| {
+        state.node(scheduler::entity::NodeKey {
+            cluster: group.cluster,
+            node: wanted,
+        })
+    });
+    let remedy = if successor.is_some_and(|broker| broker.symptom().is_some()) {
+        ""
+    } else {
+        ". If the program acknowledges a write only when all in-sync replicas have it, add `synchronous = true` \
+         to the configuration of its agents"
+    };
+    format!(
+        "broker {wanted} did not catch up within placement.position_wait_ms, so broker {leader} leads{remedy}"
+    )
 }
