@@ -70,9 +70,6 @@ impl Checkpoint {
     }
 
     fn note(&mut self, id: &str, epoch: u64, offset: u64) {
-        if self.starts_of(id).any(|(known, _)| known == epoch) {
-            return;
-        }
         // Epochs start over in a center that was created anew.
         let kept = self.starts.partition_point(|(known, _)| *known <= epoch);
         let range = kept.saturating_sub(STARTS_MAX - 1)..kept;
@@ -205,7 +202,15 @@ impl Epochs {
         };
         self.loaded = None;
         self.checkpoint.was_primary = is_primary;
+        if self
+            .checkpoint
+            .starts_of(id)
+            .any(|(epoch, _)| epoch == role.epoch)
+        {
+            return;
+        }
         self.checkpoint.note(id, role.epoch, offset);
+        // The id changes whenever the backlog is created or freed.
         if is_primary && !info.has_backlog() {
             self.checkpoint.note(NO_BACKLOG, role.epoch, offset);
         }

@@ -77,7 +77,9 @@ fn snapshot_has_the_epoch_of_its_replication_id() {
 fn snapshot_without_an_offset_is_newer_than_the_last_replica() {
     let mut epochs = Epochs::deposed("");
     epochs.assign(5, None);
-    epochs.see("b", 950, &[KEYS, "role:master"]);
+    epochs.see("b", 900, &[KEYS, "role:master"]);
+    epochs.see("c", 920, &[LEADS]);
+    epochs.see("d", 950, &[KEYS, "role:master"]);
     assert_eq!(epochs.restarted().see("new", 0, &[KEYS]), (5, 951));
 }
 
