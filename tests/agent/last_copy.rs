@@ -99,3 +99,80 @@ fn nothing_is_adopted_from_a_program_that_reports_no_data() -> Result<()> {
     fs::write(fleet.path("status1"), status(true))?;
     fleet.wait_for_text("node1.out", "logs/0: leading")
 }
+
+/// Returns the leader of `logs/0`. After SIGTERM, each program runs `on_signal`.
+fn start_slow(replicas: u32, on_signal: &str) -> Result<(Fleet, u32)> {
+    let hooks = HOOKS.replace(r#""sleep", "1800""#, r#""./run.sh""#);
+    let script = SCRIPT.replace("sleep 1;", on_signal);
+    let fleet = Fleet::with_script(
+        replicas,
+        &format!("{hooks}timing.shutdown_ms = 3000"),
+        &script,
+    )?;
+    fleet.ctl(&format!(
+        "group create logs --shards 1 --replicas {replicas}"
+    ))?;
+    let leader = fleet.wait_for_state("logs/0", "ready", "")?;
+    Ok((fleet, leader))
+}
+
+/// Takes longer than `shutdown_ms`, and than a lease.
+const SLOW_SAVE: &str = "sleep 7 3>$PLACEMENT_DATA/snapshot;";
+
+#[test]
+fn program_is_waited_for_only_while_it_saves() -> Result<()> {
+    for (on_signal, is_saved) in [(SLOW_SAVE, true), ("await never;", false)] {
+        let (mut fleet, leader) = start_slow(2, on_signal)?;
+        let follower = fleet.process(3 - leader);
+        follower.signal(Signal::Terminate)?;
+        follower.wait(DEADLINE)?;
+        ensure!(fleet.path("exit").exists() == is_saved, "{}", fleet.logs());
+    }
+    Ok(())
+}
+
+#[test]
+fn leader_of_a_killed_agent_outlasts_the_lease_only_if_it_steps_down() -> Result<()> {
+    for steps_down in [true, false] {
+        let (mut fleet, leader) = start_slow(1, SLOW_SAVE)?;
+        let program = fleet.pid("pid1")?;
+        if !steps_down {
+            fleet.touch("fail.stop1")?;
+        }
+        fleet.process(leader).kill()?;
+        wait::until("the exit", DEADLINE, || {
+            parent(program).is_none().then_some(())
+        })?;
+        ensure!(
+            fleet.path("exit").exists() == steps_down,
+            "{}",
+            fleet.logs()
+        );
+    }
+    Ok(())
+}
+
+/// Only an agent with debug assertions can be made to panic.
+#[cfg(debug_assertions)]
+#[test]
+fn panic_in_the_agent_keeps_the_program() -> Result<()> {
+    let hooks = HOOKS.replace(r#""sleep", "1800""#, r#""./run.sh""#);
+    let mut fleet = Fleet::with_script(0, &hooks, SCRIPT)?;
+    let mut agent = std::process::Command::new(harness::binary::placement_agent()?);
+    agent.args(["--node=1", "--data=data1", "--address=127.0.0.1:1"]);
+    agent.env("PLACEMENT_TEST_PANIC_FILE", "panic");
+    fleet.start(1, agent)?;
+    fleet.ctl("group create logs --shards 1 --replicas 1")?;
+    fleet.wait_for_state("logs/0", "ready", "")?;
+    let program = fleet.pid("pid1")?;
+    fleet.touch("panic")?;
+    fleet.create_jobs(1, 1)?;
+    fleet.wait_for_text("node1.out", "internal error")?;
+    fleet.wait_for_state("jobs/0", "ready", "")?;
+    ensure!(
+        parent(program).is_some() && !is_frozen(program),
+        "{}",
+        fleet.logs()
+    );
+    Ok(())
+}
