@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A leader that shuts down cannot resume, so its followers get this many times the usual wait.
 const SHUTDOWN_FACTOR: u64 = 2;
 
-/// Each transfer that fails stops a shard's writes for a while. If no successor is to blame, the center leaves the leader
-/// alone for this long, and twice as long after each further failure.
+/// Each transfer that fails stops a shard's writes for a while. If no successor is to blame, the center leaves the
+/// leader alone for this long, and twice as long after each further failure.
 const BACKOFF_MIN_MS: Millis = 20_000;
 const BACKOFF_MAX_MS: Millis = 3_600_000;
 

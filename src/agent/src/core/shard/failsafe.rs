@@ -47,7 +47,7 @@ impl Promise {
         }
     }
 
-    /// The center replaces a live leader only after it has stepped down, and one that is stopping counts on no follower.
+    /// The center replaces a live leader only after it has stepped down, and a stopping one counts on no follower.
     fn binds(&self, assignment: &Assignment) -> bool {
         let Some((node, leader)) = &self.to else {
             return assignment.peers.values().any(Peer::is_fenced);
