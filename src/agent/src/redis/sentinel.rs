@@ -2,6 +2,8 @@
 
 mod access;
 mod commands;
+mod discovery;
+mod events;
 mod reply;
 mod topology;
 
@@ -13,8 +15,11 @@ use crate::config::Config;
 use crate::endpoint::Published;
 use crate::lease::TICK;
 use commands::Dialogue;
+use discovery::Question;
 use futures::FutureExt;
+use futures::future::join_all;
 use placement_client::Client;
+use placement_client::cluster::ClusterView;
 use redis::Value;
 use reply::Reply;
 use std::cell::RefCell;
@@ -27,7 +32,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use topology::{Evidence, Topology};
+use topology::{Evidence, Instance, Topology};
 
 /// Every process of an application keeps one or two. Beyond this, or half of the agent's files, the oldest is closed.
 const CONNECTIONS_MAX: u64 = 10_000;
@@ -36,6 +41,8 @@ const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A question during a handover waits this long for the successor, which spares the application an error.
 const HANDOVER_WAIT: Duration = Duration::from_secs(1);
+/// For a server to accept a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 pub async fn serve(
@@ -47,7 +54,11 @@ pub async fn serve(
     let Some((listener, driver)) = listener.zip(config.driver()) else {
         return std::future::pending().await;
     };
-    let topology = watch::Sender::default();
+    let topology = watch::Sender::new(Rc::new(Topology {
+        me: config.node,
+        down_after: config.timing.failure,
+        ..Topology::default()
+    }));
     let access = RefCell::new(Access::read(&driver.launch).ok());
     let reloading = async {
         loop {
@@ -91,30 +102,44 @@ async fn follow(
     client: &Client,
     config: &Config,
     published: &Published,
-    topology: &watch::Sender<Topology>,
+    topology: &watch::Sender<Rc<Topology>>,
 ) -> Infallible {
     // The cluster may not exist before the broker has registered.
     while published.session().is_none() {
         sleep(TICK).await;
     }
     let mut view = client.follow(config.cluster_name());
+    let mut next_view = None;
+    let mut is_view_current = false;
     let mut last = None;
     loop {
         if matches!(timeout(TICK, view.changed()).await, Ok(Err(_))) {
             sleep(TICK).await;
         }
+        // After a partition, the lease can return long before the old watch does.
+        if published.lease_remaining().is_zero() {
+            is_view_current = false;
+            next_view = None;
+        } else if let Some(current) =
+            next_view.take_if(|next: &mut ClusterView| next.layout().revision > 0)
+        {
+            view = current;
+            is_view_current = true;
+        } else if !is_view_current && next_view.is_none() {
+            next_view = Some(client.follow(config.cluster_name()));
+        }
         let is_followed = published.session().is_some_and(|session| {
             let core = session.core();
             core.shards().any(|shard| core.is_followed_by_all(shard))
         });
-        let evidence = match (published.lease_remaining().is_zero(), is_followed) {
-            (false, _) => Evidence::Lease,
-            (true, true) => Evidence::Followers,
-            (true, false) => Evidence::None,
+        let evidence = match (is_view_current, is_followed) {
+            (true, _) => Evidence::Lease,
+            (false, true) => Evidence::Followers,
+            (false, false) => Evidence::None,
         };
         let layout = view.layout();
         if last.replace((layout.revision, evidence)) != Some((layout.revision, evidence)) {
-            topology.send_modify(|topology| topology.update(&layout, config.node, evidence));
+            topology.send_modify(|topology| Rc::make_mut(topology).update(&layout, evidence));
         }
     }
 }
@@ -122,7 +147,7 @@ async fn follow(
 async fn accept(
     stream: TcpStream,
     access: Access,
-    topology: watch::Receiver<Topology>,
+    topology: watch::Receiver<Rc<Topology>>,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let dialogue = Dialogue::new(access.password);
@@ -142,7 +167,7 @@ async fn accept(
 async fn converse(
     stream: impl AsyncRead + AsyncWrite,
     mut dialogue: Dialogue,
-    mut topology: watch::Receiver<Topology>,
+    mut topology: watch::Receiver<Rc<Topology>>,
 ) -> io::Result<()> {
     let (reader, mut writer) = tokio::io::split(stream);
     let mut reader = reader.take(0);
@@ -169,10 +194,6 @@ async fn converse(
                 request = &mut reading => break request?,
                 Ok(()) = topology.changed(), if dialogue.is_subscribed() => {}
             }
-            // A subscriber would miss the next switch, and finds another agent when its connection ends.
-            if !topology.borrow().is_current {
-                return Ok(());
-            }
             let messages = dialogue.announce(&topology.borrow());
             send(dialogue.encode(&messages)).await?;
         };
@@ -182,17 +203,37 @@ async fn converse(
             );
             return send(dialogue.encode(&[Reply::Error(problem)])).await;
         };
-        let _ = timeout(
-            HANDOVER_WAIT,
-            topology
-                .clone()
-                .wait_for(|topology| !topology.is_handing_over(&words)),
-        )
-        .await;
+        if let Some(question) = Question::parse(&words).filter(|_| dialogue.is_logged_in()) {
+            let is_settled = |topology: &Rc<Topology>| !question.awaits_handover(topology);
+            let _ = timeout(HANDOVER_WAIT, topology.clone().wait_for(is_settled)).await;
+            if let Question::Primary(name) = question {
+                let current = topology.borrow().clone();
+                dialogue.unreachable = unreachable(&current, name).await;
+            }
+        }
         let replies = dialogue.answer(&words, &topology.borrow());
         send(dialogue.encode(&replies)).await?;
     }
     Ok(())
+}
+
+/// The servers of a service that accept no connection, although their leases may last for seconds more. node-redis
+/// would retry such a server forever, and ignore all events meanwhile.
+async fn unreachable(topology: &Topology, name: &str) -> Vec<Instance> {
+    let service = topology.services.get(name).into_iter();
+    let servers = service.flat_map(|service| service.primary.iter().chain(&service.replicas));
+    // An agent may be unable to reach its own public address, and tells the center at once when its server exits.
+    let others = servers.filter(|server| server.is_up && server.node != topology.me);
+    let probes = others.map(async |server| {
+        let address = super::join_address(&server.host, &server.port);
+        let resolved = timeout(PROBE_TIMEOUT, network::lookup(&address))
+            .await
+            .ok()?
+            .ok()?;
+        let connected = network::connect(&resolved, PROBE_TIMEOUT).await;
+        connected.is_err().then(|| server.clone())
+    });
+    join_all(probes).await.into_iter().flatten().collect()
 }
 
 fn words(request: Value) -> Option<Vec<String>> {

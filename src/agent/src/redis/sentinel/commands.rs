@@ -1,15 +1,16 @@
 //! One client's commands and their replies. Pure; no command changes anything outside the connection.
 
-use super::reply::{Reply, text};
-use super::topology::{Instance, Service, Topology};
-use std::collections::{BTreeMap, BTreeSet};
+use super::discovery::{Question, VERSION, info};
+use super::events;
+use super::reply::{Reply, error, text};
+use super::topology::{Evidence, Instance, Topology};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::rc::Rc;
 
-const SWITCH_CHANNEL: &str = "+switch-master";
-/// The version of Sentinel whose replies these follow. Clients choose their commands by it.
-const VERSION: &str = "7.0.0";
 const SUBSCRIPTIONS_MAX: usize = 64;
 const CHANNEL_BYTES_MAX: usize = 64;
-const OK: Reply = Reply::Status("OK");
+const OK: Reply = Reply::Status(Cow::Borrowed("OK"));
 
 #[derive(Default)]
 pub(super) struct Dialogue {
@@ -19,8 +20,10 @@ pub(super) struct Dialogue {
     is_resp3: bool,
     /// Whether each is a pattern, and its name.
     subscriptions: BTreeSet<(bool, String)>,
-    /// The host and port of the primary that a subscriber knows for each service.
-    announced: BTreeMap<String, String>,
+    /// What a subscriber was last told.
+    announced: Rc<Topology>,
+    /// The servers that failed the probe of `SENTINEL MASTER`. It also counts for the next question.
+    pub(super) unreachable: Vec<Instance>,
 }
 
 impl Dialogue {
@@ -48,7 +51,7 @@ impl Dialogue {
             .into_bytes()
     }
 
-    pub(super) fn answer(&mut self, words: &[String], topology: &Topology) -> Vec<Reply> {
+    pub(super) fn answer(&mut self, words: &[String], topology: &Rc<Topology>) -> Vec<Reply> {
         let Some((command, arguments)) = words.split_first() else {
             return Vec::new();
         };
@@ -66,12 +69,17 @@ impl Dialogue {
                 "ERR AUTH <password> called without any password configured for the default user",
             ),
             ("auth", [password] | [_, password]) => self.log_in(password).err().unwrap_or(OK),
+            // Lettuce asks only the first agent that completes its handshake.
+            ("hello", _) if topology.evidence == Evidence::None => {
+                self.is_open = false;
+                return Vec::new();
+            }
             ("hello", _) => self.hello(arguments).unwrap_or_else(|refusal| refusal),
             _ if !self.is_logged_in() => error("NOAUTH Authentication required."),
             ("ping", _) if self.is_subscribed() && !self.is_resp3 => {
                 Reply::List(vec![text("pong"), text(arguments.concat())])
             }
-            ("ping", []) => Reply::Status("PONG"),
+            ("ping", []) => Reply::Status("PONG".into()),
             ("ping", [message]) => text(message),
             ("client", _) if ["setname", "setinfo"].contains(&subcommand.as_str()) => OK,
             ("role", []) => Reply::List(vec![
@@ -83,12 +91,27 @@ impl Dialogue {
                 return self.subscribe(&command, arguments, topology);
             }
             ("unsubscribe" | "punsubscribe", _) => return self.unsubscribe(&command, arguments),
-            ("sentinel", [_, name @ ..]) => discover(&subcommand, name, topology),
+            ("sentinel", [_, ..]) => match Question::parse(words) {
+                Some(question) => return Vec::from_iter(self.discover(question, topology)),
+                None => Reply::Error(format!(
+                    "ERR unknown subcommand '{subcommand:.64}', or wrong arguments. \
+                     Agents answer only discovery; use placement-ctl"
+                )),
+            },
             _ => Reply::Error(format!(
                 "ERR unknown command '{command:.64}', or wrong arguments"
             )),
         };
         vec![reply]
+    }
+
+    fn discover(&mut self, question: Question<'_>, topology: &Topology) -> Option<Reply> {
+        let reply = question.answer(topology, &self.unreachable);
+        if !matches!(question, Question::Primary(_)) {
+            self.unreachable.clear();
+        }
+        self.is_open = reply.is_some();
+        reply
     }
 
     /// Any user name is accepted, as there is only one password.
@@ -135,7 +158,12 @@ impl Dialogue {
         ]))
     }
 
-    fn subscribe(&mut self, command: &str, names: &[String], topology: &Topology) -> Vec<Reply> {
+    fn subscribe(
+        &mut self,
+        command: &str,
+        names: &[String],
+        topology: &Rc<Topology>,
+    ) -> Vec<Reply> {
         if self.subscriptions.len() + names.len() > SUBSCRIPTIONS_MAX
             || names.iter().any(|name| name.len() > CHANNEL_BYTES_MAX)
         {
@@ -184,167 +212,26 @@ impl Dialogue {
         ])
     }
 
-    /// The messages about the primaries that have changed since the last call.
-    pub(super) fn announce(&mut self, topology: &Topology) -> Vec<Reply> {
+    /// The messages about what has changed since the last call.
+    pub(super) fn announce(&mut self, topology: &Rc<Topology>) -> Vec<Reply> {
+        let before = std::mem::replace(&mut self.announced, topology.clone());
         let mut messages = Vec::new();
-        for (name, service) in &topology.services {
-            let Some(primary) = service
-                .primary
-                .as_ref()
-                .filter(|primary| primary.is_up || !self.is_subscribed())
-            else {
-                continue;
-            };
-            let new = format!("{} {}", primary.host, primary.port);
-            let old = self.announced.insert(name.clone(), new.clone());
-            if old.as_ref() == Some(&new) {
-                continue;
-            }
-            let switch = format!("{name} {} {new}", old.as_ref().unwrap_or(&new));
-            for (is_pattern, channel) in &self.subscriptions {
+        if !self.is_subscribed() {
+            return messages;
+        }
+        for (channel, message) in events::between(&before, topology) {
+            for (is_pattern, name) in &self.subscriptions {
                 if *is_pattern
-                    && glob::Pattern::new(channel)
-                        .is_ok_and(|pattern| pattern.matches(SWITCH_CHANNEL))
+                    && glob::Pattern::new(name).is_ok_and(|pattern| pattern.matches(channel))
                 {
                     messages.push(Reply::Push(
-                        ["pmessage", channel, SWITCH_CHANNEL, &switch]
-                            .map(text)
-                            .into(),
+                        ["pmessage", name, channel, &message].map(text).into(),
                     ));
-                } else if channel == SWITCH_CHANNEL {
-                    messages.push(Reply::Push(
-                        ["message", SWITCH_CHANNEL, &switch].map(text).into(),
-                    ));
+                } else if name == channel {
+                    messages.push(Reply::Push(["message", channel, &message].map(text).into()));
                 }
             }
         }
         messages
     }
-}
-
-fn error(message: &str) -> Reply {
-    Reply::Error(message.to_owned())
-}
-
-/// The subcommands of `SENTINEL`. A primary that is not known to lead is left out, since some clients ignore flags.
-fn discover(subcommand: &str, arguments: &[String], topology: &Topology) -> Reply {
-    let service = arguments
-        .first()
-        .and_then(|name| topology.services.get(name));
-    match (subcommand, arguments, service) {
-        ("masters" | "primaries", [], _) => Reply::List(
-            topology
-                .services
-                .iter()
-                .filter_map(|(name, service)| primary(name, service, topology))
-                .collect(),
-        ),
-        ("get-master-addr-by-name" | "get-primary-addr-by-name", [_], _) => service
-            .and_then(Service::leader)
-            .map_or(Reply::Null, |leader| {
-                Reply::List(vec![text(&leader.host), text(&leader.port)])
-            }),
-        ("master" | "primary" | "replicas" | "slaves" | "sentinels", [_], None) => {
-            error("ERR No such master with that name")
-        }
-        ("master" | "primary", [name], Some(service)) => primary(name, service, topology)
-            .unwrap_or_else(|| error("IDONTKNOW this agent knows of no current master")),
-        ("replicas" | "slaves", [_], Some(service)) => Reply::List(
-            service
-                .replicas
-                .iter()
-                .map(|instance| replica(instance, service))
-                .collect(),
-        ),
-        ("sentinels", [_], Some(_)) => Reply::List(
-            topology
-                .sentinels
-                .iter()
-                .map(|instance| Reply::Map(fields(None, instance, "sentinel")))
-                .collect(),
-        ),
-        _ => Reply::Error(format!(
-            "ERR unknown subcommand '{subcommand:.64}', or wrong arguments. Agents answer only discovery; use placement-ctl"
-        )),
-    }
-}
-
-fn fields(name: Option<&str>, instance: &Instance, role: &str) -> Vec<(&'static str, Reply)> {
-    let Instance {
-        host,
-        port,
-        run,
-        is_up,
-    } = instance;
-    vec![
-        (
-            "name",
-            name.map_or_else(|| text(format!("{host}:{port}")), text),
-        ),
-        ("ip", text(host)),
-        ("port", text(port)),
-        ("runid", text(format!("{run:040x}"))),
-        (
-            "flags",
-            if *is_up {
-                text(role)
-            } else {
-                text(format!("s_down,{role},disconnected"))
-            },
-        ),
-        ("role-reported", text(role)),
-    ]
-}
-
-fn primary(name: &str, service: &Service, topology: &Topology) -> Option<Reply> {
-    let mut fields = fields(Some(name), service.leader()?, "master");
-    fields.extend([
-        ("config-epoch", text(service.epoch)),
-        ("num-slaves", text(service.replicas.len())),
-        ("num-other-sentinels", text(topology.sentinels.len())),
-        ("quorum", text(1)),
-    ]);
-    Some(Reply::Map(fields))
-}
-
-fn replica(instance: &Instance, service: &Service) -> Reply {
-    let mut fields = fields(None, instance, "slave");
-    let leader = service.leader();
-    fields.extend([
-        (
-            "master-link-status",
-            text(if instance.is_up && leader.is_some() {
-                "ok"
-            } else {
-                "err"
-            }),
-        ),
-        (
-            "master-host",
-            text(leader.map_or("?", |leader| &leader.host)),
-        ),
-        (
-            "master-port",
-            text(leader.map_or("0", |leader| &leader.port)),
-        ),
-    ]);
-    Reply::Map(fields)
-}
-
-fn info(topology: &Topology) -> String {
-    let count = topology.services.len();
-    let sentinels = topology.sentinels.len() + 1;
-    let mut info = format!(
-        "# Server\r\nredis_version:{VERSION}\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:{count}\r\n"
-    );
-    for (number, (name, service)) in topology.services.iter().enumerate() {
-        let status = service.leader().map_or("odown".to_owned(), |leader| {
-            format!("ok,address={}:{}", leader.host, leader.port)
-        });
-        let replicas = service.replicas.len();
-        info += &format!(
-            "master{number}:name={name},status={status},slaves={replicas},sentinels={sentinels}\r\n"
-        );
-    }
-    info
 }

@@ -1,8 +1,10 @@
 //! Replies in RESP2 and RESP3. The `redis` crate encodes only requests.
 
+use std::borrow::Cow;
+
 #[derive(Debug)]
 pub(super) enum Reply {
-    Status(&'static str),
+    Status(Cow<'static, str>),
     Error(String),
     Number(usize),
     Text(String),
@@ -15,6 +17,10 @@ pub(super) enum Reply {
 
 pub(super) fn text(value: impl ToString) -> Reply {
     Reply::Text(value.to_string())
+}
+
+pub(super) fn error(message: &str) -> Reply {
+    Reply::Error(message.to_owned())
 }
 
 impl Reply {
