@@ -217,18 +217,19 @@ chart-test: needs-conda needs-chart test-programs
 	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
 	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
 
-redis-tools: needs-redis
+redis-tools: needs-redis needs-redis-clients
 	@bin/conda.sh "$(TOOLS)/redis8" redis-server=8
 	@bin/conda.sh "$(TOOLS)/valkey" valkey-server=9
+	@install -D -m 644 -t "$(TOOLS)/redis-clients" tests/redis/clients/{package.json,client.js}
+	@npm install --prefix "$(TOOLS)/redis-clients" --ignore-scripts --no-audit --no-fund --loglevel=error
 
-redis-test: ## test Redis under the agent's driver and under the example's hooks; installs Redis and ioredis
-redis-test: redis-tools needs-lint test-programs
-	@cp -r tests/redis/ioredis "$(TARGET_DIR)"
-	@npm install --prefix "$(TARGET_DIR)/ioredis" --ignore-scripts --no-audit --no-fund --loglevel=error
-	@status=0; no_tests=5; \
-	IOREDIS="$(TARGET_DIR)/ioredis" $(EXAMPLE_TESTS) tests/redis/driver.py $(ARGS) || status=$$?; \
-	((status == 0 || status == no_tests)); \
-	$(EXAMPLE_TESTS) tests/redis/lifecycle.py $(ARGS) || (($$? == no_tests && status == 0))
+redis-test: ## test Redis under the agent's driver and under the example's hooks; installs servers and clients
+redis-test: redis-tools test-programs
+	@no_tests=5; status=$$no_tests; \
+	for suite in driver discovery lifecycle; do \
+	    $(EXAMPLE_TESTS) tests/redis/$$suite.py $(ARGS) && status=0 || (($$? == no_tests)); \
+	done; \
+	exit $$status
 	@$(if $(ARGS),,tests/redis/demo.sh "$(TEST_BINARIES)")
 
 postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL

@@ -96,6 +96,13 @@ missing_packages() {
     command -v openssl >/dev/null || echo openssl
     command -v curl >/dev/null || echo curl
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+  elif [ "$wanted" = redis-clients ]; then
+    command -v npm >/dev/null || echo npm
+    command -v php >/dev/null || echo php-cli
+    php -r 'require "Predis/autoload.php";' >/dev/null 2>&1 || echo php-predis
+    command -v ruby >/dev/null || echo ruby
+    ruby -e 'require "redis"' 2>/dev/null || echo ruby-redis
+    command -v prometheus-redis-exporter >/dev/null || echo prometheus-redis-exporter
   elif [ "$wanted" = postgres ]; then
     compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || echo postgresql
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
@@ -185,7 +192,7 @@ install_packages() {
     apt-get install --yes --quiet --quiet --no-install-recommends "$@"
 
   # These packages start a server. The tests need only the binaries.
-  for service in nginx etcd haproxy mosquitto postgresql prometheus redis-server redis-sentinel; do
+  for service in nginx etcd haproxy mosquitto postgresql prometheus{,-redis-exporter} redis-server redis-sentinel; do
     if [[ " $* " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
       "${as_root[@]}" systemctl disable --now "$service"
     fi

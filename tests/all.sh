@@ -38,7 +38,13 @@ obstacle() {
       fi
       ;;
     systemd-test) tests/systemd/run.sh 2>&1 || true ;;
-    redis-test) unshare --map-root-user --net --pid --fork true 2>/dev/null || echo "needs namespaces" ;;
+    redis-test)
+      if unshare --map-root-user --net --pid --fork true 2>/dev/null; then
+        bin/conda.sh 2>&1 || true
+      else
+        echo "needs namespaces"
+      fi
+      ;;
     postgres-test | lookup-test) unshare --net --pid --fork true 2>/dev/null || echo "needs root and namespaces" ;;
     advisories)
       GIT_TERMINAL_PROMPT=0 timeout 60 git ls-remote https://github.com/rustsec/advisory-db HEAD >/dev/null 2>&1 ||

@@ -1,7 +1,6 @@
 """Tests the agent's Redis driver and its Sentinel port. Each test runs in namespaces of its own, side by side."""
 
 import contextlib
-import os
 import signal
 import socket
 import subprocess
@@ -25,7 +24,6 @@ from rig import (
     run,
     run_tests,
     send_signal,
-    set_and_wait,
     until,
     write_snapshot,
 )
@@ -114,50 +112,6 @@ def restoring_the_center_keeps_the_servers_running(directory: Path) -> None:
 
 
 @test
-def sentinel_clients_follow_a_kill_a_transfer_and_a_partition(directory: Path) -> None:
-    rig = filled(directory)
-    script = Path(os.environ["IOREDIS"]) / "writer.js"
-    rig.spawn("ioredis", ["node", str(script), *(f"{host}:{port}" for host, port in rig.sentinels)])
-
-    def confirming(protocol: int) -> Writer:
-        primary = rig.discovery(protocol=protocol).master_for("cache")
-
-        def write(key: str) -> None:
-            if not set_and_wait(primary, key):
-                raise client.UnconfirmedError
-
-        return Writer(f"resp{protocol}", write)
-
-    writers = [confirming(2), confirming(3)]
-
-    def written() -> list[list[str]]:
-        lines = (directory / "ioredis.out").read_text().split("\n")[:-1]
-        return [[line for line in lines if line.startswith("ioredis:")], *(list(writer.written) for writer in writers)]
-
-    def wait_for_writes() -> None:
-        before = written()
-        until(
-            "writes of all clients",
-            lambda: all(len(now) > len(then) + 20 for now, then in zip(written(), before, strict=True)),
-        )
-
-    faults: list[Callable[[int], None]] = [
-        lambda old: rig.halt([old], signal.SIGKILL),
-        lambda _: rig.switch_over(),
-        lambda old: rig.set_connected(old, False),
-    ]
-    for strike in faults:
-        wait_for_writes()
-        old = rig.primary()
-        strike(old)
-        until("a successor", lambda: rig.primary() != old)  # noqa: B023
-        wait_for_writes()
-        rig.set_connected(old, True)
-        rig.supervise(old)
-        check_keys(rig, [key for keys in written() for key in keys])
-
-
-@test
 def agent_that_is_cut_off_names_no_deposed_primary(directory: Path) -> None:
     rig = filled(directory, Setup(settings="keep_roles = true"))
     old = rig.primary()
@@ -169,7 +123,7 @@ def agent_that_is_cut_off_names_no_deposed_primary(directory: Path) -> None:
     until("a successor", lambda: rig.shard()["leader"] not in (None, old))
     time.sleep(2)
     assert rig.local(old).role()[0] == b"master"
-    assert ask(old, encode("SENTINEL get-master-addr-by-name cache", "SENTINEL masters")) == b"*-1\r\n*0\r\n"
+    assert ask(old, encode("SENTINEL masters", "SENTINEL get-master-addr-by-name cache", "PING")) == b"*0\r\n"
 
 
 @test

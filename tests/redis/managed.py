@@ -106,21 +106,18 @@ class Managed(Hosts, ABC):
         lines = ["unixsocket redis.sock", "enable-debug-command yes", *security[self.setup.security], *self.setup.lines]
         return "\n".join([*lines, ""])
 
-    def transport(self, timeout_s: float) -> dict[str, Any]:
-        options: dict[str, Any] = {
-            "socket_timeout": timeout_s,
-            "socket_connect_timeout": timeout_s,
-            "retry": client.NO_RETRY,
-        }
-        if self.setup.security == "tls":
-            certificate = str(self.directory / "tls.crt")
-            options |= {"ssl": True, "ssl_certfile": certificate, "ssl_keyfile": str(self.directory / "tls.key")}
-            options |= {"ssl_ca_certs": certificate, "ssl_check_hostname": False}
-        return options
+    def tls_options(self) -> dict[str, Any]:
+        """As redis-py names them."""
+        if self.setup.security != "tls":
+            return {}
+        certificate = str(self.directory / "tls.crt")
+        files = {"ssl_certfile": certificate, "ssl_keyfile": str(self.directory / "tls.key")}
+        return {"ssl": True, "ssl_ca_certs": certificate, "ssl_check_hostname": False, **files}
 
-    def discovery(self, timeout_s: float = 0.5, protocol: int = 2) -> Any:
+    def discovery(self, timeout_s: float = 0.5) -> Any:
         """The Sentinel mode of redis-py."""
-        options = self.transport(timeout_s) | {"protocol": protocol}
+        options = self.tls_options() | {"socket_timeout": timeout_s, "socket_connect_timeout": timeout_s}
+        options |= {"retry": client.NO_RETRY, "protocol": 2}
         sentinel: Any = Sentinel
         return sentinel(self.sentinels, sentinel_kwargs=options, **options, **self.setup.login())
 

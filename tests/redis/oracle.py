@@ -1,7 +1,6 @@
-"""Runs random configurations, clients and faults under the agent's driver and under Sentinel, and compares the harm."""
+"""Runs random servers, configurations, clients and faults under the agent and under Sentinel, and compares the harm."""
 
 import argparse
-import itertools
 import json
 import random
 import shutil
@@ -10,12 +9,13 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 import client
-from managed import Managed, Setup, UnderDriver, UnderSentinel
-from rig import NODES, Writer, isolated, set_and_wait, until
+from libraries import LIBRARIES, WITH_TLS, Application, Usage
+from managed import SERVERS, Managed, Setup, UnderDriver, UnderSentinel
+from rig import NODES, Writer, isolated, until
 from troubles import FAULTS
 
 SYSTEMS = ("agent", "Sentinel")
@@ -38,8 +38,6 @@ OPTIONS = (
 )
 OLD_KEYS = [f"old:{number}" for number in range(1000)]
 PAUSE_S = 0.05
-# A longer time between two successes is downtime.
-GAP_S = 0.3
 # The shard must be whole for this long before a run ends.
 QUIET_S = 3
 # A smaller difference in downtime is within the jitter of the two managers' timers.
@@ -50,9 +48,8 @@ WORSE_S = 2
 class Plan:
     setup: Setup
     waits: bool
-    reads_replicas: bool
-    timeout_s: float
-    protocol: int
+    reader: Usage
+    """The writer differs only in using the primary."""
     faults: list[tuple[str, int, int, float]]
     """The name, the victim's distance from the primary, the duration, and the pause before it."""
 
@@ -60,20 +57,28 @@ class Plan:
     def draw(seed: int) -> "Plan":
         dice = random.Random(seed)
         lines = dice.choice(PERSISTENCE) + [line for option in OPTIONS if dice.random() < 0.25 for line in option]
-        return Plan(
-            setup=Setup(lines, dice.choice(["open", "password", "acl", "tls"]), uses_names=dice.random() < 0.25),
+        security = dice.choice(["open", "password", "acl", "tls"])
+        plan = Plan(
+            setup=Setup(lines, security, uses_names=dice.random() < 0.25, server=dice.choice(list(SERVERS))),
             waits=dice.random() < 0.5,
-            reads_replicas=dice.random() < 0.5,
-            timeout_s=dice.choice([0.5, 1, 2]),
-            protocol=dice.choice([2, 3]),
+            reader=Usage(
+                library=dice.choice(WITH_TLS if security == "tls" else list(LIBRARIES)),
+                timeout_s=dice.choice([0.5, 1, 2]),
+                protocol=dice.choice([2, 3]),
+                reads_replicas=dice.random() < 0.5,
+            ),
             faults=[
                 (dice.choice(sorted(FAULTS)), dice.choice([0, 0, 0, 1]), dice.choice([2, 6, 12]), dice.uniform(1, 3))
                 for _ in range(dice.choice([1, 2]))
             ],
         )
+        # Without files, no manager could keep anything.
+        if any(name.startswith("power_fails") for name, *_ in plan.faults):
+            plan.setup.lines = [line for line in lines if line != 'save ""']
+        return plan
 
     def title(self) -> str:
-        return ", then ".join(
+        return f"{self.setup.server}, {self.reader.library}: " + ", then ".join(
             f"{name} ({'replica' if away else 'primary'}, {seconds} s)" for name, away, seconds, _ in self.faults
         )
 
@@ -95,11 +100,6 @@ class Harm:
         return self.is_graver_than(other) or self.lost > other.lost or longer_s > WORSE_S
 
 
-def downtime(user: Writer, start: float, end: float) -> float:
-    gaps = (later - earlier for earlier, later in itertools.pairwise([start, *user.times_after(start), end]))
-    return round(sum(gap for gap in gaps if gap > GAP_S), 1)
-
-
 def wait_whole(rig: Managed, writer: Writer) -> None:
     since = time.monotonic()
 
@@ -115,20 +115,16 @@ def wait_whole(rig: Managed, writer: Writer) -> None:
 
 
 def measure(rig: Managed, plan: Plan) -> Harm:
-    primary = rig.discovery(plan.timeout_s, plan.protocol).master_for("cache")
-    discovery = rig.discovery(plan.timeout_s, plan.protocol)
-    readable = discovery.slave_for("cache") if plan.reads_replicas else discovery.master_for("cache")
+    primary = rig.local(rig.primary())
     until("the data set", lambda: primary.mset(dict.fromkeys(OLD_KEYS, "x")) and primary.wait(2, 400) == 2)
     if 'save ""' not in plan.setup.lines:
         for node in NODES:
             until("a snapshot", rig.local(node).save)
 
-    def write(key: str) -> None:
-        if not (set_and_wait(primary, key) if plan.waits else primary.set(key, "x")):
-            raise client.UnconfirmedError
-
-    writer = Writer("key", write, PAUSE_S)
-    reader = Writer("read", lambda _: readable.get(OLD_KEYS[0]), PAUSE_S)
+    writing = Application(rig, replace(plan.reader, reads_replicas=False))
+    reading = Application(rig, plan.reader)
+    writer = Writer("key", writing.set_confirmed if plan.waits else writing.set, PAUSE_S)
+    reader = Writer("read", lambda _: reading.call(f"GET {OLD_KEYS[0]}"), PAUSE_S)
     until("both clients", lambda: writer.written and reader.written)
     start = time.monotonic()
     needs_person = False
@@ -139,9 +135,9 @@ def measure(rig: Managed, plan: Plan) -> Harm:
         wait_whole(rig, writer)
     except TimeoutError:
         needs_person = True
-    writer.stop()
-    reader.stop()
     end = time.monotonic()
+    for user in (writing, reading, writer, reader):
+        user.stop()
     keys = OLD_KEYS + list(writer.written)
     try:
         [missing] = until("the keys", lambda: [set(client.missing_keys(rig.local(rig.primary()), keys))])
@@ -151,8 +147,8 @@ def measure(rig: Managed, plan: Plan) -> Harm:
     return Harm(
         acknowledged=len(writer.written),
         lost=len(missing - set(OLD_KEYS)),
-        no_writes_s=downtime(writer, start, end),
-        no_reads_s=downtime(reader, start, end),
+        no_writes_s=writer.downtime(start, end),
+        no_reads_s=reader.downtime(start, end),
         lost_data_set=not missing.isdisjoint(OLD_KEYS),
         needs_person=needs_person,
     )

@@ -5,6 +5,7 @@ namespace on a bridge. The center or the sentinels, and the clients, are on the 
 """
 
 import contextlib
+import itertools
 import json
 import os
 import shutil
@@ -30,6 +31,8 @@ BRIDGE = "10.77.0.254"
 PORT = 6379
 NODES = (1, 2, 3)
 DEADLINE_S = 60
+# A longer time between two successes is downtime.
+GAP_S = 0.3
 # As in unittest and pytest.
 EXIT_NO_TESTS = 5
 FAILURES = (OSError, RedisError, client.UnconfirmedError)
@@ -281,6 +284,10 @@ class Writer(threading.Thread):
 
     def times_after(self, start: float) -> list[float]:
         return [at for at in list(self.written.values()) if at > start]
+
+    def downtime(self, start: float, end: float) -> float:
+        gaps = (later - earlier for earlier, later in itertools.pairwise([start, *self.times_after(start), end]))
+        return round(sum(gap for gap in gaps if gap > GAP_S), 1)
 
     def stop(self) -> None:
         if not self.is_alive():

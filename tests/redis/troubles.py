@@ -7,12 +7,14 @@ import time
 from collections.abc import Callable
 
 from managed import DISK_BYTES, Managed
-from rig import FAILURES, NODES, PORT, run, send_signal
+from rig import FAILURES, NODES, PORT, run, send_signal, until
 
 Fault = Callable[[Managed, int, float], None]
 FAULTS: dict[str, Fault] = {}
 # The pause before systemd starts a service again.
 RESTART_S = 0.1
+# Long enough for files to differ by some writes.
+AGE_S = 1
 
 
 def fault(function: Fault) -> Fault:
@@ -97,6 +99,42 @@ def command(rig: Managed, node: int, *words: object) -> None:
     """The server may be demoted or restarted before it replies."""
     with contextlib.suppress(*FAILURES):
         rig.local(node).execute_command(*words)
+
+
+def persist(rig: Managed, node: int) -> None:
+    """Rewrites the append-only file, or takes a snapshot."""
+    command(rig, node, "BGREWRITEAOF" if "appendonly yes" in rig.setup.lines else "BGSAVE")
+
+    def is_done() -> bool:
+        state = rig.local(node).info("persistence")
+        return not (
+            state["aof_rewrite_scheduled"] or state["aof_rewrite_in_progress"] or state["rdb_bgsave_in_progress"]
+        )
+
+    until("the end of the save", is_done)
+
+
+@fault
+def power_fails_after_staggered_saves(rig: Managed, node: int, seconds: float) -> None:
+    """The victim has the oldest snapshot or rewrite."""
+    for distance in range(len(NODES)):
+        persist(rig, (node - 1 + distance) % len(NODES) + 1)
+        time.sleep(AGE_S)
+    power_fails(rig, node, seconds)
+
+
+@fault
+def power_fails_after_a_host_saved_and_died(rig: Managed, node: int, seconds: float) -> None:
+    """The victim has the newest snapshot or rewrite, and misses the writes of `seconds`."""
+    persist(rig, node)
+    rig.halt([node], signal.SIGKILL)
+    time.sleep(seconds)
+    power_fails(rig, node, AGE_S)
+
+
+@fault
+def power_fails_after_a_replica_saved_and_died(rig: Managed, node: int, seconds: float) -> None:
+    power_fails_after_a_host_saved_and_died(rig, node % len(NODES) + 1, seconds)
 
 
 @fault
