@@ -378,6 +378,8 @@ impl<R: Send + 'static> Handle<R> {
     /// the change is applied here and any joint membership has been left. Dropping the future does not cancel the
     /// change. Use a timeout: without a quorum, this may never resolve.
     ///
+    /// Only members that answer a heartbeat sent after this call count as reachable.
+    ///
     /// # Errors
     /// [`ChangeError`]; each variant says whether anything happened.
     pub async fn change_members(

@@ -56,6 +56,24 @@ impl Core {
     /// # Errors
     /// The reason the change must not be proposed.
     pub fn check_change(&self, changes: &[MemberChange]) -> Result<(), ChangeRefused> {
+        self.check_change_among(changes, |id| self.is_reachable(id))
+    }
+
+    /// Like [`Core::check_change`], but only the members that have answered the roll call count as reachable.
+    pub(crate) fn check_change_by_roll_call(
+        &self,
+        changes: &[MemberChange],
+    ) -> Result<(), ChangeRefused> {
+        self.check_change_among(changes, |id| {
+            id == self.config.node_id || self.roll_call.answered.contains(&id)
+        })
+    }
+
+    fn check_change_among(
+        &self,
+        changes: &[MemberChange],
+        is_present: impl Fn(u64) -> bool,
+    ) -> Result<(), ChangeRefused> {
         if let Err(ProposalRefused::NotLeader { leader }) = self.refuse_unless_leader() {
             return Err(ChangeRefused::NotLeader { leader });
         }
@@ -72,6 +90,11 @@ impl Core {
                 return Err(ChangeRefused::Malformed);
             }
             self.check_member(*change, &mut voters)?;
+            if let MemberChange::AddVoter(id) = *change
+                && !is_present(id)
+            {
+                return Err(ChangeRefused::Behind(id));
+            }
         }
         if seen.is_empty() {
             return Err(ChangeRefused::Malformed);
@@ -79,7 +102,7 @@ impl Core {
         if voters.is_empty() {
             return Err(ChangeRefused::LastVoter);
         }
-        let present = voters.iter().filter(|id| self.is_reachable(**id)).count();
+        let present = voters.iter().filter(|id| is_present(**id)).count();
         if present * 2 <= voters.len() {
             return Err(ChangeRefused::QuorumAtRisk {
                 present,

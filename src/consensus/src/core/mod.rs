@@ -23,6 +23,7 @@ mod open;
 mod progress;
 mod reads;
 mod ready;
+mod roll_call;
 mod rounds;
 mod snapshots;
 
@@ -112,6 +113,7 @@ pub struct Core {
     ticks: u64,
     /// Tick of the last message from each member.
     heard: BTreeMap<u64, u64>,
+    roll_call: roll_call::RollCall,
     loss: Loss,
     outgoing_snapshots: OutgoingSnapshots,
     installing: Option<Install>,
@@ -152,6 +154,7 @@ impl Core {
             time_ms,
             ticks: 0,
             heard: BTreeMap::new(),
+            roll_call: roll_call::RollCall::default(),
             loss: Loss::None,
             outgoing_snapshots: OutgoingSnapshots::default(),
             installing: None,
@@ -239,6 +242,7 @@ impl Core {
         if message.msg_type != MessageType::MsgRequestPreVote as i32 {
             self.record_contact(from);
         }
+        self.record_roll_call_answer(&message);
         if self.take_commit_notice(&message) {
             self.settle();
             return Ok(());

@@ -5,6 +5,17 @@ use crate::core::{ChangeRefused, Core, MemberChange, Position, ProposalRefused};
 use crate::status::Role;
 use bytes::Bytes;
 
+/// Ticks that a change waits for the members that it depends on to answer.
+const ROLL_CALL_TICKS: u32 = 10;
+
+/// A change that waits for its roll call.
+struct Request {
+    changes: Vec<MemberChange>,
+    context: Bytes,
+    reply_tx: ChangeTx,
+    ticks_left: u32,
+}
+
 /// A proposed change. Complete once its entry is applied and any joint membership has been left.
 struct Change {
     position: Position,
@@ -24,6 +35,7 @@ struct Transfer {
 
 /// The control requests in progress.
 pub(super) struct Controls {
+    request: Option<Request>,
     change: Option<Change>,
     transfer: Option<Transfer>,
     /// Ticks that a change may stay unresolved after leadership was lost.
@@ -35,6 +47,7 @@ impl Controls {
     pub(super) fn new(election_ticks: usize) -> Controls {
         let ticks = u32::try_from(election_ticks).unwrap_or(u32::MAX / 4);
         Controls {
+            request: None,
             change: None,
             transfer: None,
             unresolved_ticks_max: ticks.saturating_mul(4),
@@ -45,30 +58,49 @@ impl Controls {
 
     pub(super) fn take(&mut self, core: &mut Core, control: Control) {
         match control {
+            Control::Change { reply_tx, .. } if self.request.is_some() || self.change.is_some() => {
+                let _ = reply_tx.send(Err(ChangeRefused::Pending.into()));
+            }
             Control::Change {
                 changes,
                 context,
                 reply_tx,
-            } => self.change(core, &changes, &context, reply_tx),
+            } => {
+                self.request = Some(Request {
+                    changes,
+                    context,
+                    reply_tx,
+                    ticks_left: ROLL_CALL_TICKS,
+                });
+                core.start_roll_call();
+                self.decide_change(core);
+            }
             Control::Transfer { to, reply_tx } => self.transfer(core, to, Some(reply_tx)),
         }
     }
 
-    fn change(
-        &mut self,
-        core: &mut Core,
-        changes: &[MemberChange],
-        context: &Bytes,
-        reply_tx: ChangeTx,
-    ) {
-        let refused = match core.check_change(changes) {
-            _ if self.change.is_some() => ChangeRefused::Pending,
-            Ok(()) => match core.propose_members(changes, context) {
+    /// Proposes or refuses the requested change, unless further answers could still allow it.
+    pub(super) fn decide_change(&mut self, core: &mut Core) {
+        let Some(request) = self.request.take() else {
+            return;
+        };
+        let verdict = core.check_change_by_roll_call(&request.changes);
+        let lacks_answers = match verdict {
+            Err(ChangeRefused::QuorumAtRisk { .. }) => true,
+            Err(ChangeRefused::Behind(id)) => core.has_caught_up(id),
+            _ => false,
+        };
+        if lacks_answers && request.ticks_left > 0 {
+            self.request = Some(request);
+            return;
+        }
+        let refused = match verdict {
+            Ok(()) => match core.propose_members(&request.changes, &request.context) {
                 Ok(position) => {
                     self.change = Some(Change {
                         position,
                         committed: false,
-                        reply_tx,
+                        reply_tx: request.reply_tx,
                         unresolved_ticks: 0,
                     });
                     return;
@@ -85,7 +117,7 @@ impl Controls {
             }
             Err(refused) => refused,
         };
-        let _ = reply_tx.send(Err(refused.into()));
+        let _ = request.reply_tx.send(Err(refused.into()));
     }
 
     /// Starts a leadership transfer, or joins one with the same target.
@@ -180,6 +212,11 @@ impl Controls {
     }
 
     pub(super) fn tick(&mut self, core: &mut Core) {
+        if let Some(request) = &mut self.request {
+            request.ticks_left = request.ticks_left.saturating_sub(1);
+            core.repeat_roll_call();
+            self.decide_change(core);
+        }
         let leads = core.role() == Role::Leader;
         if let Some(transfer) = &mut self.transfer {
             // The target may have failed just before it was chosen. Writes wait meanwhile, so do not wait for it.
@@ -209,6 +246,9 @@ impl Controls {
 
     /// Fails all requests because the group is stopping.
     pub(super) fn fail_all(&mut self) {
+        if let Some(request) = self.request.take() {
+            let _ = request.reply_tx.send(Err(ChangeError::Stopping));
+        }
         self.end_change(Err(ChangeError::Stopping));
         self.end_transfer(|reply_tx, _| {
             let _ = reply_tx.send(Err(TransferError::Unavailable));

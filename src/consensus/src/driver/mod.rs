@@ -290,6 +290,7 @@ impl<R: Send + 'static> Driver<R> {
                 for inbound in std::mem::take(&mut self.inbound) {
                     self.take_inbound(inbound);
                 }
+                self.controls.decide_change(&mut self.core);
             }
             Event::Control(control) => self.controls.take(&mut self.core, control),
             Event::Stop(stop) => self.stop(stop),

@@ -19,9 +19,6 @@ const RESTART_LAG_MAX: u64 = 1000;
 const UNRESPONSIVE_TICKS_MAX: u64 = 10;
 /// Heartbeat intervals for which a successor may still take over after its transfer has timed out.
 const LATE_TRANSFER_HEARTBEATS: u32 = 15;
-/// Heartbeat intervals that a new leader needs to get a response from every live member. Until then it knows only those
-/// that voted for it, and considers the others unresponsive.
-const NEW_LEADER_GRACE_HEARTBEATS: u32 = 5;
 
 /// Converts a rejected configuration change to an admin error.
 fn admin_error(refused: ChangeRefused) -> AdminError {
@@ -44,19 +41,8 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Option<Response>, AdminError> {
         let context = Bytes::from(context.encode_to_vec());
-        let grace_end = Instant::now() + NEW_LEADER_GRACE_HEARTBEATS * self.heartbeat;
-        let changed = loop {
-            let changing = self.handle.change_members(vec![change], context.clone());
-            match timeout_at(deadline, changing).await {
-                Ok(Err(ChangeError::Refused(ChangeRefused::QuorumAtRisk { .. })))
-                    if Instant::now() < grace_end.min(deadline) =>
-                {
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                changed => break changed,
-            }
-        };
-        match changed {
+        let changing = self.handle.change_members(vec![change], context);
+        match timeout_at(deadline, changing).await {
             Ok(Ok(_)) => Ok(None),
             Ok(Err(ChangeError::Refused(ChangeRefused::NotLeader { .. })))
             | Ok(Err(ChangeError::Superseded { .. })) => Ok(Some(Response::NotLeader)),

@@ -322,19 +322,28 @@ async fn invalid_or_quorum_breaking_change_is_rejected() {
         refused(ChangeRefused::Malformed)
     );
     cluster.cut(others[0]);
-    until(|| {
-        let progress = handle.status().progress.clone();
-        progress.iter().any(|peer| {
-            peer.node_id == others[0] && peer.silent_ticks.is_some_and(|ticks| ticks > 10)
-        })
-    })
-    .await;
+    // At first the leader has heard from it recently, and then no longer.
+    for harmful in [
+        MemberChange::Remove(others[1]),
+        MemberChange::Demote(others[1]),
+        MemberChange::Remove(leader),
+    ] {
+        assert_eq!(
+            change(harmful).await,
+            refused(ChangeRefused::QuorumAtRisk {
+                present: 1,
+                voters: 2
+            })
+        );
+    }
+    cluster.heal();
+    change(MemberChange::Demote(others[1]))
+        .await
+        .expect("the other voter answers again");
+    cluster.cut(others[1]);
     assert_eq!(
-        change(MemberChange::Remove(others[1])).await,
-        refused(ChangeRefused::QuorumAtRisk {
-            present: 1,
-            voters: 2
-        })
+        change(MemberChange::AddVoter(others[1])).await,
+        refused(ChangeRefused::Behind(others[1]))
     );
     cluster.heal();
     cluster.stop().await;
