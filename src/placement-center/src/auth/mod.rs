@@ -5,6 +5,7 @@ mod clusters;
 pub mod grpc;
 pub(crate) mod http;
 pub(crate) mod jwt;
+mod lockout;
 pub(crate) mod password;
 pub(crate) mod presented;
 pub(crate) mod service;

@@ -1,13 +1,14 @@
 //! User and role operations shared by all APIs: login, reads and changes. The rules for changes are in `auth`.
 
 use super::jwt::Jwt;
+use super::lockout;
 use super::password::Passwords;
 use super::password::{Password, PasswordsError};
 use crate::audit::{audit_change, audit_result};
 use crate::error::ServiceError;
 use crate::members::service::MembersService;
-use crate::raft::Deadline;
 use crate::raft::Raft;
+use crate::raft::{Caller, Deadline};
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, UserRecord};
 use state::auth::{Author, NAME_BYTES_MAX, Rejection, State, Token};
@@ -24,6 +25,8 @@ pub(crate) struct AuthService {
     pub(crate) passwords: Passwords,
     /// The token signing keys, if configured.
     pub(crate) jwt: Option<Jwt>,
+    /// Whether a client certificate can stand in for a password.
+    pub(crate) accepts_certificates: bool,
 }
 
 impl AuthService {
@@ -166,7 +169,32 @@ impl AuthService {
         change: Change,
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
-        audit_change(&what, self.write_change(change, deadline)).await
+        let changing = async {
+            self.refuse_lockout(&change, deadline).await?;
+            self.write_change(change, deadline).await
+        };
+        audit_change(&what, changing).await
+    }
+
+    async fn refuse_lockout(
+        &self,
+        change: &Change,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        let Some((caller, author)) = Caller::current().zip(Caller::user()) else {
+            return Ok(());
+        };
+        let certificate = caller.client.certificate_name.as_ref();
+        let has_certificate = certificate.is_some_and(|name| name.as_str() == author);
+        if lockout::is_resignation(change, &author, has_certificate) {
+            let state = self.read_users(deadline).await?;
+            if state.is_enabled()
+                && !lockout::has_successor(&state, &author, self.accepts_certificates)
+            {
+                return Err(ServiceError::Invalid(lockout::REFUSAL));
+            }
+        }
+        Ok(())
     }
 
     async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {

@@ -80,6 +80,7 @@ impl Services {
             raft: raft(),
             passwords: Passwords::default(),
             jwt: parts.jwt,
+            accepts_certificates: config.tls.client.ca.is_some(),
         });
         let lease = Arc::new(LeaseService {
             raft: raft(),

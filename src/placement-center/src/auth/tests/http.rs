@@ -120,6 +120,32 @@ async fn every_route_enforces_its_access_rule() {
 }
 
 #[tokio::test]
+async fn last_administrator_who_can_log_in_cannot_resign() {
+    const NO_PASSWORD: &str = r#"{"password":""}"#;
+    let node = restricted().await;
+    for (user, line, body, status) in [
+        (ROOT, "PUT /v1/users/root/password", NO_PASSWORD, 400),
+        (ROOT, "PUT /v1/users/ann/roles/root", "", 200),
+        (ROOT, "PUT /v1/users/root/password", NO_PASSWORD, 200),
+        (ANN, "DELETE /v1/users/ann/roles/root", "", 400),
+        (ANN, "DELETE /v1/users/ann", "", 400),
+        (ANN, "PUT /v1/users/ann/password", NO_PASSWORD, 400),
+        (ANN, "DELETE /v1/users/ann/roles/app%2F1", "", 200),
+        (
+            ANN,
+            "PUT /v1/users/root/password",
+            r#"{"password":"root"}"#,
+            200,
+        ),
+        (ANN, "DELETE /v1/users/ann/roles/root", "", 200),
+    ] {
+        let response = ask(&node, line, &[user], body).await;
+        assert_eq!(response.status, status, "{line}: {response:?}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn lease_use_requires_permission_on_its_keys() {
     let node = restricted().await;
     let put = ask(&node, "PUT /v1/kv/bob?ttl=600", &[ROOT], "v")
