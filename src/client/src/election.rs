@@ -137,8 +137,7 @@ impl Leadership {
         Condition::created_at(self.key.key.clone(), self.key.rev)
     }
 
-    /// Whether this client certainly still leads, unless the machine was suspended: see [`Lease::holds`]. Check right
-    /// before each leader-only action.
+    /// Whether this client certainly still leads: see [`Lease::holds`]. Check right before each leader-only action.
     pub fn holds(&self) -> bool {
         self.lease.holds()
     }

@@ -1,20 +1,20 @@
 //! Leases, kept alive in the background while their handle exists.
 
 use crate::Error;
-use crate::backoff::after;
+use crate::broker::LeadershipLease;
 use crate::client::{CallOptions, Client};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
 use tokio_stream::once;
 use tonic::{Response, Status};
 
 /// Renew after this fraction (1/n) of the TTL, so that two renewals may fail.
 const RENEW_AFTER: u32 = 3;
-/// Tolerated clock drift between center and client: one part in `DRIFT`. Quartz clocks are a hundred times better.
-const DRIFT: u32 = 100;
+/// Timers stop while the machine is suspended, so none runs for longer than this.
+const SUSPEND_POLL: Duration = Duration::from_millis(500);
 
 /// A lease that is renewed in the background. Its keys live as long as it does.
 ///
@@ -35,8 +35,9 @@ const DRIFT: u32 = 100;
 pub struct Lease {
     id: i64,
     client: Client,
-    /// The time until which it is certainly valid; `None` once it has ended.
-    until: watch::Receiver<Option<Instant>>,
+    validity: LeadershipLease,
+    /// Closed when the keep-alive task stops.
+    running: watch::Receiver<()>,
     /// Dropping this stops the keep-alive task.
     _held: oneshot::Sender<()>,
 }
@@ -53,6 +54,8 @@ impl Client {
             ttl: i64::try_from(seconds.max(1)).unwrap_or(i64::MAX),
             id: 0,
         };
+        // Before the request, so that it notices a suspend during it.
+        let validity = LeadershipLease::default();
         // A retry may grant a second lease. The orphan has no keys and expires.
         let call = |channel, request| async move {
             let sent = Instant::now();
@@ -62,19 +65,22 @@ impl Client {
         let (sent, response) = self.call(CallOptions::IDEMPOTENT, message, call).await?;
         self.observe_header(response.header)?;
         let ttl = Duration::from_secs(u64::try_from(response.ttl).unwrap_or(0));
-        let (valid_until, until) = watch::channel(Some(sent + safe_ttl(ttl)));
+        validity.renew(sent.into_std(), ttl);
+        let (running_tx, running) = watch::channel(());
         let (held, dropped) = oneshot::channel();
         let keep_alive = KeepAlive {
             client: self.clone(),
             id: response.id,
             ttl,
-            valid_until,
+            validity: validity.clone(),
+            _running: running_tx,
         };
-        self.spawn(keep_alive.run(sent, dropped));
+        self.spawn(keep_alive.run(dropped));
         Ok(Lease {
             id: response.id,
             client: self.clone(),
-            until,
+            validity,
+            running,
             _held: held,
         })
     }
@@ -102,18 +108,15 @@ impl Lease {
     }
 
     /// Whether the lease is certainly valid now. Check right before each action that depends on it, because the process
-    /// may have been paused. The clock stops while the machine is suspended, so a machine that can suspend must not
-    /// rely on this.
+    /// may have been paused. On Linux the lease also runs out while the machine is suspended. Elsewhere, a machine that
+    /// can suspend must not rely on this.
     pub fn holds(&self) -> bool {
-        let until = *self.until.borrow();
-        until.is_some_and(|until| Instant::now() < until)
+        self.validity.holds()
     }
 
     /// Returns once the lease has ended, or may have because it could not be renewed in time.
     pub async fn ended(&self) {
-        let mut until = self.until.clone();
-        // An error means that the keep-alive task has stopped.
-        let _ = until.wait_for(Option::is_none).await;
+        let _ = self.running.clone().changed().await;
     }
 
     /// Revokes the lease, which deletes its keys immediately.
@@ -125,50 +128,46 @@ impl Lease {
     }
 }
 
-/// How long a lease with `ttl` is certainly valid by the local clock.
-fn safe_ttl(ttl: Duration) -> Duration {
-    ttl - ttl / DRIFT
+/// How much longer a lease is certainly valid.
+fn time_left(validity: &LeadershipLease) -> Duration {
+    validity.expires().map_or(Duration::ZERO, |end| {
+        Instant::from_std(end) - Instant::now()
+    })
+}
+
+/// Returns once at most `rest` is left of a lease.
+async fn run_down(validity: &LeadershipLease, rest: Duration) {
+    while let Some(wait) = time_left(validity)
+        .checked_sub(rest)
+        .filter(|wait| !wait.is_zero())
+    {
+        sleep(wait.min(SUSPEND_POLL)).await;
+    }
 }
 
 struct KeepAlive {
     client: Client,
     id: i64,
     ttl: Duration,
-    valid_until: watch::Sender<Option<Instant>>,
+    validity: LeadershipLease,
+    _running: watch::Sender<()>,
 }
 
 impl KeepAlive {
     /// Renews the lease until it ends or its handle is dropped.
-    async fn run(self, granted: Instant, mut dropped: oneshot::Receiver<()>) {
-        let mut sent = granted;
-        loop {
-            let due = sent + self.ttl / RENEW_AFTER;
-            tokio::select! {
-                () = sleep_until(due) => {}
-                _ = &mut dropped => {
-                    // If this fails, the lease expires soon anyway.
-                    let _ = self.client.revoke(self.id).await;
-                    return;
-                }
-            }
-            let until = sent + safe_ttl(self.ttl);
-            match self.renew(until).await {
-                Some(renewed) => {
-                    sent = renewed;
-                    self.valid_until
-                        .send_replace(Some(sent + safe_ttl(self.ttl)));
-                }
-                None => {
-                    self.valid_until.send_replace(None);
-                    return;
-                }
-            }
+    async fn run(self, dropped: oneshot::Receiver<()>) {
+        tokio::select! {
+            biased;
+            // If this fails, the lease expires soon anyway.
+            _ = dropped => drop(self.client.revoke(self.id).await),
+            () = run_down(&self.validity, Duration::ZERO) => {}
+            () = self.keep_renewing() => {}
         }
+        self.validity.end();
     }
 
-    /// Renews the lease once. Returns the send time of the acknowledged request, from which the TTL counts; `None` if
-    /// the lease has ended or no member responded before `until`.
-    async fn renew(&self, until: Instant) -> Option<Instant> {
+    /// Returns when the lease has ended.
+    async fn keep_renewing(&self) {
         let call = |channel, request: tonic::Request<LeaseKeepAliveRequest>| async move {
             let sent = Instant::now();
             let request = request.map(once);
@@ -177,22 +176,18 @@ impl KeepAlive {
             let response = response.ok_or_else(|| Status::unavailable("the stream has ended"))?;
             Ok(Response::new((sent, response.ttl)))
         };
-        while Instant::now() < until {
-            let left = until.saturating_duration_since(Instant::now());
+        while self.validity.holds() {
+            run_down(&self.validity, self.ttl - self.ttl / RENEW_AFTER).await;
+            let options = CallOptions::IDEMPOTENT.within(time_left(&self.validity));
             let message = LeaseKeepAliveRequest { id: self.id };
-            let pending = self
-                .client
-                .call(CallOptions::IDEMPOTENT.within(left), message, call);
-            match pending.await {
-                Ok((_, 0)) => return None,
-                Ok((sent, _)) => return Some(sent),
+            match self.client.call(options, message, call).await {
+                Ok((_, 0)) => return,
+                Ok((sent, _)) => self.validity.renew(sent.into_std(), self.ttl),
                 // No permission for the lease or its keys: retrying will not help.
-                Err(Error::Refused { .. }) => break,
+                Err(Error::Refused { .. }) => run_down(&self.validity, Duration::ZERO).await,
                 Err(_) => {}
             }
         }
-        sleep_until(until.min(after(self.ttl))).await;
-        None
     }
 }
 
@@ -200,11 +195,22 @@ impl KeepAlive {
 mod tests {
     use super::*;
 
-    #[test]
-    fn client_expires_lease_before_the_center() {
-        assert_eq!(
-            safe_ttl(Duration::from_secs(10)),
-            Duration::from_millis(9_900)
+    #[tokio::test]
+    async fn a_suspend_ends_the_wait_for_the_end_of_a_lease() {
+        const HOUR: Duration = Duration::from_hours(1);
+        let validity = LeadershipLease::default();
+        validity.renew(Instant::now().into_std(), HOUR);
+        let mut ending = Box::pin(run_down(&validity, Duration::ZERO));
+        assert!(
+            tokio::time::timeout(Duration::ZERO, &mut ending)
+                .await
+                .is_err()
+        );
+        validity.simulate_suspend(HOUR);
+        assert!(
+            tokio::time::timeout(Duration::from_mins(1), ending)
+                .await
+                .is_ok()
         );
     }
 }

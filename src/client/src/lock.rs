@@ -128,7 +128,7 @@ impl Lock {
         Condition::exists(self.key.clone())
     }
 
-    /// Whether the lock is certainly held now, unless the machine was suspended: see [`Lease::holds`].
+    /// Whether the lock is certainly held now: see [`Lease::holds`].
     pub fn holds(&self) -> bool {
         self.lease.holds()
     }

@@ -162,6 +162,12 @@ impl LeadershipLease {
 mod tests {
     use super::*;
 
+    impl LeadershipLease {
+        pub(crate) fn simulate_suspend(&self, time: Duration) {
+            self.grant().suspended_ms -= time.as_millis() as i64;
+        }
+    }
+
     #[test]
     fn a_suspend_ends_the_lease_and_voids_heartbeats_from_before_it() {
         const HOUR: Duration = Duration::from_hours(1);
@@ -171,7 +177,7 @@ mod tests {
         let sent = now();
         lease.renew(sent, HOUR);
         assert!(lease.holds());
-        lease.grant().suspended_ms -= HOUR.as_millis() as i64;
+        lease.simulate_suspend(HOUR);
         assert!(!lease.holds());
         lease.renew(sent, HOUR);
         assert!(!lease.holds());
