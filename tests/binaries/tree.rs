@@ -269,6 +269,23 @@ async fn settings_change_only_what_is_given() -> Result<()> {
 }
 
 #[test]
+fn typed_command_asks_wherever_its_output_goes() -> Result<()> {
+    let ctl = Ctl(Server::center()?);
+    ctl.ok("kv put a 1");
+    for ending in ["| cat", ">/dev/null 2>&1"] {
+        // Job control, as in an interactive shell.
+        let line = format!("set -m; {} {ending}; true", ctl.line("kv del --all"));
+        let output = run_with_input(
+            Command::new("script").args(["-qec", &line, "/dev/null"]),
+            b"n\n",
+        );
+        assert!(text(&output.stdout).contains("[y/N]"), "{output:?}");
+        assert_eq!(ctl.ok("kv get a"), "1");
+    }
+    Ok(())
+}
+
+#[test]
 fn script_on_a_terminal_is_not_asked() -> Result<()> {
     let ctl = Ctl(Server::center()?);
     let unasked = |line: &str| {

@@ -39,6 +39,12 @@ pub struct Output {
     title: Option<String>,
 }
 
+/// An interactive shell makes each command the leader of a foreground job. Those of a script share the script's job.
+fn was_typed() -> bool {
+    use nix::unistd::{getpid, getsid, tcgetpgrp};
+    tcgetpgrp(io::stdin()) == Ok(getpid()) && getsid(None) != Ok(getpid())
+}
+
 impl Output {
     /// Standard output in the given format, or the default one.
     pub fn new(flags: OutputArguments) -> Output {
@@ -79,12 +85,11 @@ impl Output {
         self.format
     }
 
-    /// Whether there is someone to ask. JSON or any redirection indicates a script, even one started from a terminal.
+    /// Whether a person runs the command. JSON indicates a script, and so does a redirection that was not typed.
     pub fn is_interactive(&self) -> bool {
         !matches!(self.format, Some(Format::Json))
-            && self.terminal
             && io::stdin().is_terminal()
-            && io::stderr().is_terminal()
+            && (self.terminal && io::stderr().is_terminal() || was_typed())
     }
 
     /// Whether a single value is printed as raw bytes.

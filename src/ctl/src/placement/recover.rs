@@ -10,7 +10,7 @@ use rest::shards::{ExplanationView, ReasonView};
 use scheduler::entity::{InSync, NodeId, NodeState};
 
 use super::super::Error;
-use super::super::output::{Output, notify};
+use super::super::output::notify;
 use super::super::prompt;
 use super::names::ShardName;
 use super::shards::path;
@@ -87,7 +87,7 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
             notify(&logs);
         }
         if !options.accept_loss {
-            confirm(cluster_api.output, &name)?;
+            confirm(&name)?;
         }
     }
     let copies = options.copies.iter().map(|candidate| {
@@ -172,8 +172,8 @@ fn logs(brokers: &[ReasonView]) -> Option<String> {
 }
 
 /// Asks the operator to type `name` as confirmation.
-pub fn confirm(output: &Output, name: &str) -> Result<(), Error> {
-    let reply = prompt::ask(output, &format!("Type {name} to continue:"))?;
+pub fn confirm(name: &str) -> Result<(), Error> {
+    let reply = prompt::ask(&format!("Type {name} to continue:"))?;
     match reply.as_deref() == Some(name) {
         true => Ok(()),
         false => Err(Error::LossNotAccepted),

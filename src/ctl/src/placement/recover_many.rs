@@ -38,7 +38,7 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     let (ready, held): (Vec<_>, Vec<_>) =
         shards.iter().partition(|preview| preview.chosen.is_some());
     if !options.accept_loss && !ready.is_empty() {
-        confirm(cluster_api.output, &format!("recover {}", ready.len()))?;
+        confirm(&format!("recover {}", ready.len()))?;
     }
     let held = held.iter().map(|preview| {
         Response::new(json!(Outcome {
