@@ -192,8 +192,9 @@ async fn entries_covered_by_snapshot_report_unknown_outcome() {
     let mut changes = tokio::task::JoinSet::new();
     let changing = handle.clone();
     changes.spawn(async move {
-        let learner = vec![MemberChange::AddLearner(9)];
-        changing.change_members(learner, Bytes::new()).await
+        // No other change passes the roll call of a leader that is cut off.
+        let removals = vec![MemberChange::Remove(2), MemberChange::Remove(3)];
+        changing.change_members(removals, Bytes::new()).await
     });
     cluster.nodes[&1]
         .until(|status| status.last_index >= last_index + 2)
