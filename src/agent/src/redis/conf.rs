@@ -23,8 +23,8 @@ pub(super) struct Line {
 pub(super) struct Conf {
     /// With those of included files in place of each `include`.
     pub(super) lines: Vec<Line>,
-    /// A file in an encoding that the agent reads, but Redis does not.
-    pub(super) misencoded: Option<PathBuf>,
+    /// The file itself, and those that it includes.
+    pub(super) files: Vec<PathBuf>,
     /// Where Redis would run with this file alone, and so where relative paths start.
     pub(super) directory: PathBuf,
 }
@@ -33,7 +33,7 @@ impl Conf {
     pub(super) fn read(path: &Path, directory: &Path) -> Result<Conf, String> {
         let mut conf = Conf {
             lines: Vec::new(),
-            misencoded: None,
+            files: Vec::new(),
             directory: directory.to_owned(),
         };
         conf.include(path, 0).map(|()| conf)
@@ -43,9 +43,7 @@ impl Conf {
         let failed = |problem: &dyn std::fmt::Display| format!("{}: {problem}", path.display());
         let bytes =
             input::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
-        if is_misencoded(path) {
-            self.misencoded = Some(path.to_owned());
-        }
+        self.files.push(path.to_owned());
         for (number, line) in (1..).zip(String::from_utf8_lossy(&bytes).lines()) {
             if line.trim_ascii().is_empty() || line.trim_ascii().starts_with('#') {
                 continue;
@@ -121,8 +119,8 @@ impl Conf {
     }
 }
 
-/// Whether a file begins with a byte order mark, or as UTF-16 does without one.
-fn is_misencoded(path: &Path) -> bool {
+/// Whether a file begins with a byte order mark, or as UTF-16 does without one. The agent reads both.
+pub(super) fn is_misencoded(path: &Path) -> bool {
     let mut head = [0; 3];
     File::open(path)
         .and_then(|mut file| file.read_exact(&mut head))

@@ -4,7 +4,7 @@ mod log_file;
 mod saving;
 mod trial;
 
-use super::conf::{Conf, quote};
+use super::conf::{Conf, is_misencoded, quote};
 use super::{NOWHERE, join_address, sentinel, split_address};
 use crate::config::{Config, FILE_BYTES_MAX, lenient};
 use crate::{process, records};
@@ -136,7 +136,7 @@ impl Launch {
     }
 
     fn check(&self, conf: &Conf) -> Result<(), String> {
-        if let Some(path) = &conf.misencoded {
+        if let Some(path) = conf.files.iter().find(|path| is_misencoded(path)) {
             return Err(format!(
                 "{}: Redis reads neither a byte order mark nor UTF-16: save the file as plain UTF-8",
                 path.display()

@@ -47,6 +47,10 @@ impl Launch {
             return Vec::new();
         };
         let mut problems = self.unwritable_paths(&conf);
+        let unreadable = conf.files.iter().filter(|path| self.is_denied("-r", path));
+        problems.extend(
+            unreadable.map(|path| format!("the server's user may not read {}", path.display())),
+        );
         problems.extend(foreign_addresses(&conf));
         match self.refusal(&conf) {
             Ok(refusal) => problems.extend(refusal),
@@ -87,10 +91,17 @@ impl Launch {
             .collect()
     }
 
+    /// `access` is a flag of `test`.
+    fn is_denied(&self, access: &str, path: &Path) -> bool {
+        let status = self
+            .as_owner(&["test", access, &path.to_string_lossy()])
+            .status();
+        status.is_ok_and(|status| status.code() == Some(1))
+    }
+
     fn check_writable(&self, path: &Path) -> Result<(), String> {
-        let name = path.display().to_string();
-        let status = self.as_owner(&["test", "-w", &name]).status();
-        if !status.is_ok_and(|status| status.code() == Some(1)) {
+        let name = path.display();
+        if !self.is_denied("-w", path) {
             Ok(())
         } else if path.try_exists().unwrap_or(true) {
             Err(format!("the server's user may not write to {name}"))
@@ -208,7 +219,18 @@ fn explain(conf: &Conf, output: &[String]) -> String {
             .ok()?;
         conf.lines.get(number.checked_sub(1)?)
     });
-    match rejected.zip(output.last()) {
+    // Redis 8 keeps an unknown directive for its modules, and reports it later without a line number.
+    let unknown = output.iter().find_map(|printed| {
+        let name = printed.split_once(">>> '")?.1.split([' ', '\'']).next()?;
+        let has_name = |line: &&Line| {
+            line.text
+                .split_whitespace()
+                .next()
+                .is_some_and(|word| word.eq_ignore_ascii_case(name))
+        };
+        Some((conf.lines.iter().find(has_name)?, "unknown directive"))
+    });
+    match rejected.zip(output.last().map(String::as_str)).or(unknown) {
         Some((line, reason)) => format!("{}: Redis rejects {:?}: {reason}", line.place, line.name),
         None => {
             let last = &output[output.len().saturating_sub(LAST_LINES)..];
