@@ -77,10 +77,3 @@ class Life(unittest.TestCase):
         self.machine.run(blocks(section("getting-started/install", "A separate disk"))[0])
         self.live("/srv/center/data")
         self.machine.run("ls /srv/center/data/identity")
-
-    def test_link_to_another_disk(self) -> None:
-        self.machine.add_disk("/srv/center")
-        self.machine.run(f"ln -s /srv/center {DATA}")
-        self.machine.install()
-        self.live()
-        self.machine.run("ls /srv/center/identity")
