@@ -2,7 +2,9 @@
 # The blocks of the manual that run on one machine. Sourced by ../samples.sh.
 set -euo pipefail
 
-page quick-start 1 2 3 4 5
+page quick-start 1 2 3
+page group-policy
+page quick-start 4 5
 page troubleshooting
 page placement-ctl
 page api
@@ -10,7 +12,6 @@ page assignment-groups
 page load-balancing 1
 page operations
 page security 1
-page group-policy
 page broker-metadata
 page backup
 page upgrade
