@@ -92,9 +92,11 @@ fn load_file(path: &Path) -> Effective {
 fn the_reference_file_documents_every_key() {
     let path = config_dir().join("placement-center.toml");
     let effective = load_file(&path);
+    let mut defaults = Settings::default();
+    // The working directory has none, so the one beside the file is used.
+    defaults.log.config = config_dir().join("log4rs.yaml");
     assert_eq!(
-        effective.settings,
-        Settings::default(),
+        effective.settings, defaults,
         "the reference file shows the defaults"
     );
     let text = fs::read_to_string(&path).expect("readable");
