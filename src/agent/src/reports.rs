@@ -33,6 +33,7 @@ pub async fn states(session: &Session) -> Infallible {
         let error = reporter.send(revision, shards).await.err();
         let code = error.as_ref().and_then(Error::code);
         if error.is_none() || code.is_some() {
+            let _ = session.reported.set(());
             session
                 .report_error
                 .replace(error.as_ref().map(ToString::to_string));
@@ -68,6 +69,8 @@ fn status(session: &Session, shard: &Shard) -> Option<ShardStatus> {
 
 /// Sends the positions that the center waits for, once for every status.
 pub async fn log_ends(session: &Session) -> Infallible {
+    // The center reads the positions of an asynchronous program differently, and learns of one from that report.
+    session.reported.wait().await;
     let mut last_sample = None;
     loop {
         sleep(2 * TICK).await;

@@ -47,6 +47,8 @@ pub struct Session {
     pub program: Rc<Program>,
     /// Why the center has refused the last report on the shards.
     pub report_error: RefCell<Option<String>>,
+    /// Set when the center has first answered a report on the shards.
+    pub reported: SetOnce<()>,
     /// Makes the status hook run without its pause.
     pub wants_status: Notify,
     pub wants_restart: Notify,
@@ -111,6 +113,7 @@ impl Session {
             broker,
             program,
             report_error: RefCell::default(),
+            reported: SetOnce::new(),
             wants_status: Notify::new(),
             calls: Semaphore::new(CALLS_MAX),
             slots: RefCell::default(),

@@ -34,7 +34,7 @@ impl State {
         let recovery = Recovery {
             shard: id,
             expected: shard.shard_epoch,
-            reports: shard.contenders(&self.valid_reports(id, reports)),
+            reports: self.contenders(id, &self.valid_reports(id, reports)),
             waited,
             approved: false,
         };
@@ -54,7 +54,7 @@ impl State {
         let recovery = Recovery {
             shard: id,
             expected: shard.shard_epoch,
-            reports: shard.contenders(reports),
+            reports: self.contenders(id, reports),
             waited: true,
             approved: true,
         };
@@ -171,26 +171,38 @@ impl State {
         };
         Err(Rejection::Node { node, constraint })
     }
-}
 
-impl Shard {
     /// The reports that an unclean election should compare. A replica that was out of sync takes part only if it is
     /// known to be ahead of all that were in sync last.
-    pub fn contenders(&self, reports: &[LogReport]) -> Vec<LogReport> {
+    pub fn contenders(&self, id: ShardId, reports: &[LogReport]) -> Vec<LogReport> {
+        let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
+            return Vec::new();
+        };
+        let is_ahead = |report: &LogReport, other: &LogReport| {
+            let broker = self.node(NodeKey {
+                cluster: group.cluster,
+                node: other.node,
+            });
+            if broker.is_some_and(|broker| broker.is_asynchronous) {
+                is_known_ahead(report, other)
+            } else {
+                rank(report) > rank(other)
+            }
+        };
         let was_in_sync =
-            |report: &LogReport| self.last_known_isr().any(|node| node == report.node);
+            |report: &LogReport| shard.last_known_isr().any(|node| node == report.node);
         let contends = |report: &LogReport| {
             let mut last_in_sync = reports.iter().filter(|other| was_in_sync(other));
             was_in_sync(report)
-                || last_in_sync.all(|other| is_known_ahead(report, other))
+                || last_in_sync.all(|other| is_ahead(report, other))
                 || mutant!(TiesGoByOrder)
         };
         reports.iter().copied().filter(contends).collect()
     }
 }
 
-/// A program can forget its epoch or its offset in a restart. It then reports 0 for that one, and 0 for both only if it
-/// is empty.
+/// An asynchronous program can forget its epoch or its offset in a restart. It then reports 0 for that one, and 0 for
+/// both only if it is empty.
 fn is_known_ahead(report: &LogReport, other: &LogReport) -> bool {
     let is_comparable = match (other.last_epoch, other.end) {
         (0, 1..) => report.end > 0,

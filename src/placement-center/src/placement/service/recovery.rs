@@ -47,7 +47,7 @@ impl Election {
         reported: Vec<LogReport>,
     ) -> Result<Command> {
         let (cluster, (id, shard)) = (name.cluster.find(state)?.id, name.find(state)?);
-        let mut reports = shard.contenders(&reported);
+        let mut reports = state.contenders(id, &reported);
         for candidate in &self.candidates {
             let node = candidate.broker;
             let current = state

@@ -227,7 +227,9 @@ impl World {
         self.run(15_000)?;
         for id in self.state().leaderless().collect::<Vec<_>>() {
             let shard = self.state().shard(id).expect("a shard");
-            let reports = shard.contenders(&self.core.log_ends(id).expect("it leads"));
+            let reports = self
+                .state()
+                .contenders(id, &self.core.log_ends(id).expect("it leads"));
             self.apply(Command::ApproveUnclean(Recovery {
                 shard: id,
                 expected: shard.shard_epoch,
