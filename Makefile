@@ -226,7 +226,7 @@ redis-tools: needs-redis needs-redis-clients
 redis-test: ## test Redis under the agent's driver and under the example's hooks; installs servers and clients
 redis-test: redis-tools test-programs
 	@no_tests=5; status=$$no_tests; \
-	for suite in driver discovery lifecycle; do \
+	for suite in driver durability discovery lifecycle; do \
 	    $(EXAMPLE_TESTS) tests/redis/$$suite.py $(ARGS) && status=0 || (($$? == no_tests)); \
 	done; \
 	exit $$status

@@ -145,7 +145,7 @@ def clients_pass_over_an_agent_without_a_lease_and_one_that_starts(directory: Pa
 
 @test
 def clients_find_the_primary_and_keep_their_connections_without_the_center(directory: Path) -> None:
-    rig = settled(directory, Setup(settings="keep_roles = true"))
+    rig = settled(directory)
     node = rig.primary() % len(NODES) + 1
     list_first(rig, node)
     applications = [Application(rig, Usage(library, timeout_s=5)) for library in LIBRARIES]
@@ -177,7 +177,7 @@ def replica_is_listed_and_announced_only_while_it_has_the_data(directory: Path) 
     question = encode("SENTINEL replicas cache", "QUIT")
     rig.set_blocked(node, "dport", True)
     send_signal(rig.server_pids(node), signal.SIGKILL)
-    until("an empty server", lambda: rig.local(node).dbsize() == 0)
+    until("an empty server", lambda: not rig.local(node).info("keyspace"))
     until("a list without it", lambda: host.encode() not in ask(primary, question))
     subscriber.expect(f"+sdown {details}")
     rig.set_blocked(node, "dport", False)

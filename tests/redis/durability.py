@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import redis
 import troubles
 from driver import KEYS, check_keys, filled, log
 from managed import SERVERS, Setup, UnderDriver
@@ -222,6 +223,23 @@ def primary_does_not_count_on_a_replica_that_would_not_wait(directory: Path) -> 
     rig.wait_healthy()
     rig.set_managers(False)
     until("the demotion", lambda: rig.local(primary).role()[0] == b"slave")
+
+
+@with_each_server
+def server_that_restarts_empty_refuses_reads_until_it_has_the_data(server: str, directory: Path) -> None:
+    rig = filled(directory, Setup(VOLATILE, server=server))
+    _, replica, _ = roles(rig)
+    rig.set_blocked(replica, "dport", True)
+    troubles.redis_crashes(rig, replica, 0)
+    until("an empty server", lambda: not rig.local(replica).info("keyspace"))
+    until("its role", lambda: rig.local(replica).info()["master_port"])
+    try:
+        raise AssertionError(f"the server answers {rig.local(replica).get(KEYS[0])}")
+    except redis.ResponseError as error:
+        assert "Link with" in str(error)
+    rig.set_blocked(replica, "dport", False)
+    check_keys(rig, KEYS)
+    until("the default", lambda: "yes" in rig.local(replica).config_get("replica-serve-stale-data").values())
 
 
 if __name__ == "__main__":

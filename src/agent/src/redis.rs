@@ -34,6 +34,7 @@ const CPU_MILLICORES: u64 = 1_000;
 const CPU_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// A replica of this address keeps its data, refuses writes, and feeds only the replicas that it already has.
 const NOWHERE: (&str, &str) = ("127.0.0.1", "0");
+const STALE_READS: &str = "replica-serve-stale-data";
 
 #[derive(Debug)]
 pub struct Driver {
@@ -41,6 +42,8 @@ pub struct Driver {
     connection: Connection,
     epochs: RefCell<Epochs>,
     epochs_file: epochs::File,
+    /// The server was started with [`STALE_READS`] off, although the user has it on.
+    holds_reads: Cell<bool>,
     /// When the CPU time was last read in this run, that time in seconds, and the millicores before then.
     cpu: Cell<Option<(Time, f64, f64)>>,
 }
@@ -54,6 +57,7 @@ impl Driver {
             epochs: RefCell::new(Epochs::new(checkpoint)),
             epochs_file,
             launch,
+            holds_reads: Cell::default(),
             cpu: Cell::default(),
         })
     }
@@ -64,7 +68,22 @@ impl Driver {
         self.epochs
             .replace_with(|last_run| Epochs::new(last_run.checkpoint.clone()));
         self.cpu.take();
-        self.launch.off_thread(Launch::prepare).await
+        self.holds_reads
+            .set(self.launch.off_thread(Launch::prepare).await?);
+        Ok(())
+    }
+
+    async fn allow_stale_reads(&self) {
+        let result = self
+            .connection
+            .send(&[&["CONFIG", "SET", STALE_READS, "yes"]])
+            .await;
+        // A busy server is asked again.
+        self.holds_reads
+            .set(matches!(result, Err(Refusal::Failed(_))));
+        if let Err(Refusal::LockedOut(problem)) = result {
+            log::warn!("this server will serve no reads while it has no primary: {problem}");
+        }
     }
 
     /// Runs a hook, and returns its output.
@@ -171,6 +190,10 @@ impl Driver {
             return Err(Refusal::Failed("Redis is loading its data".to_owned()));
         }
         let position = self.observe(&info).await;
+        let lacks_data = !names.is_empty() && info.awaits_data();
+        if self.holds_reads.get() && !lacks_data {
+            self.allow_stale_reads().await;
+        }
         // A primary that refuses writes for its disk refuses this too.
         if info.source().is_none() && info.disk_problem().is_some() {
             self.connection.send(&[&["PING"]]).await?;

@@ -105,6 +105,11 @@ impl Info {
         self.is_loading() || self.numbered("db").next().is_some()
     }
 
+    /// Whether it is a replica that has neither keys nor the word of a primary that there are none.
+    pub(super) fn awaits_data(&self) -> bool {
+        self.is_loading() || !self.has_data() && self.source().is_some() && !self.is_linked()
+    }
+
     /// Whether it has no keys, and no history from which it could resume.
     pub(super) fn is_pristine(&self) -> bool {
         !self.has_data() && self.offset() == 0

@@ -5,7 +5,7 @@ mod saving;
 mod trial;
 
 use super::conf::{Conf, is_misencoded, quote};
-use super::{NOWHERE, join_address, sentinel, split_address};
+use super::{NOWHERE, STALE_READS, join_address, sentinel, split_address};
 use crate::config::{Config, FILE_BYTES_MAX, lenient};
 use crate::{process, records};
 use log_file::LogFile;
@@ -243,6 +243,9 @@ impl Launch {
         if conf.get("repl-diskless-sync-delay").is_none() {
             lines.push(("repl-diskless-sync-delay", "0"));
         }
+        if holds_reads(conf) {
+            lines.push((STALE_READS, "no"));
+        }
         let login = self.login(conf)?;
         if let Some((user, password)) = login.as_ref().filter(|_| conf.get("masterauth").is_none())
         {
@@ -267,7 +270,8 @@ impl Launch {
         Ok(text)
     }
 
-    pub(super) fn prepare(&self) -> Result<(), String> {
+    /// Returns whether the server will refuse reads until the driver allows them.
+    pub(super) fn prepare(&self) -> Result<bool, String> {
         let conf = self.conf()?;
         self.check(&conf)?;
         self.log_file
@@ -292,7 +296,7 @@ impl Launch {
                     .map_err(|error| format!("{}: {error}", snapshot.display()))?,
             )?;
         }
-        Ok(())
+        Ok(holds_reads(&conf))
     }
 
     /// Repeats the end of the server's log in the agent's, after it has exited during its start.
@@ -332,6 +336,11 @@ impl Launch {
         }
         Ok(())
     }
+}
+
+/// A server that restarts empty would answer that no key exists. Only `CONFIG` can end the refusal.
+fn holds_reads(conf: &Conf) -> bool {
+    !conf.is(STALE_READS, "no") && !conf.command("CONFIG").is_empty()
 }
 
 /// The names of the snapshot, the single append-only file, and the directory of several.
