@@ -38,6 +38,10 @@ pub fn clear(unit: &str) -> io::Result<()> {
                 let _ = kill_process(orphan, signal);
             }
         }
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "they are not our children, so they can only be polled"
+        )]
         thread::sleep(LOOK_INTERVAL);
     }
     Ok(())
