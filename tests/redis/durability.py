@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import redis
+
 import troubles
 from driver import KEYS, check_keys, filled, log
 from managed import SERVERS, Setup, UnderDriver
