@@ -39,12 +39,12 @@ CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
 NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS) --status-level pass --color never
 # grpc would log each certificate that a test has refused as "Corruption detected".
 UNITTEST = GRPC_VERBOSITY=NONE PLACEMENT_BINARIES="$(TEST_BINARIES)" \
-    bin/python.sh python tests/python/parallel.py tests/python
+    bin/python.sh python tests/harness/parallel.py tests/clients/python
 quote = '$(subst ','\'',$(1))'
-SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
-SCRIPTS += $(wildcard packaging/container/*.sh tests/kubernetes/*.sh tests/systemd/*.sh)
-SCRIPTS += $(wildcard example/*/*.sh tests/agent/*.sh tests/redis/*.sh tests/release/*.sh)
-PYTHON := $(wildcard example/*/*.py tests/*/*.py src/python/*.py src/python/*/*.py)
+SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/p*)
+SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
+SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
+PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py src/python/*/*.py)
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 
@@ -146,7 +146,7 @@ test: test-programs $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server)
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
 	@skips=$$(tests/privileges.sh) && export skips \
 	    $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,PLACEMENT_SERVER_BIN="$(SERVER)") && \
-	python3 tests/python/suites.py \
+	python3 tests/harness/suites.py \
 	    documentation $(call quote,$(CARGO_TEST) --doc --quiet $(ARGS)) \
 	    Rust $(call quote,$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips) \
 	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
@@ -169,7 +169,7 @@ console-test: needs-browser test-programs
 installation-test: ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
 installation-test: needs-installation test-programs
 	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
-	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/installation.py)
+	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/clients/python/installation.py)
 
 systemd-test: ## run the package and its guides on machines with a live systemd, as root; installs systemd-nspawn
 	@reason=$$(tests/systemd/run.sh 2>&1) || { echo "systemd-test: skipped: $$reason"; exit; }; \
@@ -202,20 +202,20 @@ semver-test: setup ## compare the Rust API of the public crates with the last re
 	    $(addprefix --package ,$(PUBLIC_CRATES))
 
 api-test: test-programs ## test every HTTP route with generated requests (schemathesis); takes minutes
-	@tests/api/install.sh
+	@tests/center/api/install.sh
 	@$(CARGO_TEST) --test system -- --include-ignored --nocapture api::
 
 compat-test: COMPAT_DIR ?= $(TARGET_DIR)/compat
 compat-test: ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
 compat-test: needs-conda test-programs
-	@tests/compat/install.sh "$(abspath $(COMPAT_DIR))"
+	@tests/etcd/compat/install.sh "$(abspath $(COMPAT_DIR))"
 	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
 
 chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
 chart-test: ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
 chart-test: needs-conda needs-chart test-programs
-	@tests/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
-	@tests/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
+	@tests/packaging/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
+	@tests/packaging/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
 
 redis-tools: needs-redis needs-redis-clients
 	@bin/conda.sh "$(TOOLS)/redis8" redis-server=8
@@ -239,15 +239,16 @@ postgres-test: needs-postgres test-programs
 
 lookup-test: ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
 lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs
-	@$(EXAMPLE_TESTS) tests/lookup/clients.py $(ARGS)
+	@$(EXAMPLE_TESTS) tests/placement/lookup/clients.py $(ARGS)
 
 dns-test: ## run CoreDNS, dnsmasq and HAProxy against a center through partitions, as root; installs them
 dns-test: needs-conda needs-redis needs-lookup test-programs
 	@bin/conda.sh "$(TARGET_DIR)/coredns" coredns
-	@export PATH="$$PATH:$(TARGET_DIR)/coredns/bin" && $(EXAMPLE_TESTS) tests/lookup/outages.py $(ARGS)
+	@export PATH="$$PATH:$(TARGET_DIR)/coredns/bin" && $(EXAMPLE_TESTS) tests/placement/lookup/outages.py $(ARGS)
 
 agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas, on a busy machine and in pools
-	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ARGS),agent::long:: client::pool::)
+	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 \
+	    $(or $(ARGS),agent::long:: clients::rust::pool::)
 
 workflow-test: ## check the hosted workflows; installs actionlint from conda-forge
 	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
@@ -258,7 +259,7 @@ manual: ## build the manual as a site in target/manual/site and check its links;
 	@PATH="$(TARGET_DIR)/mdbook/bin:$$PATH" bin/manual.sh "$(TARGET_DIR)"
 
 reference: test-programs ## regenerate the manual's pages of commands and settings from the programs' help
-	@PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/python/reference.py
+	@PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/clients/python/reference.py
 
 fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/internals/testing.md
 	@bin/cargo-tool.sh "$(TOOLS)" fuzz

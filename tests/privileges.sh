@@ -26,7 +26,7 @@ has_overlay_root() {
 }
 
 has_memory_cgroups() {
-    "$(dirname "$0")/cgroup.sh" 64 true
+    "$(dirname "$0")/harness/cgroup.sh" 64 true
 }
 
 is_root() {

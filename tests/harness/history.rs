@@ -171,3 +171,6 @@ mod tests {
         assert!(gapless(3, 3, std::iter::empty()).is_ok());
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -113,7 +113,7 @@ fn flag(key: &'static Key, defaults: &Settings) -> Arg {
         Kind::Whole { min, max, .. } => format!(" [range: {min} to {max}]"),
         _ => String::new(),
     };
-    // tests/python/reference.py turns this text into the manual's table of settings.
+    // tests/clients/python/reference.py turns this text into the manual's table of settings.
     let help = format!(
         "{} [default: {}]{range} [key: {}] [env: {}]",
         key.help,

@@ -1,4 +1,4 @@
-//! Accounting, waiting and eviction, without a connection. `tests/memory.rs` measures a real process.
+//! Accounting, waiting and eviction, without a connection. `tests/center/memory.rs` measures a real process.
 
 use super::*;
 use bytes::Bytes;

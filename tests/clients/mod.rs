@@ -1,0 +1,3 @@
+//! The client libraries. `make test` runs those in `python` with unittest.
+
+mod rust;

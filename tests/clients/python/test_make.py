@@ -1,0 +1,75 @@
+"""The scripts behind `make run` and `make test`: the check of prerequisites, and the total."""
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from center import ROOT
+
+
+class Setup(unittest.TestCase):
+    """On a system without apt, whose programs are stubs."""
+
+    def setup(self, programs: dict[str, str], *group: str) -> subprocess.CompletedProcess[str]:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name in "dirname", "sed", "sort", "tr", "xargs", "echo", "cat":
+            (directory / name).symlink_to(shutil.which(name) or name)
+        working = {"cargo": ":", "cc": ":", "c++": ":", "rustc": "echo rustc 1.999.0"}
+        working["protoc"] = "cat >/dev/null; echo libprotoc 3.12.4"
+        for name, script in (working | programs).items():
+            if script:
+                (directory / name).write_text(f"#!/bin/sh\n{script}\n")
+                (directory / name).chmod(0o755)
+        environment = {**os.environ, "PATH": str(directory), "ROCKSDB_LIB_DIR": ""}
+        environment |= dict.fromkeys(["CC", "CXX", "PROTOC", "RUSTC"], "")
+        command = [str(ROOT / "bin/setup.sh"), *group]
+        return subprocess.run(command, env=environment, input="", text=True, capture_output=True, timeout=60)
+
+    def test_a_missing_or_old_prerequisite_is_named(self) -> None:
+        done = self.setup({})
+        self.assertEqual(done.returncode, 0, done.stderr)
+        for programs, message in (
+            ({"rustc": "echo rustc 1.75.0"}, "Rust 1.75 is too old"),
+            ({"protoc": "cat >/dev/null; echo libprotoc 3.6.1"}, "protoc 3.6 is too old"),
+            ({"c++": "exit 1"}, "does not compile C++20"),
+            ({"protoc": "", "dnf": ":"}, "dnf install protobuf-compiler protobuf-devel"),
+            ({"c++": "", "pacman": ":"}, "pacman -S base-devel"),
+        ):
+            done = self.setup(programs)
+            self.assertEqual(done.returncode, 1, message)
+            self.assertIn(message, done.stderr)
+        self.assertIn("Python 3.10 is too old", self.setup({"python3": "echo Python 3.10.12"}, "python").stderr)
+
+
+class Total(unittest.TestCase):
+    def total(self, *commands: str) -> tuple[int, str]:
+        suites = [word for command in commands for word in ("name", command)]
+        done = subprocess.run(
+            [sys.executable, ROOT / "tests/harness/suites.py", *suites], text=True, capture_output=True
+        )
+        return done.returncode, done.stdout.splitlines()[-1]
+
+    def test_the_suites_are_added_up(self) -> None:
+        total = self.total(
+            "echo 'test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured'",
+            "echo '     Summary [   5.719s] 20 tests run: 20 passed (2 slow), 4 skipped'",
+            "echo 'Ran 101 tests in 1.0s'; echo 'OK (skipped=1)'",
+        )
+        self.assertEqual(total, (0, "total: 123 passed, 0 failed, 6 skipped"))
+
+    def test_a_suite_that_fails_or_crashes_fails_the_run(self) -> None:
+        total = self.total("exit 101", "echo 'Ran 5 tests in 1.0s'; echo 'FAILED (failures=1, errors=1)'; exit 1")
+        self.assertEqual(total, (1, "total: 3 passed, 3 failed, 0 skipped"))
+
+    def test_a_module_that_crashes_among_parallel_ones_fails_the_run(self) -> None:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        source = "import os, unittest\nclass Case(unittest.TestCase):\n    def test(self): "
+        (directory / "test_crashes.py").write_text(source + "os._exit(3)")
+        (directory / "test_passes.py").write_text(source + "pass")
+        command = shlex.join([sys.executable, str(ROOT / "tests/harness/parallel.py"), str(directory)])
+        self.assertEqual(self.total(command), (1, "total: 1 passed, 1 failed, 0 skipped"))
