@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::random::{Random, count_from};
+use harness::random::{Random, count_from, seed_from};
 use harness::usage::Usage;
 use harness::{Server, client};
 use hostile::{frames, grpc, http1};
@@ -35,7 +35,7 @@ const SLOW_CONNECTIONS: usize = 20;
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_requests_do_no_harm() -> Result<()> {
     let mut server = Server::subject()?;
-    let seed = Random::seed_from("MALFORMED_SEED");
+    let seed = seed_from("MALFORMED_SEED");
     let count = count_from("MALFORMED_REQUESTS", REQUESTS_DEFAULT);
     let normal = NormalClient::start(&server.url()).await?;
     let slow = SlowClients::start(&server).await?;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use harness::disk::Disk;
 use harness::load::{Acknowledged, Load, Plan, Record};
 use harness::process::Signal;
-use harness::random::{Random, count_from};
+use harness::random::{Random, count_from, seed_from};
 use harness::{Kind, Options, Server, binary, client, history};
 use tempfile::TempDir;
 use tonic::Code;
@@ -31,7 +31,7 @@ struct Image {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and loop devices: make test"]
 async fn disk_images_contain_all_acknowledged_writes() -> Result<()> {
-    let mut random = Random::new(Random::seed_from("POWER_FAIL_SEED"));
+    let mut random = Random::new(seed_from("POWER_FAIL_SEED"));
     let wanted = count_from("POWER_FAIL_IMAGES", IMAGES_DEFAULT);
     let (mut done, mut acknowledged) = (0, 0);
     while done < wanted {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use futures::StreamExt;
 use harness::load::{Load, Plan, Record};
 use harness::process::{Process, Signal};
-use harness::random::{Random, count_from};
+use harness::random::{Random, count_from, seed_from};
 use harness::{Kind, Server, client, history, server};
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::{Operation, PipelineRequest, SetRequest, operation};
@@ -207,7 +207,7 @@ fn refused(dir: &Path, config: &str) -> Result<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_under_load_loses_nothing_acknowledged() -> Result<()> {
     let mut server = Server::subject()?;
-    let mut random = Random::new(Random::seed_from("KILL_SEED"));
+    let mut random = Random::new(seed_from("KILL_SEED"));
     let mut acknowledged = 0;
     for round in 0..count_from("KILL_ROUNDS", KILL_ROUNDS_DEFAULT) {
         let prefix = format!("kill{round}");

@@ -6,7 +6,7 @@
 mod operations;
 
 use anyhow::{Context, Result, ensure};
-use harness::random::{Random, count_from};
+use harness::random::{Random, count_from, seed_from};
 use harness::{Server, client};
 use operations::watches::Watches;
 use operations::{Clients, Generator, Operation, Outcome, perform};
@@ -40,17 +40,17 @@ async fn responses_and_errors_match_etcd() -> Result<()> {
     let center = Server::subject()?;
     let mut reference = Clients::open(&etcd.url()).await?;
     let mut subject = Clients::open(&center.url()).await?;
-    let random = Random::new(Random::seed_from("WATCH_SEED"));
+    let random = Random::new(seed_from("WATCH_SEED"));
     let mut watches = Watches::open([etcd.url(), center.url()], random).await?;
 
     let mut hashes = HashComparer {
         reference: MaintenanceClient::new(client::connect(&etcd.url()).await?),
         subject: MaintenanceClient::new(client::connect(&center.url()).await?),
-        random: Random::new(Random::seed_from("HASH_SEED")),
+        random: Random::new(seed_from("HASH_SEED")),
         compactions: Vec::new(),
     };
 
-    let mut generator = Generator::new(Random::new(Random::seed_from("DIFFERENTIAL_SEED")));
+    let mut generator = Generator::new(Random::new(seed_from("DIFFERENTIAL_SEED")));
     let count = count_from("DIFFERENTIAL_OPS", OPS_DEFAULT);
     let (mut errors, mut newest) = (0, 1);
     for number in 0..count {

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use harness::random::{Random, count_from};
+use harness::random::{Random, count_from, seed_from};
 use harness::usage::{self, Usage};
 use harness::{Kind, Options, Server};
 use serde_json::{Value, json};
@@ -328,7 +328,7 @@ fn large_json_uses_bounded_memory() -> Result<()> {
 fn random_requests_match_etcd() -> Result<()> {
     let (etcd, center) = pair()?;
     let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
-    let mut random = Random::new(Random::seed_from("GATEWAY_SEED"));
+    let mut random = Random::new(seed_from("GATEWAY_SEED"));
     let count = count_from("GATEWAY_REQUESTS", REQUESTS_DEFAULT);
     let mut refused = 0;
     for number in 0..count {

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail};
 
-use crate::random::Random;
+use crate::random;
 use crate::server::Kind;
 use crate::settings;
 
@@ -45,7 +45,7 @@ impl Reserved {
     }
 
     fn claim_block(&mut self) -> Result<()> {
-        let start = Random::from_clock().below(BLOCKS.into()) as u16;
+        let start = random::from_clock().below(BLOCKS.into()) as u16;
         for block in (start..BLOCKS).chain(0..start) {
             let first = FIRST + block * BLOCK_PORTS;
             let name = SocketAddr::from_abstract_name(format!("placement-center-ports-{first}"))?;

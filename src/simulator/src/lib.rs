@@ -17,7 +17,6 @@ mod counters;
 mod mutant;
 mod options;
 mod queue;
-mod rng;
 
 mod model;
 mod monitor;
@@ -42,5 +41,4 @@ pub use counters::{Count, Counters};
 pub use mutant::Mutant;
 pub use options::{DiskOptions, Fault, NetworkOptions, Options};
 pub use queue::{MILLI, Micros, SECOND};
-pub use rng::Rng;
 pub use simulation::{Outcome, Plan, simulate};

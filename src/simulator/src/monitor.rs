@@ -2,7 +2,6 @@
 //! model.
 
 use crate::model::{CLUSTER, Coordination};
-use crate::rng::Rng;
 use crate::watches::Broken;
 use crate::world::Run;
 use registry::Event;
@@ -10,6 +9,7 @@ use registry::entity::{Entry, EntryKey, Key};
 use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use test_random::Random;
 
 /// Size limit of one part. So small that most changes of an owner span several parts.
 const PART_BYTES: usize = 300;
@@ -17,7 +17,7 @@ const PART_BYTES: usize = 300;
 /// A registry watcher and what it has received.
 #[derive(Debug)]
 pub(crate) struct Monitor {
-    pub(crate) rng: Rng,
+    pub(crate) rng: Random,
     filter: MonitorFilter,
     pub(crate) at: Option<Run>,
     follower: Option<Follower>,
@@ -61,7 +61,7 @@ pub(crate) enum PollResult {
 }
 
 impl Monitor {
-    pub(crate) fn new(mut rng: Rng) -> Monitor {
+    pub(crate) fn new(mut rng: Random) -> Monitor {
         Monitor {
             filter: MonitorFilter {
                 claims_only: rng.chance(300),

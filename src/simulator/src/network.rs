@@ -4,7 +4,7 @@
 use crate::counters::{Count, Counters};
 use crate::options::NetworkOptions;
 use crate::queue::Micros;
-use crate::rng::Rng;
+use test_random::Random;
 
 /// Per mille of lost messages that are reported to their sender.
 const NOTICED_PER_MILLE: u64 = 300;
@@ -30,13 +30,13 @@ struct Link {
 #[derive(Debug)]
 pub(crate) struct Network {
     options: NetworkOptions,
-    rng: Rng,
+    rng: Random,
     links: Vec<Vec<Link>>,
     healed: bool,
 }
 
 impl Network {
-    pub(crate) fn new(options: NetworkOptions, nodes: usize, rng: Rng) -> Self {
+    pub(crate) fn new(options: NetworkOptions, nodes: usize, rng: Random) -> Self {
         Network {
             options,
             rng,

@@ -2,9 +2,9 @@
 //! because some states are unreachable with every fault always on.
 
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::rng::Rng;
 use consensus::core::Bounds;
 use state::watch::Tuning;
+use test_random::Random;
 
 /// A kind of fault that is injected at random intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,8 +142,12 @@ pub struct Options {
 
 impl Options {
     /// Draws a seed's configuration. Watch and lease settings, and coordination settings, use separate random streams.
-    pub(crate) fn draw(rng: &mut Rng, watch_rng: &mut Rng, registry_rng: &mut Rng) -> Self {
-        let some = |rng: &mut Rng, per_mille: u64, value: u64| {
+    pub(crate) fn draw(
+        rng: &mut Random,
+        watch_rng: &mut Random,
+        registry_rng: &mut Random,
+    ) -> Self {
+        let some = |rng: &mut Random, per_mille: u64, value: u64| {
             if rng.chance(per_mille) { value } else { 0 }
         };
         let lossy = rng.between(5, 200);
@@ -201,7 +205,7 @@ impl Options {
         }
     }
 
-    fn draw_faults(rng: &mut Rng, voters: usize) -> Vec<(Fault, Micros)> {
+    fn draw_faults(rng: &mut Random, voters: usize) -> Vec<(Fault, Micros)> {
         let enabled = *rng.pick(&[150, 400, 700]);
         let mut faults = Vec::new();
         for fault in Fault::ALL {
@@ -230,7 +234,7 @@ impl Options {
     }
 }
 
-fn draw_core(rng: &mut Rng) -> Bounds {
+fn draw_core(rng: &mut Random) -> Bounds {
     let usual = Bounds::default();
     Bounds {
         cache_bytes_max: *rng.pick(&[1_000, usual.cache_bytes_max]),
@@ -239,7 +243,7 @@ fn draw_core(rng: &mut Rng) -> Bounds {
     }
 }
 
-fn draw_watch(rng: &mut Rng) -> Tuning {
+fn draw_watch(rng: &mut Random) -> Tuning {
     let mut within = |low, high| usize::try_from(rng.between(low, high)).unwrap_or(1);
     Tuning {
         recent_revisions_max: within(1, 60),

@@ -4,11 +4,11 @@
 use crate::model::Change;
 use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros};
-use crate::rng::Rng;
 use crate::workload::{Request, key};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use state::lease::TimeToLive;
 use state::machine::Reply;
+use test_random::Random;
 
 /// Lease time runs this many times faster than simulated time, because a lease's life takes minutes and a run lasts
 /// one.
@@ -21,7 +21,7 @@ const LEASES_MAX: i64 = 1 << 20;
 /// A client that holds one lease at a time and makes one request at a time.
 #[derive(Debug)]
 pub(crate) struct Owner {
-    rng: Rng,
+    rng: Random,
     keys: u64,
     number: i64,
     leases: i64,
@@ -42,7 +42,7 @@ pub(crate) struct Promise {
 }
 
 impl Owner {
-    pub(crate) fn new(number: usize, keys: u64, rng: Rng) -> Owner {
+    pub(crate) fn new(number: usize, keys: u64, rng: Random) -> Owner {
         Owner {
             rng,
             keys,
@@ -52,7 +52,7 @@ impl Owner {
         }
     }
 
-    pub(crate) fn rng(&mut self) -> &mut Rng {
+    pub(crate) fn rng(&mut self) -> &mut Random {
         &mut self.rng
     }
 

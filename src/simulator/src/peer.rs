@@ -3,7 +3,6 @@
 
 use crate::model::{CLUSTER, Change};
 use crate::ops::OpResult;
-use crate::rng::Rng;
 use crate::workload::Request;
 use registry::entity::*;
 use registry::{ClaimRequest, Command, Registration};
@@ -11,6 +10,7 @@ use scheduler::Session;
 use scheduler::entity::{Caps, Labels, Liveness, NodeKey};
 use state::machine::Reply;
 use std::collections::BTreeMap;
+use test_random::Random;
 
 /// The health check configured for service instances.
 pub(crate) const CHECK: Check = Check {
@@ -24,7 +24,7 @@ pub(crate) const CHECK: Check = Check {
 /// One process, with one request at a time.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    pub(crate) rng: Rng,
+    pub(crate) rng: Random,
     number: u32,
     /// Number of bids so far. Each uses a new holder id, so leftovers of an earlier bid are not mistaken for it.
     bids: u64,
@@ -49,7 +49,7 @@ struct ClaimAttempt {
 const NAME: &str = "a";
 
 impl Peer {
-    pub(crate) fn new(number: usize, rng: Rng) -> Peer {
+    pub(crate) fn new(number: usize, rng: Random) -> Peer {
         Peer {
             rng,
             number: u32::try_from(number).unwrap_or(0) + 1,
@@ -200,7 +200,7 @@ impl Peer {
             },
             None => scheduler::Command::RegisterNode(scheduler::Registration {
                 node,
-                incarnation: u128::from(self.rng.next_u64()),
+                incarnation: u128::from(self.rng.bits()),
                 alias: String::new(),
                 addresses: Vec::new(),
                 labels: Labels::default(),

@@ -1,11 +1,11 @@
 //! A watch client. After losing its connection it resumes where it stopped, possibly on another member. It records what
 //! it receives, both per connection and overall.
 
-use crate::rng::Rng;
 use crate::watches::{Broken, Delivery, StoreHistory, WatchHistory, WatchOptions, changes, check};
 use crate::workload::key;
 use crate::world::Run;
 use state::watch::{Cause, Keys, Notice, Rejection, Spec};
+use test_random::Random;
 
 /// Idle polls after which it tries another member.
 const QUIET_MAX: u32 = 8;
@@ -13,7 +13,7 @@ const QUIET_MAX: u32 = 8;
 /// A client with one watch at a time, each on its own connection.
 #[derive(Debug)]
 pub(crate) struct Watcher {
-    pub(crate) rng: Rng,
+    pub(crate) rng: Random,
     keys: u64,
     /// Connection counter. Notices from earlier connections are ignored.
     pub(crate) session: u64,
@@ -49,7 +49,7 @@ fn broken(rule: &'static str, how: String) -> Broken {
 }
 
 impl Watcher {
-    pub(crate) fn new(keys: u64, rng: Rng) -> Watcher {
+    pub(crate) fn new(keys: u64, rng: Random) -> Watcher {
         Watcher {
             rng,
             keys,

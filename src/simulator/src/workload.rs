@@ -2,7 +2,6 @@
 //! distinguishable.
 
 use crate::model::Change;
-use crate::rng::Rng;
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request as Operation;
@@ -10,6 +9,7 @@ use protocol::etcdserverpb::*;
 use state::kv::{LARGE_VALUE_BYTES_MIN, LARGE_VALUE_FORMAT};
 use state::machine;
 use std::collections::BTreeMap;
+use test_random::Random;
 
 /// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Change {
 /// A client that makes one request at a time.
 #[derive(Debug)]
 pub(crate) struct Client {
-    rng: Rng,
+    rng: Random,
     keys: u64,
     /// The highest revision it has seen.
     pub(crate) seen: i64,
@@ -80,7 +80,7 @@ fn value(unique: u64) -> Bytes {
 }
 
 impl Client {
-    pub(crate) fn new(keys: u64, rng: Rng) -> Self {
+    pub(crate) fn new(keys: u64, rng: Random) -> Self {
         Client {
             rng,
             keys,
@@ -89,7 +89,7 @@ impl Client {
         }
     }
 
-    pub(crate) fn rng(&mut self) -> &mut Rng {
+    pub(crate) fn rng(&mut self) -> &mut Random {
         &mut self.rng
     }
 

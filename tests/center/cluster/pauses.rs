@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use harness::fleet::{Fleet, cluster};
 use harness::load::{Load, Plan};
-use harness::random::{Random, count_from};
+use harness::random::{Random, count_from, seed_from};
 use harness::{Cluster, client, wait};
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
@@ -35,7 +35,7 @@ struct FaultCounts {
 #[tokio::test(flavor = "multi_thread")]
 async fn live_brokers_are_never_fenced_during_member_faults() -> Result<()> {
     let time = Duration::from_secs(count_from("CHAOS_SECONDS", 12));
-    let mut random = Random::new(Random::seed_from("CHAOS_SEED"));
+    let mut random = Random::new(seed_from("CHAOS_SEED"));
     let center = Cluster::three()?;
     let mut fleet = Fleet::new(center.urls());
     for node in 1..=BROKERS {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::client::{self, Kv};
-use harness::random::Random;
+use harness::random::{Random, seed_from};
 use harness::{binary, wait};
 use simulator::linear::{Call, CheckResult, Operation, Response, check};
 use tokio::task::JoinSet;
@@ -76,7 +76,7 @@ impl Clients {
             answered: AtomicU64::new(0),
             operations: Mutex::default(),
         });
-        let mut random = Random::new(Random::seed_from("CLUSTER_SEED"));
+        let mut random = Random::new(seed_from("CLUSTER_SEED"));
         let mut tasks = JoinSet::new();
         for number in 0..mix.clients {
             let client = Client {

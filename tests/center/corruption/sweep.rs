@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use harness::random::{Random, count_from};
+use harness::random::{Random, count_from, seed_from};
 use harness::{Cluster, Server, wait};
 
 use super::helpers::*;
@@ -25,7 +25,7 @@ enum Outcome {
 
 /// Files (relative to the data directory) and offsets to flip.
 fn flip_targets(data: &Path) -> Result<Vec<(PathBuf, u64)>> {
-    let mut random = Random::new(Random::seed_from("CORRUPTION_SEED"));
+    let mut random = Random::new(seed_from("CORRUPTION_SEED"));
     let flips = count_from("CORRUPTION_FLIPS", 0);
     let mut flip_targets = Vec::new();
     for file in [files(&data.join("raft"))?, files(&data.join("state"))?].concat() {

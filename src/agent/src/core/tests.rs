@@ -8,6 +8,7 @@ use super::*;
 use center::Center;
 use host::{Fault, Host};
 use std::time::Duration;
+use test_random::Random;
 
 const STEP: Duration = Duration::from_millis(100);
 const LEASE: Duration = Duration::from_secs(4);
@@ -21,7 +22,7 @@ fn name() -> ShardName {
 
 struct World {
     seed: u64,
-    random: u64,
+    random: Random,
     now: Time,
     center: Center,
     hosts: Vec<Host>,
@@ -32,7 +33,7 @@ impl World {
     fn new(seed: u64, replicas_min: u32) -> World {
         let mut world = World {
             seed,
-            random: seed,
+            random: Random::new(seed),
             now: LEASE,
             center: Center::default(),
             hosts: Vec::new(),
@@ -63,13 +64,8 @@ impl World {
         world
     }
 
-    /// Knuth's linear congruential generator.
     fn below(&mut self, bound: u32) -> u32 {
-        self.random = self
-            .random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) as u32 % bound
+        self.random.below(bound.into()) as u32
     }
 
     #[track_caller]

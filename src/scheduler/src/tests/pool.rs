@@ -200,7 +200,7 @@ fn processes(state: &State, worker: Session) -> u32 {
 fn under_random_churn_caps_hold_and_the_highest_priorities_run() {
     const CAP: u32 = 3;
     for seed in 0..100 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut fixture = Fixture::new(0);
         let mut workers = vec![start_worker(&mut fixture, Some(CAP))];
         let groups = [1, 9, 5].map(|priority| jobs(&mut fixture, 4, priority));

@@ -60,7 +60,7 @@ fn cpu_peak(fleet: &Fleet) -> u64 {
 
 /// Twelve unequal shards end up on four workers, some of which join later. The first ones are often saturated.
 fn settles(seed: u64) -> Result<(), String> {
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     let weights: Vec<u64> = (0..12).map(|_| (1 + random.below(6)).pow(2)).collect();
     let total = 1_000 + random.below(2_200);
     let mut shards: Vec<u64> = weights
@@ -111,7 +111,7 @@ fn unequal_shards_settle_near_the_best_assignment_within_two_minutes() {
 #[test]
 fn a_pool_that_is_too_small_comes_to_rest() {
     for seed in 0..10 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let shards: Vec<u64> = (0..12).map(|_| 50 + random.below(650)).collect();
         let mut fleet = pool(seed, 4, &shards);
         fleet.run(900);

@@ -17,8 +17,8 @@ pub(crate) use snapshots::{Received, SnapshotTransfer};
 pub(crate) use watches::WatchCommand;
 
 use crate::queue::Micros;
-use crate::rng::Rng;
 use storage::{Fault, MemoryDisk};
+use test_random::Random;
 
 /// Length of a tick without clock drift.
 pub(crate) const TICK: Micros = 100_000;
@@ -85,13 +85,13 @@ pub(crate) struct Node {
     pub(crate) stays_down: bool,
     /// Wall clock offset.
     pub(crate) wall_ms: i64,
-    pub(crate) rng: Rng,
+    pub(crate) rng: Random,
     /// Randomness for watches, which must not affect the rest of the run.
-    pub(crate) watch_rng: Rng,
+    pub(crate) watch_rng: Random,
 }
 
 impl Node {
-    pub(crate) fn new(at: usize, tick: Micros, rng: Rng, watch_rng: Rng) -> Self {
+    pub(crate) fn new(at: usize, tick: Micros, rng: Random, watch_rng: Random) -> Self {
         Node {
             at,
             id: at as u64 + 1,

@@ -10,13 +10,13 @@ use super::{CrashPoint, Halt};
 use crate::counters::Count;
 use crate::ops::{OpId, OpResult};
 use crate::queue::Micros;
-use crate::rng::Rng;
 use crate::world::{Env, Event, Run};
 use consensus::core::{Committed, CommittedKind, Core, Effects, Message, Position, StepError};
 use consensus::simulation::{self, Directory, Kind};
 use state::machine::{Machine, Reply, StateReaders};
 use std::collections::VecDeque;
 use storage::{Applied, LogStore, StateStore, StateWriter, Stores};
+use test_random::Random;
 
 /// Maximum rounds of effects per input. A handful is normal.
 const ROUNDS_MAX: u32 = 1_000;
@@ -33,7 +33,7 @@ pub(super) struct Parts {
     pub(super) tick: Micros,
     pub(super) wall_ms: i64,
     pub(super) started: Micros,
-    pub(super) rng: Rng,
+    pub(super) rng: Random,
     pub(super) watches: Watches,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Running {
     pub(crate) wall_ms: i64,
     /// Start time, the origin of its monotonic clock.
     pub(super) started: Micros,
-    pub(super) rng: Rng,
+    pub(super) rng: Random,
     /// An armed crash point.
     pub(crate) crash_at: Option<CrashPoint>,
     pub(super) jobs: VecDeque<Job>,

@@ -3,7 +3,6 @@
 use super::{Halt, Running};
 use crate::counters::Count;
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::rng::Rng;
 use crate::world::{Env, Event};
 use state::machine::StateReaders;
 use state::watch::simulation::SimulatedHub;
@@ -13,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use storage::StateStore;
+use test_random::Random;
 
 /// Mean delay before the hub's next turn.
 const TURN_MEAN: Micros = MILLI;
@@ -37,7 +37,7 @@ pub(super) struct Watches {
     driver: SimulatedHub,
     streams: BTreeMap<usize, Stream>,
     turn_due: bool,
-    rng: Rng,
+    rng: Random,
 }
 
 struct Stream {
@@ -54,7 +54,7 @@ impl Watches {
         state: &StateStore,
         published: &StateReaders,
         tuning: Tuning,
-        rng: Rng,
+        rng: Random,
     ) -> Watches {
         let (hub, driver) = SimulatedHub::new(Parts {
             state: state.clone(),

@@ -8,12 +8,12 @@ use crate::node::{SnapshotTransfer, WatchCommand};
 use crate::ops::{Op, OpId, OpResult, Requester};
 use crate::options::{Fault, Options};
 use crate::queue::{Micros, Queue};
-use crate::rng::Rng;
 use crate::trace::{Trace, digest};
 use crate::workload::Request;
 use bytes::Bytes;
 use consensus::core::{Committed, Core, Message};
 use state::watch::Notice;
+use test_random::Random;
 
 /// One run of one node. Events of an earlier run are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -262,7 +262,7 @@ impl Env {
     }
 
     /// Schedules delivery of a result to its client.
-    pub(crate) fn respond(&mut self, op: OpId, result: OpResult, rng: &mut Rng) {
+    pub(crate) fn respond(&mut self, op: OpId, result: OpResult, rng: &mut Random) {
         if matches!(result, OpResult::NotApplied) {
             self.ops[op].refused = true;
         }

@@ -79,7 +79,7 @@ impl World {
             return;
         }
         self.stop_node(at);
-        let seed = self.rng.next_u64();
+        let seed = self.rng.bits();
         let Some(corrupt) = self.nodes[at].disk.with_flipped_bit(seed) else {
             return;
         };
@@ -159,9 +159,9 @@ impl World {
             running.abandon(&mut self.env);
         }
         let crash = match self.rng.below(4) {
-            0 => Crash::Killed(self.rng.next_u64()),
+            0 => Crash::Killed(self.rng.bits()),
             1 => Crash::LoseUnsynced,
-            _ => Crash::Seeded(self.rng.next_u64()),
+            _ => Crash::Seeded(self.rng.bits()),
         };
         let loss = node.disk.crash(crash);
         match crash {

@@ -22,12 +22,12 @@ use crate::options::Options;
 use crate::owner::Owner;
 use crate::peer::Peer;
 use crate::queue::{MILLI, Micros, Queue, SECOND};
-use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::watcher::Watcher;
 use crate::workload::{Client, Request};
 use faults::disk_fault;
 use settle::Probes;
+use test_random::Random;
 
 /// Client request timeout.
 const REQUEST_TIMEOUT: Micros = 5 * SECOND;
@@ -65,7 +65,7 @@ pub(crate) struct World {
     watchers: Vec<Watcher>,
     peers: Vec<Peer>,
     monitors: Vec<Monitor>,
-    rng: Rng,
+    rng: Random,
     duration: Micros,
     partition: u64,
     /// Requests that still have to succeed after healing.
@@ -79,11 +79,11 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(setup: &Setup) -> Self {
-        let mut rng = Rng::new(setup.seed);
+        let mut rng = Random::scrambled(setup.seed);
         // Watchers do not affect other clients, so they use a separate random stream: the rest of a run is the same
         // with or without them.
-        let mut watch_rng = Rng::new(!setup.seed);
-        let mut registry_rng = Rng::new(setup.seed.rotate_left(32));
+        let mut watch_rng = Random::scrambled(!setup.seed);
+        let mut registry_rng = Random::scrambled(setup.seed.rotate_left(32));
         let options = Options::draw(&mut rng, &mut watch_rng, &mut registry_rng);
         let network = Network::new(options.network.clone(), options.nodes(), rng.fork());
         let mut counters = Counters::default();

@@ -1,9 +1,9 @@
 //! Tests the linearizability checker on histories with a known result: small classic cases, and long ones generated
 //! from a store that is either linearizable or broken in a known way.
 
-use simulator::Rng;
 use simulator::linear::{Call, CheckResult, Operation, Response, check};
 use std::collections::BTreeMap;
+use test_random::Random;
 
 const STEPS_MAX: u64 = 5_000_000;
 
@@ -232,7 +232,7 @@ fn non_linearizable_histories_fail() {
 /// A history of concurrent clients on a linearizable store, ordered by invocation. Each operation takes effect between
 /// its invocation and its response.
 fn linearizable_history(seed: u64, clients: u64, operations: u64, keys: u64) -> Vec<Operation> {
-    let mut rng = Rng::new(seed);
+    let mut rng = Random::scrambled(seed);
     let mut free: Vec<u64> = (0..clients).collect();
     let mut planned = Vec::new();
     for unique in 0..operations {

@@ -5,6 +5,7 @@ use super::reads::entries;
 use storage::{
     DataDir, Error, Identity, LogWrite, OpenOptions, Order, Read, Record, Result, Watermark,
 };
+use test_random::Random;
 
 fn record(index: u64) -> Record {
     Record {
@@ -187,16 +188,9 @@ fn check_reclaim(node: &mut Node) -> Result<()> {
     let (_directory, mut stores) = node.open()?;
     let keys: Vec<String> = (0..64).map(|number| format!("{number:03}")).collect();
     // Noise, so that compression does not make it small.
-    let mut noise = 1_u64;
+    let mut noise = Random::new(1);
     for key in &keys {
-        let value: Vec<u8> = std::iter::repeat_with(|| {
-            noise ^= noise << 13;
-            noise ^= noise >> 7;
-            noise ^= noise << 17;
-            noise as u8
-        })
-        .take(64 << 10)
-        .collect();
+        let value = noise.bytes(64 << 10);
         commit(&mut stores, |batch| batch.put(KEYS, key.as_bytes(), &value))?;
     }
     stores.state.flush()?;

@@ -4,23 +4,11 @@
 use super::harness::*;
 use crate::core::*;
 use std::collections::BTreeMap;
-
-/// Deterministic random number generator.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
-    }
-}
+use test_random::Random;
 
 struct Simulation {
     cluster: Cluster,
-    rng: Rng,
+    rng: Random,
     in_flight: Vec<Message>,
     leaders: BTreeMap<u64, u64>,
     proposed: u64,
@@ -96,7 +84,7 @@ fn invariants_hold_under_random_faults() {
 
 fn run(seed: u64) {
     let cluster = Cluster::new(&[1, 2, 3]);
-    let rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) + 1);
+    let rng = Random::new(seed);
     let mut simulation = Simulation {
         cluster,
         rng,

@@ -14,7 +14,7 @@ use consensus::{
     ApplyContext, Config, Group, Handle, Links, MachineError, MemberChange, Membership, Message,
     PeerHandle, Peers, StateMachine, Status, Tuning, peer_channel,
 };
-use forge::{Rng, forge};
+use forge::forge;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +24,7 @@ use storage::{
     Applied, ApplyBatch, Family, LogStore, MemoryDisk, Order, Read as _, Record, Snapshot,
     StateStore, Stores,
 };
+use test_random::Random;
 use tokio::time::{Instant, timeout};
 
 mod forge;
@@ -288,7 +289,7 @@ fn messages() -> u64 {
 }
 
 /// Sends forged messages as the transport would hand them over.
-async fn attack(victim: &Node, seen: &[Message], mut rng: Rng) -> Stats {
+async fn attack(victim: &Node, seen: &[Message], mut rng: Random) -> Stats {
     let (term, last_index) = (victim.handle.status().term, victim.stores.0.last_index());
     let seen: Vec<Vec<u8>> = seen
         .iter()
@@ -314,11 +315,11 @@ async fn attack(victim: &Node, seen: &[Message], mut rng: Rng) -> Stats {
     stats
 }
 
-fn rng() -> Rng {
+fn rng() -> Random {
     let seed = std::env::var("PEER_FUZZ_SEED").ok();
     let seed = seed.map_or(1, |seed| seed.parse().expect("a number"));
     println!("PEER_FUZZ_SEED={seed}");
-    Rng(seed)
+    Random::new(seed)
 }
 
 /// Attacks a victim and checks that its status and persistent state are unchanged.

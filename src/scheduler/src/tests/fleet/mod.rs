@@ -5,7 +5,8 @@ mod brokers;
 mod loads;
 
 pub use brokers::{Machine, Process};
-pub use loads::{Random, log_load, zipf};
+pub use loads::{log_load, zipf};
+pub use test_random::Random;
 
 use scheduler::controller::{Core, Host, Settings};
 use scheduler::entity::*;
@@ -109,7 +110,7 @@ impl Fleet {
             copy_seconds: 1,
             growth_ms: 0,
             lagging: BTreeSet::new(),
-            random: Random(seed),
+            random: Random::new(seed),
             moved: Vec::new(),
             previous: None,
             term: 0,

@@ -89,7 +89,7 @@ impl Host {
 
 impl World {
     pub(super) fn new(seed: u64) -> World {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut world = World {
             core: Core::new(Member::default(), Settings::default()),
             is_asynchronous: random.below(2) == 0,

@@ -1,12 +1,12 @@
 //! A client with one stream that makes random requests and records what each of its watchers receives.
 
 use super::store::KEYS;
-use simulator::Rng;
 use simulator::watches::{Change, Delivery, WatchHistory, WatchOptions, changes};
 use state::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::task::Poll;
+use test_random::Random;
 
 pub struct Client {
     hub: Hub,
@@ -92,7 +92,7 @@ impl Client {
         sent.expect("the hub is running");
     }
 
-    pub async fn create(&mut self, rng: &mut Rng, newest: i64) {
+    pub async fn create(&mut self, rng: &mut Random, newest: i64) {
         self.send().await;
         let options = WatchOptions {
             key: rng.pick(&KEYS).to_vec(),
@@ -123,7 +123,7 @@ impl Client {
         self.send().await;
     }
 
-    pub async fn cancel(&mut self, rng: &mut Rng) {
+    pub async fn cancel(&mut self, rng: &mut Random) {
         self.send().await;
         let ids: Vec<i64> = self.active.keys().copied().collect();
         if !ids.is_empty() {

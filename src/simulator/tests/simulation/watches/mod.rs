@@ -5,12 +5,12 @@ mod client;
 mod store;
 
 use client::{Client, Ending};
-use simulator::Rng;
 use simulator::watches::check;
 use state::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
 use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
+use test_random::Random;
 use tokio::task::{JoinSet, yield_now};
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ const CLIENTS: usize = 5;
 /// A generous timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn tuning(rng: &mut Rng) -> Tuning {
+fn tuning(rng: &mut Random) -> Tuning {
     Tuning {
         recent_revisions_max: rng.between(1, 30) as usize,
         recent_bytes_max: rng.between(500, 20_000) as usize,
@@ -69,7 +69,7 @@ fn watchers_receive_the_store_history() {
 }
 
 async fn run(seed: u64, coverage: &mut Coverage) {
-    let mut rng = Rng::new(seed);
+    let mut rng = Random::scrambled(seed);
     let tuning = tuning(&mut rng);
     let recent = Arc::new(RevisionBuffer::new(&tuning));
     let mut store = Store::new(Arc::clone(&recent));
@@ -115,7 +115,7 @@ async fn run(seed: u64, coverage: &mut Coverage) {
     assert_eq!(load(&metrics.pending, relaxed), 0, "seed {seed}");
 }
 
-async fn step(rng: &mut Rng, store: &mut Store, clients: &mut [Client]) {
+async fn step(rng: &mut Random, store: &mut Store, clients: &mut [Client]) {
     let which = rng.below(CLIENTS as u64) as usize;
     match rng.below(100) {
         0..40 => store.write(rng),
@@ -141,7 +141,7 @@ async fn step(rng: &mut Rng, store: &mut Store, clients: &mut [Client]) {
 }
 
 /// Writes past every start revision, then waits until each client has seen everything.
-async fn settle(rng: &mut Rng, store: &mut Store, clients: &mut [Client]) {
+async fn settle(rng: &mut Random, store: &mut Store, clients: &mut [Client]) {
     let furthest = clients.iter().flat_map(Client::starts).max();
     while store.revision() <= furthest.unwrap_or(0) {
         store.write(rng);

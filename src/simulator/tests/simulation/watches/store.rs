@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::*;
-use simulator::Rng;
 use simulator::watches::{Change, StoreHistory, Version};
 use state::watch::RevisionBuffer;
 use state::{kv, lease, machine};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::{Applied, Stores};
+use test_random::Random;
 
 /// Few keys, so that changes collide, with unusual shapes to test range bounds.
 pub const KEYS: [&[u8]; 10] = [
@@ -53,20 +53,20 @@ impl Store {
     }
 
     /// Applies a batch of random requests.
-    pub fn write(&mut self, rng: &mut Rng) {
+    pub fn write(&mut self, rng: &mut Random) {
         self.apply(rng);
         let changes = self.store.take_changes();
         self.recent.committed(self.revision(), changes);
     }
 
     /// Like `write`, but the changes bypass the buffer.
-    pub fn write_unbuffered(&mut self, rng: &mut Rng) {
+    pub fn write_unbuffered(&mut self, rng: &mut Random) {
         self.apply(rng);
         self.store.take_changes();
         self.recent.replaced(self.revision());
     }
 
-    fn apply(&mut self, rng: &mut Rng) {
+    fn apply(&mut self, rng: &mut Random) {
         let requests: Vec<TxnRequest> = (0..rng.between(1, BATCH_MAX))
             .map(|_| transaction(rng))
             .collect();
@@ -94,7 +94,7 @@ impl Store {
     }
 
     /// Compacts at a random revision after the previous compaction.
-    pub fn compact(&mut self, rng: &mut Rng) {
+    pub fn compact(&mut self, rng: &mut Random) {
         // Usually far back, as operators do, so that history remains to watch.
         let readable = self.revision() - self.past.compacted;
         let furthest = if rng.chance(200) {
@@ -143,7 +143,7 @@ fn op(request: Request) -> RequestOp {
 }
 
 /// Some puts and deletes of different keys, or a delete of a range.
-fn transaction(rng: &mut Rng) -> TxnRequest {
+fn transaction(rng: &mut Random) -> TxnRequest {
     let mut keys: Vec<&[u8]> = KEYS.to_vec();
     let mut operations = Vec::new();
     if rng.chance(80) {

@@ -1,4 +1,5 @@
 use super::*;
+use test_random::Random;
 
 const TERM: u64 = 7;
 const SLACK: u64 = 1_000;
@@ -306,24 +307,11 @@ fn max_ttl_does_not_overflow() {
     assert_eq!(remaining_ms, 9_000_000_000_000);
 }
 
-/// A minimal deterministic random number generator.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, sides: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        (self.0 >> 33) % sides
-    }
-}
-
 /// Under random grants, renewals and leader changes, no lease expires before the deadline last promised to its owner.
 #[test]
 fn no_lease_expires_early_in_random_runs() {
     for seed in 0..50 {
-        let mut rng = Rng(seed);
+        let mut rng = Random::new(seed);
         let mut deadlines = leader();
         // Per lease: the promised deadline and its replicated state.
         let mut promised = std::collections::BTreeMap::new();

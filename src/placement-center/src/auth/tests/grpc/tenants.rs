@@ -4,6 +4,7 @@ use super::*;
 use protocol::etcdserverpb::request_op::Request as Operation;
 use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::placement::v1::ListPrefixRequest;
+use test_random::Random;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -12,19 +13,11 @@ const FOREIGN: &str = "bob-secret";
 const ROUNDS: usize = 400;
 
 /// A deterministic request generator.
-struct Rng(u64);
+struct Generator(Random);
 
-impl Rng {
-    fn below(&mut self, sides: usize) -> usize {
-        // Xorshift: good enough to choose from a short list.
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % sides as u64).expect("smaller than the sides")
-    }
-
+impl Generator {
     fn flip(&mut self) -> bool {
-        self.below(2) == 0
+        self.0.index(2) == 0
     }
 
     /// A key near the boundaries of the granted range.
@@ -40,28 +33,28 @@ impl Rng {
             "\0",
             "zoe",
         ];
-        KEYS[self.below(KEYS.len())].into()
+        KEYS[self.0.index(KEYS.len())].into()
     }
 
     fn end(&mut self) -> Bytes {
         const ENDS: [&str; 7] = ["", "\0", "ann0", "ann/b", "ann0\0", "bob-secret/9", "c"];
-        ENDS[self.below(ENDS.len())].into()
+        ENDS[self.0.index(ENDS.len())].into()
     }
 
     fn range(&mut self) -> RangeRequest {
         RangeRequest {
             key: self.key(),
             range_end: self.end(),
-            revision: [0, 0, 0, 3][self.below(4)],
+            revision: [0, 0, 0, 3][self.0.index(4)],
             serializable: self.flip(),
             keys_only: self.flip(),
-            sort_target: i32::try_from(self.below(5)).expect("few"),
+            sort_target: i32::try_from(self.0.index(5)).expect("few"),
             ..RangeRequest::default()
         }
     }
 
     fn operation(&mut self, depth: usize) -> Operation {
-        match self.below(if depth == 0 { 3 } else { 5 }) {
+        match self.0.index(if depth == 0 { 3 } else { 5 }) {
             0 => Operation::RequestRange(self.range()),
             1 => Operation::RequestPut(PutRequest {
                 prev_kv: self.flip(),
@@ -96,8 +89,8 @@ async fn no_response_contains_another_tenants_data() {
     let guarded = Guarded::start().await;
     let mut kv = guarded.node.kv().await;
     let mut native = guarded.node.native().await;
-    let mut rng = Rng(0x9e37_79b9_7f4a_7c15);
-    let mut events = watch_everywhere(&guarded, &mut rng).await;
+    let mut generator = Generator(Random::new(1));
+    let mut events = watch_everywhere(&guarded, &mut generator).await;
     let (mut answered, mut refused) = (0, 0);
     for round in 0..ROUNDS {
         // The other tenant writes concurrently.
@@ -106,9 +99,9 @@ async fn no_response_contains_another_tenants_data() {
             format!("{FOREIGN}{round}"),
         );
         bounded(kv.put(by(&guarded.root, his))).await.unwrap();
-        let response = match rng.below(4) {
+        let response = match generator.0.index(4) {
             0 => {
-                let request = by(&guarded.ann, rng.range());
+                let request = by(&guarded.ann, generator.range());
                 bounded(kv.range(request))
                     .await
                     .map(|received| format!("{received:?}"))
@@ -117,7 +110,7 @@ async fn no_response_contains_another_tenants_data() {
                 let request = by(
                     &guarded.ann,
                     ListPrefixRequest {
-                        prefix: rng.key(),
+                        prefix: generator.key(),
                         ..ListPrefixRequest::default()
                     },
                 );
@@ -126,14 +119,14 @@ async fn no_response_contains_another_tenants_data() {
                     .map(|received| format!("{received:?}"))
             }
             2 => {
-                let request = by(&guarded.ann, rng.range());
+                let request = by(&guarded.ann, generator.range());
                 match bounded(kv.range_stream(request)).await {
                     Ok(stream) => first(stream.into_inner()).await,
                     Err(status) => Err(status),
                 }
             }
             _ => {
-                let request = by(&guarded.ann, rng.txn(2));
+                let request = by(&guarded.ann, generator.txn(2));
                 bounded(kv.txn(request))
                     .await
                     .map(|received| format!("{received:?}"))
@@ -178,7 +171,7 @@ async fn first(mut stream: tonic::Streaming<RangeStreamResponse>) -> Result<Stri
 }
 
 /// Watches many random ranges, and collects everything received up to ann's last event.
-async fn watch_everywhere(guarded: &Guarded, rng: &mut Rng) -> JoinSet<String> {
+async fn watch_everywhere(guarded: &Guarded, generator: &mut Generator) -> JoinSet<String> {
     let (requests_tx, requests_rx) = tokio::sync::mpsc::channel(64);
     let mut creates = vec![WatchCreateRequest {
         key: "ann/".into(),
@@ -187,10 +180,10 @@ async fn watch_everywhere(guarded: &Guarded, rng: &mut Rng) -> JoinSet<String> {
         ..WatchCreateRequest::default()
     }];
     creates.extend((0..40).map(|_| WatchCreateRequest {
-        key: rng.key(),
-        range_end: rng.end(),
-        prev_kv: rng.flip(),
-        start_revision: [0, 1][rng.below(2)],
+        key: generator.key(),
+        range_end: generator.end(),
+        prev_kv: generator.flip(),
+        start_revision: [0, 1][generator.0.index(2)],
         ..WatchCreateRequest::default()
     }));
     for create in creates {

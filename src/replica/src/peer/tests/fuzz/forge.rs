@@ -1,39 +1,20 @@
 //! Generates forgeries by mutating genuine messages or from scratch.
 
 use super::{LIAR, VICTIM};
-
-/// Random numbers by seed (splitmix64).
-pub(super) struct Rng(pub(super) u64);
-
-impl Rng {
-    fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let number = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        number ^ (number >> 31)
-    }
-
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.next_u64() % bound.max(1)
-    }
-
-    fn at(&mut self, length: usize) -> usize {
-        self.below(length as u64) as usize
-    }
-}
+use test_random::Random;
 
 /// Corrupts bytes at random.
-fn corrupt(bytes: &mut Vec<u8>, rng: &mut Rng) {
+fn corrupt(bytes: &mut Vec<u8>, rng: &mut Random) {
     for _ in 0..=rng.below(3) {
         if bytes.is_empty() {
             return;
         }
-        let at = rng.at(bytes.len());
+        let at = rng.index(bytes.len());
         match rng.below(6) {
             0 | 1 => bytes[at] ^= 1 << rng.below(8),
-            2 => bytes[at] = rng.next_u64() as u8,
+            2 => bytes[at] = rng.bits() as u8,
             3 => drop(bytes.remove(at)),
-            4 => bytes.insert(at, rng.next_u64() as u8),
+            4 => bytes.insert(at, rng.bits() as u8),
             _ => bytes.truncate(at),
         }
     }
@@ -62,22 +43,22 @@ const TERM: u64 = 4;
 const NUMBERS: [u64; 9] = [5, 6, 8, 10, 11, 13, 14, 15, 16];
 
 /// A message from the liar to the victim. It may not decode.
-pub(super) fn forge(seen: &[Vec<u8>], term: u64, last_index: u64, rng: &mut Rng) -> Vec<u8> {
+pub(super) fn forge(seen: &[Vec<u8>], term: u64, last_index: u64, rng: &mut Random) -> Vec<u8> {
     let mut bytes = match rng.below(8) {
         0 => Vec::new(),
-        1 => (0..rng.below(60)).map(|_| rng.next_u64() as u8).collect(),
-        _ => seen[rng.at(seen.len())].clone(),
+        1 => (0..rng.below(60)).map(|_| rng.bits() as u8).collect(),
+        _ => seen[rng.index(seen.len())].clone(),
     };
     if rng.below(3) > 0 {
         corrupt(&mut bytes, rng);
     }
-    let small = |rng: &mut Rng| match rng.below(10) {
-        0 => rng.next_u64(),
+    let small = |rng: &mut Random| match rng.below(10) {
+        0 => rng.bits(),
         1 => u64::MAX >> rng.below(64),
         _ => rng.below(last_index + 4),
     };
     for _ in 0..rng.below(4) {
-        let tag = NUMBERS[rng.at(NUMBERS.len())];
+        let tag = NUMBERS[rng.index(NUMBERS.len())];
         let number = small(rng);
         field(&mut bytes, tag, number);
     }

@@ -3,6 +3,7 @@ use crate::engine::{Change, Durability, Profile, block_cache};
 use crate::error::EngineError;
 use std::fs;
 use std::path::{Path, PathBuf};
+use test_random::Random;
 
 const VALUE_BYTES: usize = 64 << 10;
 const MIB: u64 = 1 << 20;
@@ -16,14 +17,7 @@ fn open(dir: &Path) -> RocksEngine {
 
 /// An incompressible value.
 fn value(number: u8) -> Vec<u8> {
-    let mut noise = u64::from(number) + 1;
-    let words = std::iter::repeat_with(|| {
-        noise ^= noise << 13;
-        noise ^= noise >> 7;
-        noise ^= noise << 17;
-        noise.to_le_bytes()
-    });
-    words.flatten().take(VALUE_BYTES).collect()
+    Random::new(number.into()).bytes(VALUE_BYTES)
 }
 
 /// Writes one table file and compacts it, without a step of the collection.
