@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::process::Process;
-use harness::{binary, ports, wait};
+use harness::{binary, launch, ports, wait};
 use tempfile::TempDir;
 
 use super::fleet::DEADLINE;
@@ -39,8 +39,9 @@ fn agent_logs_in_over_tls() -> Result<()> {
     let flags = format!(
         "--grpc-port {grpc} --http-port {http} --peer-port {peer} --tls-cert node-1.crt --tls-key node-1.key"
     );
-    let center = command(binary::placement_center()?, &flags);
-    let _center = Process::spawn("center", center, &dir.path().join("center.out"))?;
+    let mut center = launch::command()?;
+    center.current_dir(&dir).args(flags.split(' '));
+    let _center = launch::serve(center, &dir.path().join("center.out"))?;
     fs::write(dir.path().join("right"), "a long secret\r\n \r\n")?;
     fs::write(dir.path().join("wrong"), "another secret\n")?;
     ctl("role add broker")?;

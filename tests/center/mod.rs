@@ -3,6 +3,7 @@
 mod api;
 mod backup;
 pub(crate) mod cluster;
+mod command_line;
 mod corruption;
 mod full_disk;
 mod malformed;

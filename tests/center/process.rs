@@ -95,6 +95,11 @@ async fn second_signal_forces_exit() -> Result<()> {
         "{status} after {:?}",
         start.elapsed()
     );
+    let printed = server.process().printed();
+    ensure!(
+        printed.contains("received while stopping: stopped at once"),
+        "{printed}"
+    );
     drop(sender);
     server.restart()?;
     Ok(())
@@ -137,6 +142,7 @@ fn second_process_on_same_data_is_rejected() -> Result<()> {
         refusal.contains(&expected),
         "{refusal:?} does not say {expected:?}"
     );
+    ensure!(refusal.lines().count() == 1, "{refusal}");
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::server::{Options, center_command};
-use harness::{Cluster, Kind, Server, binary, client, wait};
+use harness::{Cluster, Kind, Server, binary, client, launch, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest};
 
@@ -170,7 +170,7 @@ fn ca_that_expires_before_the_certificate_is_reported() -> Result<()> {
 fn settings_of_etcd_are_named_with_their_equivalents() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let run = |arguments: &str, variable: &str, code, expected: &str| {
-        let mut command = Command::new(binary::placement_center()?);
+        let mut command = launch::command()?;
         command
             .arg("--check-config")
             .args(arguments.split_whitespace());

@@ -1,4 +1,4 @@
-//! The server and `placement-ctl` as processes: arguments, output and exit codes.
+//! `placement-ctl` as a process: arguments, output and exit codes.
 
 mod access;
 mod administration;
@@ -6,8 +6,7 @@ mod brokers;
 mod ctl;
 mod escaping;
 mod leases;
-mod process;
-mod server;
+pub(crate) mod process;
 mod tools;
 mod tree;
 mod versions;

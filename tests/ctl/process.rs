@@ -9,6 +9,8 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use harness::launch;
+use harness::process::Process;
 use tempfile::TempDir;
 
 /// Timeout for every wait; generous, because a test machine may be busy.
@@ -59,12 +61,12 @@ impl Sandbox {
 
     /// The server command, in this sandbox.
     pub fn server(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(harness::binary::placement_center().expect("it builds"));
+        let mut command = launch::command().expect("it builds");
         command
             .current_dir(self.directory.path())
             .arg(format!("--addr={}", self.address))
             .args(arguments);
-        clear_environment(&mut command);
+
         command
     }
 
@@ -75,15 +77,6 @@ impl Sandbox {
             .args(arguments)
             .env("PLACEMENT_CTL_ENDPOINT", format!("{}:8871", self.address));
         command
-    }
-}
-
-/// Removes inherited `PLACEMENT_*` variables.
-fn clear_environment(command: &mut Command) {
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("PLACEMENT_") {
-            command.env_remove(name);
-        }
     }
 }
 
@@ -211,11 +204,8 @@ impl Drop for Running {
 }
 
 /// Starts a server and waits until it reports that it is serving.
-pub fn serving(sandbox: &Sandbox, arguments: &[&str]) -> Running {
-    let mut running = Running::start(&mut sandbox.server(arguments));
-    let line = running.line();
-    assert!(line.contains(" serving: gRPC http"), "{line}");
-    running
+pub fn serving(sandbox: &Sandbox, arguments: &[&str]) -> Process {
+    launch::serve(sandbox.server(arguments), &sandbox.path("output.txt")).expect("it serves")
 }
 
 pub fn text(bytes: &[u8]) -> &str {

@@ -168,7 +168,7 @@ impl Cluster {
                 origin,
             }),
             clock: self.plan.with_clocks,
-            environment: &[],
+            environment: Vec::new(),
             program: self.plan.program.clone(),
         })
     }

@@ -13,6 +13,7 @@ pub mod disk;
 pub mod etcdctl;
 pub mod fleet;
 pub mod history;
+pub mod launch;
 pub mod load;
 pub mod network;
 pub mod nginx;

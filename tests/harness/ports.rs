@@ -61,10 +61,13 @@ impl Reserved {
 
 /// The ports of one server.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ports {
-    pub(crate) grpc: u16,
-    pub(crate) http: u16,
-    pub(crate) peer: u16,
+pub struct Ports {
+    /// For gRPC clients.
+    pub grpc: u16,
+    /// For HTTP clients.
+    pub http: u16,
+    /// For the other members.
+    pub peer: u16,
 }
 
 /// `N` free ports that no other call returns, in this process or another one, even while their server is down.

@@ -12,7 +12,7 @@ use crate::clock::Clock;
 use crate::ports::{self, Ports};
 use crate::process::{Process, Signal};
 use crate::settings::{self, Member, Origin};
-use crate::{binary, wait};
+use crate::{binary, launch};
 
 /// Timeout for a server to become ready; generous, because tests share the machine.
 pub const START_DEADLINE: Duration = Duration::from_secs(60);
@@ -60,7 +60,7 @@ pub struct Options {
     /// Give it a wall clock that [`Server::clock`] controls.
     pub clock: bool,
     /// Environment variables for a placement center.
-    pub environment: &'static [(&'static str, &'static str)],
+    pub environment: Vec<(&'static str, String)>,
     /// Another binary to run, such as a released placement center or a newer etcd.
     pub program: Option<PathBuf>,
 }
@@ -106,7 +106,7 @@ impl Server {
     }
 
     /// Like [`Server::begin`], on given ports.
-    pub(crate) fn begin_on(kind: Kind, options: Options, ports: Ports) -> Result<Self> {
+    pub fn begin_on(kind: Kind, options: Options, ports: Ports) -> Result<Self> {
         Self::begin_with(kind, options, Some(ports))
     }
 
@@ -139,7 +139,11 @@ impl Server {
 
     /// Waits until it is ready.
     pub fn ready(&mut self) -> Result<()> {
-        wait_until_ready(self.kind, self.ports, &mut self.process)
+        let url = match self.kind {
+            Kind::Center => format!("{}/readyz", self.http_url()),
+            Kind::Etcd => format!("{}/health", self.http_url()),
+        };
+        launch::wait_until_ready(&mut self.process, &url)
     }
 
     /// Restarts it on its data and returns the time until it was ready.
@@ -263,17 +267,8 @@ pub fn center_command(config: &Path) -> Result<Command> {
 }
 
 fn command_of(program: &Path, config: &Path) -> Command {
-    let mut command = Command::new(program);
+    let mut command = launch::isolated(program, launch::SETTINGS_PREFIX);
     command.arg("--conf").arg(config);
-    // Keep the developer's environment from configuring the server under test.
-    for (name, _) in std::env::vars_os() {
-        let ours = name
-            .to_str()
-            .is_some_and(|name| name.starts_with("PLACEMENT_CENTER_"));
-        if ours {
-            command.env_remove(name);
-        }
-    }
     command
 }
 
@@ -285,7 +280,7 @@ fn spawn(kind: Kind, dir: &Path, options: &Options, ports: Ports) -> Result<Proc
                 Some(program) => command_of(program, &settings::file(dir)),
                 None => center_command(&settings::file(dir))?,
             };
-            command.envs(options.environment.iter().copied());
+            command.envs(options.environment.clone());
             if options.clock {
                 command.envs(Clock::of(dir).environment()?);
             }
@@ -315,7 +310,7 @@ fn etcd_command(dir: &Path, options: &Options, ports: Ports) -> Result<Command> 
                 .collect::<Vec<_>>()
                 .join(",")
         }
-        Some(Origin::Joiner(_)) => bail!("etcd does not join by itself"),
+        Some(Origin::Joiner(_) | Origin::Configured) => bail!("etcd does not join by itself"),
     };
     let mut command = Command::new(program);
     command
@@ -343,35 +338,4 @@ fn etcd_command(dir: &Path, options: &Options, ports: Ports) -> Result<Command> 
 
 fn output_file(dir: &Path) -> PathBuf {
     dir.join("output.txt")
-}
-
-/// Polls the readiness endpoint until it succeeds, the process exits, or the deadline passes.
-fn wait_until_ready(kind: Kind, ports: Ports, process: &mut Process) -> Result<()> {
-    let url = match kind {
-        Kind::Center => format!("http://127.0.0.1:{}/readyz", ports.http),
-        Kind::Etcd => format!("http://127.0.0.1:{}/health", ports.http),
-    };
-    let agent: ureq::Agent = ureq::Agent::config_builder()
-        .timeout_global(Some(Duration::from_secs(2)))
-        .build()
-        .into();
-    let ready = wait::until("the server to serve", START_DEADLINE, || {
-        if let Ok(Some(status)) = process.ended() {
-            return Some(Err(status));
-        }
-        // A TLS-only server cannot be probed without a certificate, so rely on its log.
-        if process.printed().contains("serving: gRPC https://") {
-            return Some(Ok(()));
-        }
-        agent.get(&url).call().ok().map(|_| Ok(()))
-    });
-    match ready {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(status)) => bail!(
-            "{} exited during startup, {status}:\n{}",
-            kind.name(),
-            process.printed()
-        ),
-        Err(error) => Err(error.context(process.printed())),
-    }
 }

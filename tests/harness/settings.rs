@@ -30,6 +30,8 @@ pub enum Origin {
     Initial(BTreeMap<u64, String>),
     /// Joins through any of these members.
     Joiner(Vec<String>),
+    /// As `nodes` or `join` in [`Options::config`] says.
+    Configured,
 }
 
 /// The path of the configuration file.
@@ -81,6 +83,7 @@ fn write_member(text: &mut String, member: &Member) -> Result<()> {
             writeln!(text, "nodes = {{ {} }}", listed.join(", "))?;
         }
         Origin::Joiner(members) => writeln!(text, "join = {members:?}")?,
+        Origin::Configured => {}
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::binary;
+use harness::launch;
 use harness::server::center_command;
 
 use crate::pinned::{self, Release, V0_2, run};
@@ -41,7 +42,7 @@ fn names(text: &str) -> Vec<String> {
 
 #[test]
 fn released_server_flags_and_variables_still_exist() -> Result<()> {
-    let current = declared(&mut Command::new(binary::placement_center()?))?;
+    let current = declared(&mut launch::command()?)?;
     pinned::each(|release| {
         let released = release.lines("server-flags.txt")?.into_iter().collect();
         pinned::all_kept(&released, &current)

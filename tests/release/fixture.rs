@@ -4,14 +4,14 @@ use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use harness::process::Process;
 use harness::server::center_command;
-use harness::{binary, wait};
+use harness::{binary, launch, wait};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-use crate::pinned::{DEADLINE, Release, agent, run};
+use crate::pinned::{DEADLINE, Release, run};
 
 pub const GRPC: &str = "127.0.0.1:18871";
 pub const HTTP: &str = "http://127.0.0.1:18971";
@@ -81,15 +81,8 @@ impl Fixture {
             .arg(binary::workspace().join("config/log4rs.yaml"))
             .args(flags.split_whitespace())
             .current_dir(directory);
-        let mut server = Process::spawn("placement-center", command, &directory.join("output"))?;
-        let ready = wait::until("the server to serve", DEADLINE, || {
-            if !matches!(server.ended(), Ok(None)) {
-                return Some(false);
-            }
-            let response = agent().get(format!("{HTTP}/readyz")).call().ok()?;
-            response.status().is_success().then_some(true)
-        });
-        ensure!(matches!(ready, Ok(true)), "{}", server.printed());
+        let mut server = launch::begin(command, &directory.join("output"))?;
+        launch::wait_until_ready(&mut server, &format!("{HTTP}/readyz"))?;
         self.server = Some(server);
         Ok(())
     }

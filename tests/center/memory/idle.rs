@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(240);
 async fn emptied_store_gives_its_memory_back() -> Result<()> {
     let options = Options {
         // The default of the packaged server: see `bin/pgo.sh`.
-        environment: &[("MIMALLOC_PAGE_MAX_RECLAIM", "16")],
+        environment: vec![("MIMALLOC_PAGE_MAX_RECLAIM", "16".to_owned())],
         ..Options::default()
     };
     let server = Server::start(Kind::Center, options)?;

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use harness::cluster::TOKEN;
+use harness::ports::Ports;
 use harness::process::Process;
-use harness::server::center_command;
-use harness::{binary, ports, wait};
+use harness::settings::{Member, Origin};
+use harness::{Kind, Options, Server, binary, ports, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -16,16 +17,9 @@ use super::{DEADLINE, agent};
 
 pub const ALL: [u64; 3] = [1, 2, 3];
 
-#[derive(Clone, Copy)]
-pub struct Ports {
-    pub grpc: u16,
-    pub http: u16,
-    pub peer: u16,
-}
-
 pub struct Members {
     // Dropped before the directory.
-    running: BTreeMap<u64, Process>,
+    running: BTreeMap<u64, Server>,
     pub ports: BTreeMap<u64, Ports>,
     /// The host in the members' addresses.
     pub host: &'static str,
@@ -75,20 +69,22 @@ impl Members {
 
     /// Starts a member; `{id}` in the configuration is replaced by its ID.
     pub fn start(&mut self, id: u64, config: &str) -> Result<()> {
-        let (directory, Ports { grpc, http, peer }) = (self.directory(id), self.ports[&id]);
-        fs::create_dir_all(&directory)?;
-        let text = format!(
-            "node_id = {id}\ncluster_token = {TOKEN:?}\ngrpc_port = {grpc}\nhttp_port = {http}\npeer_port = {peer}\n\
-             data_path = {:?}\n{}\n[log]\nlog_path = {:?}\n",
-            directory.join("data"),
-            config.replace("{id}", &id.to_string()),
-            directory.join("log"),
-        );
-        fs::write(directory.join("config.toml"), text)?;
-        let mut command = center_command(&directory.join("config.toml"))?;
-        command.envs(self.environment.clone());
-        let process = Process::spawn("placement-center", command, &directory.join("output"))?;
-        self.running.insert(id, process);
+        fs::create_dir_all(self.directory(id))?;
+        let member = Member {
+            node_id: id,
+            token: TOKEN.to_owned(),
+            peer_address: None,
+            origin: Origin::Configured,
+        };
+        let options = Options {
+            dir: Some(self.directory(id)),
+            config: config.replace("{id}", &id.to_string()),
+            member: Some(member),
+            environment: self.environment.clone(),
+            ..Options::default()
+        };
+        let server = Server::begin_on(Kind::Center, options, self.ports[&id])?;
+        self.running.insert(id, server);
         Ok(())
     }
 
@@ -105,7 +101,10 @@ impl Members {
     }
 
     pub fn process(&mut self, id: u64) -> Result<&mut Process> {
-        self.running.get_mut(&id).context("a running member")
+        self.running
+            .get_mut(&id)
+            .map(Server::process)
+            .context("a running member")
     }
 
     pub fn get(&self, id: u64, path: &str) -> Result<Value> {
@@ -139,7 +138,7 @@ impl Members {
     }
 
     pub fn log(&self, id: u64) -> String {
-        let files = ["output", "log/server.log"].map(|name| self.directory(id).join(name));
+        let files = ["output.txt", "log/server.log"].map(|name| self.directory(id).join(name));
         let texts = files.map(|file| fs::read_to_string(file).unwrap_or_default());
         format!("--- member {id}\n{}", texts.concat())
     }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::{Kind, Options, Server, binary, clock};
+use harness::{Kind, Options, Server, binary, clock, launch};
 
 use super::{ctl, run};
 
@@ -19,7 +19,7 @@ fn both_programs_run_with_libfaketime() -> Result<()> {
     run(ctl.args(["--endpoint", &server.endpoint(), "kv", "put", "a", "1"]))?;
     // Both builds of the library, with their default settings.
     for name in ["libfaketime.so.1", "libfaketimeMT.so.1"] {
-        let mut server = Command::new(binary::placement_center()?);
+        let mut server = launch::command()?;
         server.env("LD_PRELOAD", clock::library()?.with_file_name(name));
         run(server.env("FAKETIME", "+1d").arg("--version"))?;
     }

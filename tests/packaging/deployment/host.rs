@@ -8,8 +8,8 @@ use std::process::{Command, Output};
 
 use anyhow::{Result, ensure};
 use harness::process::{Process, Signal};
-use harness::server::{START_DEADLINE, STOP_DEADLINE};
-use harness::{binary, ports, wait};
+use harness::server::STOP_DEADLINE;
+use harness::{binary, launch, ports};
 use tempfile::TempDir;
 
 /// User and group of the programs when the tests run as root, which would bypass permission checks.
@@ -108,19 +108,7 @@ impl Host {
 
     /// Starts the server and waits until it serves.
     pub fn serve(&self) -> Result<Process> {
-        let output = self.path("output.txt");
-        fs::write(&output, "")?;
-        let mut process = Process::spawn("placement-center", self.server(), &output)?;
-        let serves = wait::until(
-            "the server to serve or end",
-            START_DEADLINE,
-            || match process.printed().contains(" serving: ") {
-                true => Some(true),
-                false => process.ended().ok()?.map(|_| false),
-            },
-        )?;
-        ensure!(serves, "{}", process.printed());
-        Ok(process)
+        launch::serve(self.server(), &self.path("output.txt"))
     }
 }
 

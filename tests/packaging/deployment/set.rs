@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use harness::launch;
 use harness::process::{Process, Signal};
 use harness::server::START_DEADLINE;
 use harness::wait;
@@ -32,9 +33,7 @@ impl Machines {
             "--addr=127.0.0.{machine} --data-path={machine}/data --log-path=logs{machine} {flags}"
         );
         command.args(own.split_whitespace());
-        let output = self.0.path(&format!("{machine}.txt"));
-        fs::write(&output, "")?;
-        Process::spawn("placement-center", command, &output)
+        launch::begin(command, &self.0.path(&format!("{machine}.txt")))
     }
 
     fn start_all(&self) -> Result<[Process; 3]> {

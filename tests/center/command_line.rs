@@ -3,7 +3,7 @@
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
-use super::process::{Running, Sandbox, run, serving, text, write};
+use crate::ctl::process::{Running, Sandbox, run, serving, text, write};
 
 #[test]
 fn version_and_help_print_and_exit() {
@@ -167,21 +167,6 @@ fn announces_addresses_and_stops_on_either_signal() {
     );
 }
 
-#[test]
-fn second_process_on_same_data_directory_fails() {
-    let sandbox = Sandbox::new();
-    let _first = serving(&sandbox, &[]);
-    let ports = ["--grpc-port=9871", "--http-port=9971", "--peer-port=9872"];
-    let output = run(&mut sandbox.server(&ports));
-    assert_eq!(output.status.code(), Some(1));
-    let stderr = text(&output.stderr);
-    assert!(
-        stderr.contains("in use by another process") && stderr.contains("./data"),
-        "{stderr}"
-    );
-    assert_eq!(stderr.lines().count(), 1, "{stderr}");
-}
-
 /// Client connections must not use up the file descriptors that storage needs.
 #[test]
 fn a_low_soft_limit_of_open_files_is_raised() {
@@ -210,27 +195,6 @@ fn a_low_soft_limit_of_open_files_is_raised() {
     assert_eq!(running.wait().code(), Some(0));
     let (_, stderr) = running.outputs();
     assert_eq!(text(&stderr), "", "no connection was turned away");
-}
-
-/// Both signals are sent while the process is paused, so that the second arrives before shutdown can finish. Either may
-/// be handled first, which decides the exit code.
-#[test]
-fn a_second_signal_ends_the_process_at_once() {
-    let sandbox = Sandbox::new();
-    for _ in 0..5 {
-        let mut server = serving(&sandbox, &[]);
-        for signal in ["STOP", "TERM", "INT", "CONT"] {
-            server.signal(signal);
-        }
-        let status = server.wait();
-        assert!(matches!(status.code(), Some(130 | 143)), "{status}");
-        let (_, stderr) = server.outputs();
-        assert!(
-            text(&stderr).contains("received while stopping: stopped at once"),
-            "{}",
-            text(&stderr)
-        );
-    }
 }
 
 #[test]
