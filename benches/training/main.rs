@@ -8,14 +8,13 @@ mod values;
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::{Certificate, ConnectOptions, TlsOptions};
 use futures::future::try_join_all;
 use harness::cluster::Plan;
-use harness::{Cluster, binary};
+use harness::{Cluster, Ctl, binary};
 use placement_client::{Client, Options, Tls};
 use tempfile::TempDir;
 
@@ -106,11 +105,7 @@ impl Center {
 /// Issues the certificates of all members into `dir`, and returns their configuration.
 fn issue_certificates(dir: &Path) -> Result<String> {
     for arguments in ["cert init", "cert issue set --host 127.0.0.1"] {
-        let output = Command::new(binary::placement_ctl()?)
-            .args(arguments.split(' '))
-            .current_dir(dir)
-            .output()?;
-        ensure!(output.status.success(), "{arguments}: {output:?}");
+        Ctl::default().in_directory(dir).run(arguments)?;
     }
     let files = [
         ("cert", "set.crt"),

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::process::Process;
-use harness::{binary, launch, ports, wait};
+use harness::{Ctl, binary, launch, ports, wait};
 use tempfile::TempDir;
 
 use super::fleet::DEADLINE;
@@ -19,23 +19,13 @@ fn agent_logs_in_over_tls() -> Result<()> {
         command.current_dir(dir.path()).args(arguments.split(' '));
         command
     };
-    let ctl = |arguments: &str| {
-        let mut ctl = command(binary::placement_ctl()?, arguments);
-        ctl.env(
-            "PLACEMENT_CTL_ENDPOINT",
-            format!("https://127.0.0.1:{grpc}"),
-        )
-        .env(
-            "PLACEMENT_CTL_HTTP_ENDPOINT",
-            format!("https://127.0.0.1:{http}"),
-        )
-        .env("PLACEMENT_CTL_CACERT", "client-ca.crt");
-        wait::until(arguments, DEADLINE, || {
-            ctl.output().ok().filter(|output| output.status.success())
-        })
-    };
-    ctl("cert init --dir .")?;
-    ctl("cert issue --dir . member 1")?;
+    let client = Ctl::default()
+        .grpc(format!("https://127.0.0.1:{grpc}"))
+        .http(format!("https://127.0.0.1:{http}"))
+        .in_directory(&dir);
+    let ctl = |line: &str| client.retry(&format!("--cacert client-ca.crt {line}"), DEADLINE);
+    client.run("cert init --dir .")?;
+    client.run("cert issue --dir . member 1")?;
     let flags = format!(
         "--grpc-port {grpc} --http-port {http} --peer-port {peer} --tls-cert node-1.crt --tls-key node-1.key"
     );

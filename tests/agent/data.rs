@@ -4,10 +4,9 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixListener;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, binary, wait};
+use harness::{Cluster, wait};
 
 use super::fleet::{DEADLINE, Fleet, HOOKS};
 
@@ -167,11 +166,7 @@ fn center_that_lost_its_data_under_an_agent_is_unhealthy_through_every_member() 
     }
     for id in fleet.center.ids() {
         let member = fleet.center.member(id)?;
-        let mut check = Command::new(binary::placement_ctl()?);
-        check
-            .args(["--endpoint", &member.endpoint()])
-            .args(["--http-endpoint", &member.http_endpoint()])
-            .args(["cluster", "health", "--check"]);
+        let mut check = member.ctl().command("cluster health --check")?;
         wait::until("exit code 3 of the check", DEADLINE, || {
             (check.output().ok()?.status.code() == Some(3)).then_some(())
         })?;

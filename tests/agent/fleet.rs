@@ -220,24 +220,12 @@ impl<C: Center> Fleet<C> {
 
     /// `placement-ctl` with arguments that are separated by spaces.
     pub fn ctl_command(&self, arguments: &str) -> Result<Command> {
-        let mut ctl = Command::new(binary::placement_ctl()?);
-        ctl.args(["--endpoint", &self.center.members()[0].endpoint()])
-            .args(["--http-endpoint", &self.center.members()[0].http_endpoint()])
-            .args(arguments.split(' '));
-        Ok(ctl)
+        self.center.members()[0].ctl().command(arguments)
     }
 
-    /// Runs that until it succeeds.
+    /// Runs `placement-ctl` until it succeeds.
     pub fn ctl(&self, arguments: &str) -> Result<String> {
-        let mut ctl = self.ctl_command(arguments)?;
-        let mut last = None;
-        let output = wait::until(arguments, DEADLINE, || {
-            last = ctl.output().ok();
-            last.take_if(|output| output.status.success())
-        });
-        Ok(String::from_utf8(
-            output.with_context(|| format!("{last:?}"))?.stdout,
-        )?)
+        self.center.members()[0].ctl().retry(arguments, DEADLINE)
     }
 
     /// Waits for this many serving brokers.

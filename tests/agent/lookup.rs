@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -236,11 +235,10 @@ fn locate_names_its_limit_on_keys() -> Result<()> {
     let fleet = Fleet::with_script(1, WORKER, "work")?;
     fleet.create_jobs(1, 1)?;
     fleet.ctl(&format!("locate jobs {}", "/".repeat(4096)))?;
-    let output = Command::new(harness::binary::placement_ctl()?)
-        .args(["--endpoint", &fleet.center.endpoint()])
-        .args(["--http-endpoint", &fleet.center.http_endpoint()])
-        .args(["locate", "jobs", &"k".repeat(70_000)])
-        .output()?;
+    let output = fleet
+        .center
+        .ctl()
+        .output(&format!("locate jobs {}", "k".repeat(70_000)))?;
     let error = String::from_utf8(output.stderr)?;
     assert!(error.contains("at most 4096"), "{error:.300}");
     Ok(())

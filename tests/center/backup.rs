@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
 use harness::etcdctl::Etcdctl;
@@ -11,14 +11,6 @@ use harness::server::{Kind, Options};
 use harness::{Server, binary, client};
 use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
-
-fn ctl(server: &Server, arguments: &[&str]) -> Result<Output> {
-    Command::new(binary::placement_ctl()?)
-        .args(arguments)
-        .env("PLACEMENT_CTL_ENDPOINT", server.endpoint())
-        .output()
-        .context("run placement-ctl")
-}
 
 fn ensure_success(output: &Output) -> Result<()> {
     ensure!(output.status.success(), "{output:?}");
@@ -46,16 +38,22 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
     let expected = hash(&server).await?;
     let dir = tempfile::TempDir::new_in(binary::scratch()?)?;
     let file = dir.path().join("backup.snap");
-    ensure_success(&ctl(&server, &["snapshot", "save", text(&file)?])?)?;
+    ensure_success(&server.ctl().command("snapshot save")?.arg(&file).output()?)?;
     ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600);
-    let again = ctl(&server, &["snapshot", "save", text(&file)?])?;
+    let again = server.ctl().command("snapshot save")?.arg(&file).output()?;
     ensure!(again.status.code() == Some(1), "a backup was replaced");
 
     let etcdctl = Etcdctl::new(&server.endpoint())?;
     let theirs = dir.path().join("theirs.snap");
     ensure_success(&etcdctl.run(&["snapshot", "save", text(&theirs)?], "")?)?;
     ensure!(fs::metadata(&theirs)?.permissions().mode() & 0o777 == 0o600);
-    ensure_success(&ctl(&server, &["snapshot", "status", text(&theirs)?])?)?;
+    ensure_success(
+        &server
+            .ctl()
+            .command("snapshot status")?
+            .arg(&theirs)
+            .output()?,
+    )?;
 
     let restored = dir.path().join("restored");
     fs::create_dir(&restored)?;
@@ -72,8 +70,8 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
         &["--cluster-name", "test", "--bump-revision", "0"],
     ]
     .concat();
-    ensure_success(&ctl(&server, &restore)?)?;
-    let occupied = ctl(&server, &restore)?;
+    ensure_success(&server.ctl().command("")?.args(restore).output()?)?;
+    let occupied = server.ctl().command("")?.args(restore).output()?;
     ensure!(
         occupied.status.code() == Some(1),
         "a data directory was replaced"
@@ -92,7 +90,11 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&file, &bytes)?;
-    let damaged = ctl(&server, &["snapshot", "status", text(&file)?])?;
+    let damaged = server
+        .ctl()
+        .command("snapshot status")?
+        .arg(&file)
+        .output()?;
     let stderr = String::from_utf8_lossy(&damaged.stderr).into_owned();
     ensure!(
         damaged.status.code() == Some(1) && stderr.contains("corrupt"),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::server::{Options, center_command};
-use harness::{Cluster, Kind, Server, binary, client, launch, wait};
+use harness::{Cluster, Ctl, Kind, Server, client, launch, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest};
 
@@ -49,15 +49,10 @@ fn logs(server: &Server, text: &str) -> Result<()> {
 }
 
 fn doctor(server: &Server) -> Result<String> {
-    let mut command = Command::new(binary::placement_ctl()?);
-    command.args([
-        "--http-endpoint",
-        &server.http_endpoint(),
-        "--timeout",
-        "30",
-        "doctor",
-    ]);
-    Ok(String::from_utf8(command.output()?.stdout)?)
+    let ctl = Ctl::default().http(server.http_endpoint());
+    Ok(String::from_utf8(
+        ctl.output("--timeout 30 doctor")?.stdout,
+    )?)
 }
 
 #[tokio::test(flavor = "multi_thread")]

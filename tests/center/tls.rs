@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use harness::etcdctl::Etcdctl;
 use harness::process::Signal;
 use harness::server::Kind;
 use harness::usage::Usage;
-use harness::{Cluster, Options, Server, binary, client, wait};
+use harness::{Cluster, Ctl, Options, Server, binary, client, wait};
 use protocol::WatchResponse;
 use protocol::etcdserverpb::watch_client::WatchClient;
 use protocol::etcdserverpb::watch_request::RequestUnion;
@@ -51,9 +51,9 @@ impl Certificates {
 
     /// Runs `placement-ctl cert`, inserting `--dir` after the subcommand.
     fn cert(&self, arguments: &[&str]) -> Result<()> {
-        let mut command = Command::new(binary::placement_ctl()?);
+        let mut command = Ctl::default().command("cert")?;
         let directory = self.0.path().display().to_string();
-        command.args(["cert", arguments[0], "--dir", &directory]);
+        command.args([arguments[0], "--dir", &directory]);
         let output = command.args(&arguments[1..]).output()?;
         ensure!(output.status.success(), "{output:?}");
         Ok(())
@@ -83,9 +83,7 @@ impl Certificates {
 
     /// Runs `placement-ctl` as a client with this certificate.
     fn ctl(&self, server: &Server, client: Option<&str>, arguments: &[&str]) -> Result<Output> {
-        let mut command = Command::new(binary::placement_ctl()?);
-        command.args(["--endpoint", &server.endpoint()]);
-        command.args(["--http-endpoint", &server.http_endpoint()]);
+        let mut command = Ctl::of(&[server]).command("")?;
         command.args(["--cacert", &self.text("client-ca.crt")]);
         if let Some(client) = client {
             command.args(["--cert", &self.text(&format!("{client}.crt"))]);

@@ -1,13 +1,13 @@
 //! Users and roles with real processes: the documented procedure, a cluster, and a login flood.
 
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Server, binary, client, wait};
+use harness::{Cluster, Server, client, wait};
 use protocol::authpb::Permission;
 use protocol::authpb::permission::Type;
 use protocol::etcdserverpb::auth_client::AuthClient;
@@ -26,12 +26,8 @@ struct Fixture {
 
 impl Fixture {
     fn ctl(&self, line: &str, input: &str) -> Result<Output> {
-        let mut command = Command::new(binary::placement_ctl()?);
+        let mut command = self.server.ctl().command(line)?;
         command
-            .args(["--endpoint", &self.server.endpoint()])
-            .args(["--http-endpoint", &self.server.http_endpoint()])
-            .args(line.split_whitespace())
-            .current_dir(self.server.dir())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());

@@ -1,10 +1,8 @@
 //! User mistakes, failed requests and other edge cases. Each test has its own empty server.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
 use etcd_client::{AlarmAction, AlarmType, Client};
-use harness::binary;
+use harness::Ctl;
 use harness::cluster::Plan;
 use serde_json::{Value, json};
 
@@ -321,8 +319,8 @@ fn only_root_downloads_a_backup() -> Result<()> {
         browser.click("Sign out")?;
         sign_in("root")?;
         let file = browser.download("Download", "placement-1.backup")?;
-        let mut status = Command::new(binary::placement_ctl()?);
-        let output = status.args(["snapshot", "status"]).arg(file).output()?;
+        let mut status = Ctl::default().command("snapshot status")?;
+        let output = status.arg(file).output()?;
         ensure!(output.status.success(), "{output:?}");
         Ok(())
     })

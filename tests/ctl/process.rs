@@ -9,6 +9,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use harness::Ctl;
 use harness::launch;
 use harness::process::Process;
 use tempfile::TempDir;
@@ -72,10 +73,9 @@ impl Sandbox {
 
     /// The client command, pointed at this sandbox.
     pub fn ctl(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(harness::binary::placement_ctl().expect("it builds"));
-        command
-            .args(arguments)
-            .env("PLACEMENT_CTL_ENDPOINT", format!("{}:8871", self.address));
+        let ctl = Ctl::default().grpc(format!("{}:8871", self.address));
+        let mut command = ctl.command("").expect("it builds");
+        command.args(arguments);
         command
     }
 }

@@ -96,7 +96,7 @@ fn older_and_newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
         "group rules orders --forbid a=b",
         "broker drain 1",
     ] {
-        crate::placement::scheduling::ctl(&center, 1, line)?;
+        center.ctl(&[1])?.run(line)?;
     }
     let same = proxy(&center, |_| {})?;
     wait::until("the load in the list of brokers", TIMEOUT, || {

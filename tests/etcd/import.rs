@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use harness::client::{self, Kv};
-use harness::{Server, binary, wait};
+use harness::{Ctl, Server, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 use protocol::etcdserverpb::{
@@ -25,11 +25,10 @@ const LONGER_THAN_SHORT: Duration = Duration::from_secs(9);
 const PROGRESS_KEY: &str = "placement-center/import/etcd";
 
 fn import(etcd: &Server, center: &Server, once: bool) -> Result<Command> {
-    let mut command = Command::new(binary::placement_ctl()?);
-    command
-        .args(["import", "etcd", "--endpoints", &etcd.endpoint()])
-        .args(once.then_some("--once"))
-        .env("PLACEMENT_CTL_ENDPOINT", center.endpoint());
+    let mut command = Ctl::default()
+        .grpc(center.endpoint())
+        .command("import etcd --endpoints")?;
+    command.arg(etcd.endpoint()).args(once.then_some("--once"));
     Ok(command)
 }
 
@@ -243,13 +242,8 @@ async fn short_leases_are_renewed_while_alive_in_etcd() -> Result<()> {
     let password = center.dir().join("password");
     std::fs::write(&password, "root\n")?;
     let password = password.display().to_string();
-    let ctl = |words: &[&str]| -> Result<Output> {
-        let mut command = Command::new(binary::placement_ctl()?);
-        command.args(words);
-        command.env("PLACEMENT_CTL_ENDPOINT", center.endpoint());
-        command.env("PLACEMENT_CTL_HTTP_ENDPOINT", center.http_endpoint());
-        Ok(command.output()?)
-    };
+    let ctl =
+        |words: &[&str]| -> Result<Output> { Ok(center.ctl().command("")?.args(words).output()?) };
     for words in [
         &["user", "add", "root", "--new-password-file", &password][..],
         &["user", "grant", "root", "root"],

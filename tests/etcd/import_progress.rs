@@ -1,12 +1,11 @@
 //! Import from an etcd whose progress notification overtakes the last event, as versions up to 3.4.24 and 3.5.7 allow.
 //! A real etcd does this too rarely, so the test uses a mock.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::SeqCst};
 
 use anyhow::{Context, Result, ensure};
-use harness::{Server, binary, client};
+use harness::{Server, client};
 use prost::Message;
 use protocol::WatchResponse;
 use protocol::etcdserverpb::kv_server::{Kv, KvServer};
@@ -193,11 +192,9 @@ async fn import_waits_for_last_event_despite_early_progress() -> Result<()> {
     for (revision, deliver_at) in [(2, NEVER), (3, 4), (4, NEVER)] {
         mock.revision.store(revision, SeqCst);
         mock.deliver_at.store(deliver_at, SeqCst);
-        let output = Command::new(binary::placement_ctl()?)
-            .args(["import", "etcd", "--once", "--endpoints", &etcd])
-            .env("PLACEMENT_CTL_ENDPOINT", center.endpoint())
-            .output()?;
-        ensure!(output.status.success(), "{output:?}");
+        center
+            .ctl()
+            .run(&format!("import etcd --once --endpoints {etcd}"))?;
         let found = kv.range(client::get(KEY)).await?.into_inner();
         let found = &found.kvs.first().context("the key")?.value;
         ensure!(*found == revision.to_string(), "{found:?}, not {revision}");

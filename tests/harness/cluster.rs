@@ -9,6 +9,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::ctl::Ctl;
 use crate::disk::Disk;
 use crate::network::Network;
 use crate::process::Signal;
@@ -219,6 +220,12 @@ impl Cluster {
     /// The gRPC listeners of all members.
     pub fn urls(&self) -> Vec<String> {
         self.members.values().map(Server::url).collect()
+    }
+
+    /// `placement-ctl` for these members, in this order.
+    pub fn ctl(&self, ids: &[u64]) -> Result<Ctl> {
+        let members = ids.iter().map(|id| self.member(*id));
+        Ok(Ctl::of(&members.collect::<Result<Vec<_>>>()?))
     }
 
     /// The network between the members.

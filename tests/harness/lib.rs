@@ -9,6 +9,7 @@ pub mod client;
 pub mod clock;
 pub mod cluster;
 pub mod control;
+mod ctl;
 pub mod disk;
 pub mod etcdctl;
 pub mod fleet;
@@ -29,4 +30,5 @@ pub mod wait;
 
 pub use brokers::Brokers;
 pub use cluster::Cluster;
+pub use ctl::Ctl;
 pub use server::{Kind, Options, Server};

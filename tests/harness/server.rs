@@ -12,7 +12,7 @@ use crate::clock::Clock;
 use crate::ports::{self, Ports};
 use crate::process::{Process, Signal};
 use crate::settings::{self, Member, Origin};
-use crate::{binary, launch};
+use crate::{Ctl, binary, launch};
 
 /// Timeout for a server to become ready; generous, because tests share the machine.
 pub const START_DEADLINE: Duration = Duration::from_secs(60);
@@ -218,6 +218,11 @@ impl Server {
     /// `http://host:port` of the HTTP listener.
     pub fn http_url(&self) -> String {
         format!("http://{}", self.http_endpoint())
+    }
+
+    /// `placement-ctl` for this server, in its directory.
+    pub fn ctl(&self) -> Ctl {
+        Ctl::of(&[self]).in_directory(&self.dir)
     }
 
     /// The port on which other members reach it.

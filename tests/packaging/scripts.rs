@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use anyhow::{Context, Result, ensure};
 use harness::load::{Load, Plan};
 use harness::server::START_DEADLINE;
-use harness::{Server, binary, history, wait};
+use harness::{Ctl, Server, binary, history, wait};
 use tempfile::TempDir;
 
 #[test]
@@ -184,10 +184,11 @@ fn ctl(ports: &[u16], arguments: &[&str]) -> Result<Output> {
             .map(|ports| format!("127.0.0.1:{}", ports[at]));
         addresses.collect::<Vec<_>>().join(",")
     };
-    Command::new(binary::placement_ctl()?)
+    Ctl::default()
+        .grpc(endpoints(0))
+        .http(endpoints(1))
+        .command("")?
         .args(arguments)
-        .env("PLACEMENT_CTL_ENDPOINT", endpoints(0))
-        .env("PLACEMENT_CTL_HTTP_ENDPOINT", endpoints(1))
         .output()
         .context("run placement-ctl")
 }

@@ -2,4 +2,4 @@
 
 mod brokers;
 mod disasters;
-pub(crate) mod scheduling;
+mod scheduling;

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use harness::Ctl;
 use harness::binary;
 use harness::launch;
 use harness::server::center_command;
@@ -65,7 +66,7 @@ fn keeps_agent_flags_and_keys(release: Release) -> Result<()> {
         command
     };
     for line in ["cert init", "cert issue client worker"] {
-        run(in_directory(binary::placement_ctl()?).args(line.split(' ')))?;
+        Ctl::default().in_directory(&directory).run(line)?;
     }
     let file = |name| directory.path().join(name);
     fs::write(file("password"), "secret")?;
@@ -85,7 +86,7 @@ fn keeps_commands(release: Release) -> Result<()> {
     let (mut released, mut current) = (BTreeSet::new(), BTreeSet::new());
     for line in release.lines("commands.txt")? {
         let (name, arguments) = line.split_once(" => ").unwrap_or((&line, ""));
-        let mut command = Command::new(binary::placement_ctl()?);
+        let mut command = Ctl::default().command("")?;
         // Fails when the command does not exist.
         let found = declared(command.args(name.split(' ').skip(1)))?;
         let qualified = |argument: String| format!("{name} {argument}");
@@ -93,7 +94,8 @@ fn keeps_commands(release: Release) -> Result<()> {
             // A flag that was renamed is a hidden alias.
             let is_alias = argument.starts_with("--")
                 && !found.contains(&argument)
-                && run(Command::new(binary::placement_ctl()?)
+                && run(Ctl::default()
+                    .command("")?
                     .args(name.split(' ').skip(1))
                     .args([&argument, "1", "--help"]))
                 .is_ok();

@@ -2,16 +2,15 @@
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
-use std::process::Command;
 
 use anyhow::{Context, Result};
 use harness::process::Process;
 use harness::server::center_command;
-use harness::{binary, launch, wait};
+use harness::{Ctl, binary, launch, wait};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-use crate::pinned::{DEADLINE, Release, run};
+use crate::pinned::{DEADLINE, Release};
 
 pub const GRPC: &str = "127.0.0.1:18871";
 pub const HTTP: &str = "http://127.0.0.1:18971";
@@ -62,11 +61,10 @@ impl Fixture {
     }
 
     pub fn ctl(&self, arguments: &str) -> Result<()> {
-        let mut command = Command::new(binary::placement_ctl()?);
-        run(command
-            .args(arguments.split_whitespace())
-            .current_dir(&self.directory))?;
-        Ok(())
+        Ctl::default()
+            .in_directory(&self.directory)
+            .run(arguments)
+            .map(drop)
     }
 
     /// Starts or restarts the server with every released configuration key set.

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use harness::{Server, binary};
+use harness::{Ctl, Server};
 use serde_json::{Value, json};
 
 use crate::pinned::agent;
@@ -16,10 +16,10 @@ pub const DEFAULT_BUMP: i64 = 1_000_000_000_000;
 
 /// `placement-ctl` for this server.
 pub fn ctl(server: &Server) -> Result<Command> {
-    let mut command = Command::new(binary::placement_ctl()?);
-    command.env("PLACEMENT_CTL_ENDPOINT", server.endpoint());
-    command.current_dir(server.dir());
-    Ok(command)
+    Ctl::default()
+        .grpc(server.endpoint())
+        .in_directory(server.dir())
+        .command("")
 }
 
 /// Sends JSON and returns the JSON response. An error response becomes an error with the server's message.

@@ -4,22 +4,15 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::process::Process;
-use harness::{Cluster, Server, binary, client, wait};
+use harness::{Cluster, Ctl, Server, client, wait};
 
 use super::helpers::DEADLINE;
 
 fn ctl(cluster: &Cluster, members: &[u64], arguments: &str) -> Result<Command> {
-    let list = |address: fn(&Server) -> String| {
-        let members = members.iter().map(|id| cluster.member(*id).map(address));
-        members.collect::<Result<Vec<_>>>().map(|all| all.join(","))
-    };
-    let mut command = Command::new(binary::placement_ctl()?);
-    command
-        .args(["--endpoint", &list(Server::endpoint)?])
-        .args(["--http-endpoint", &list(Server::http_endpoint)?])
-        .args(arguments.split(' '))
-        .current_dir(cluster.member(1)?.dir());
-    Ok(command)
+    cluster
+        .ctl(members)?
+        .in_directory(cluster.member(1)?.dir())
+        .command(arguments)
 }
 
 fn succeeds(mut command: Command) -> Result<String> {
@@ -97,14 +90,9 @@ async fn watch_and_import_go_on_when_their_member_dies() -> Result<()> {
     let sources = all
         .iter()
         .map(|id| cluster.member(*id).map(Server::endpoint));
-    let mut import = Command::new(binary::placement_ctl()?);
-    import.args([
-        "--endpoint",
-        &target.endpoint(),
-        "import",
-        "etcd",
-        "--endpoints",
-    ]);
+    let mut import = Ctl::default()
+        .grpc(target.endpoint())
+        .command("import etcd --endpoints")?;
     import.arg(sources.collect::<Result<Vec<_>>>()?.join(","));
     let import = Process::spawn("import", import, &target.dir().join("import"))?;
     let mut kv = client::kv(&cluster.url(all[2])?).await?;

@@ -1,9 +1,7 @@
 //! The peer port as operators and standard gRPC clients see it.
 
-use std::process::Command;
-
 use anyhow::{Result, ensure};
-use harness::{Cluster, binary, client, wait};
+use harness::{Cluster, client, wait};
 use protocol::placement::peer::v1::Batch;
 use protocol::placement::peer::v1::peer_client::PeerClient;
 use tonic::Code;
@@ -30,10 +28,7 @@ async fn members_use_grpc_and_refuse_callers_without_the_token() -> Result<()> {
     ensure!(code == Some(Code::Unauthenticated), "{refused:?}");
 
     cluster.stop(3)?;
-    let mut ctl = Command::new(binary::placement_ctl()?);
-    ctl.env("PLACEMENT_CTL_ENDPOINT", cluster.member(1)?.endpoint());
-    ctl.args(["--http-endpoint", &cluster.member(1)?.http_endpoint()]);
-    ctl.args(["status", "--all"]);
+    let mut ctl = cluster.ctl(&[1])?.command("status --all")?;
     let mut table = String::new();
     let shown = wait::until("the links in the table", DEADLINE, || {
         table = String::from_utf8(ctl.output().ok()?.stdout).ok()?;

@@ -1,10 +1,8 @@
 //! State with a bad checksum, or that has diverged from the other members.
 
-use std::process::Command;
-
 use anyhow::{Context, Result};
 use harness::cluster::Plan;
-use harness::{Cluster, Kind, Options, Server, binary, client, wait};
+use harness::{Cluster, Ctl, Kind, Options, Server, client, wait};
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{AlarmType, CompactionRequest, DefragmentRequest};
 use storage::{DataDir, Family, OpenOptions, Read};
@@ -73,10 +71,7 @@ async fn corrupt_table_fails_health_checks_before_any_read() -> Result<()> {
     assert!(metrics.contains("placement_alarm{alarm=\"CORRUPT\"} 1"));
     assert!(is_corrupt(&values(&server).await));
     await_alarms(&server, &[(1, AlarmType::Corrupt)]).await?;
-    let doctor = Command::new(binary::placement_ctl()?)
-        .args(["--endpoint", &server.endpoint()])
-        .args(["--http-endpoint", &server.http_endpoint(), "doctor"])
-        .output()?;
+    let doctor = Ctl::of(&[&server]).output("doctor")?;
     let printed = String::from_utf8_lossy(&doctor.stdout);
     assert!(
         !doctor.status.success() && printed.contains("member 1 is corrupt"),

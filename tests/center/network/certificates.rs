@@ -4,12 +4,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Kind, Server};
+use harness::{Ctl, Kind, Server};
 use placement_client::{Options, Outcome, Tls};
 
 use super::members::Members;
 use super::openssl::{MEMBER, P256, P384, P521, Pki, RSA};
-use super::{ctl, etcdctl, logs, outcome, run};
+use super::{etcdctl, logs, outcome, run};
 
 const NOT_A_CA: &str = "basicConstraints=critical,CA:FALSE";
 /// One command for each of the two client ports.
@@ -47,7 +47,7 @@ impl TlsClient<'_> {
     }
 
     fn ctl(&self, server: &Server, command: &[&str]) -> Result<Command> {
-        let mut ctl = ctl()?;
+        let mut ctl = Ctl::default().command("")?;
         ctl.args([
             "--endpoint",
             &server.endpoint(),

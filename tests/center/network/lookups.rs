@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use harness::{Server, binary, wait};
+use harness::{Ctl, Server, binary, wait};
 use placement_client::balance::Policy;
 use placement_client::broker::Registration;
 use placement_client::cluster::cluster;
@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use super::members::{ALL, Members};
-use super::{DEADLINE, agent, ctl, run};
+use super::{DEADLINE, agent, run};
 
 /// Under `localhost`, because the HTTP API refuses other domains when it listens on the loopback.
 const HOST: &str = "member.slow.test.localhost";
@@ -83,7 +83,7 @@ fn clients_connect_when_lookup_outlasts_connect_timeout() -> Result<()> {
     let [grpc, http] =
         [server.endpoint(), server.http_endpoint()].map(|at| at.replace("127.0.0.1", HOST));
     for command in [&["kv", "put", "a", "1"][..], &["member", "list"]] {
-        let mut ctl = ctl()?;
+        let mut ctl = Ctl::default().command("")?;
         // With several endpoints, each gets two seconds to connect.
         ctl.args([
             "--endpoint",

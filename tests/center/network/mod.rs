@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Server, binary, wait};
+use harness::{Server, wait};
 
 /// Timeout for any step on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -32,10 +32,6 @@ fn run(command: &mut Command) -> Result<String> {
     let (succeeded, printed) = outcome(command)?;
     ensure!(succeeded, "{command:?}: {printed}");
     Ok(printed)
-}
-
-fn ctl() -> Result<Command> {
-    Ok(Command::new(binary::placement_ctl()?))
 }
 
 fn etcdctl(endpoint: &str) -> Command {

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use harness::{Kind, Options, Server, binary, clock, launch};
 
-use super::{ctl, run};
+use super::run;
 
 #[test]
 fn both_programs_run_with_libfaketime() -> Result<()> {
@@ -14,9 +14,9 @@ fn both_programs_run_with_libfaketime() -> Result<()> {
         ..Options::default()
     };
     let server = Server::start(Kind::Center, options)?;
-    let mut ctl = ctl()?;
+    let mut ctl = server.ctl().command("kv put a 1")?;
     ctl.env("LD_PRELOAD", clock::library()?);
-    run(ctl.args(["--endpoint", &server.endpoint(), "kv", "put", "a", "1"]))?;
+    run(&mut ctl)?;
     // Both builds of the library, with their default settings.
     for name in ["libfaketime.so.1", "libfaketimeMT.so.1"] {
         let mut server = launch::command()?;

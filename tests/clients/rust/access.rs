@@ -1,12 +1,11 @@
 //! Users, tokens and certificates.
 
 use std::fs;
-use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use harness::server::Kind;
-use harness::{Options as ServerOptions, Server, binary, wait};
+use harness::{Ctl, Options as ServerOptions, Server, binary, wait};
 use placement_client::cluster::{Layout, NodeState};
 use placement_client::{Client, Code, Options, Tls, Watch, WatchEvent, Watcher};
 use protocol::etcdserverpb::auth_client::AuthClient;
@@ -181,18 +180,10 @@ async fn client_logs_in_again_after_token_is_lost() -> Result<()> {
 fn center_with_certificates() -> Result<(Server, TempDir)> {
     let dir = TempDir::new_in(binary::scratch()?)?;
     let path = |name: &str| dir.path().join(name);
-    for arguments in [
-        &["init"][..],
-        &["issue", "member", "1"],
-        &["issue", "client", "ann"],
-    ] {
-        let mut command = Command::new(binary::placement_ctl()?);
-        command
-            .args(["cert", arguments[0], "--dir"])
-            .arg(dir.path());
-        let output = command.args(&arguments[1..]).output()?;
-        ensure!(output.status.success(), "{output:?}");
-    }
+    let ctl = Ctl::default().in_directory(&dir);
+    ctl.run("cert init --dir .")?;
+    ctl.run("cert issue --dir . member 1")?;
+    ctl.run("cert issue --dir . client ann")?;
     let config = format!(
         "[tls]\ncert = {:?}\nkey = {:?}\nclient_ca = {:?}\n",
         path("node-1.crt"),
@@ -212,22 +203,13 @@ async fn brokers_with_login_keep_leases_when_auth_is_enabled() -> Result<()> {
     let (server, dir) = center_with_certificates()?;
     fs::write(dir.path().join("password"), "secret")?;
     let ctl = |line: &str| {
-        let output = Command::new(binary::placement_ctl()?)
-            .current_dir(dir.path())
-            .args([
-                "--endpoint",
-                &server.endpoint(),
-                "--http-endpoint",
-                &server.http_endpoint(),
-            ])
-            .args(
-                "--timeout 60 --cacert client-ca.crt --cert client-ann.crt --key client-ann.key"
-                    .split(' '),
-            )
-            .args(line.split(' '))
-            .output()?;
-        ensure!(output.status.success(), "{line}: {output:?}");
-        Ok(())
+        let flags =
+            "--timeout 60 --cacert client-ca.crt --cert client-ann.crt --key client-ann.key";
+        server
+            .ctl()
+            .in_directory(&dir)
+            .run(&format!("{flags} {line}"))
+            .map(drop)
     };
     ctl("user add root --new-password-file password")?;
     ctl("user grant root root")?;

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
-use harness::{Cluster, binary, client, cluster, ports};
+use harness::{Cluster, Ctl, binary, client, cluster, ports};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -28,9 +28,9 @@ impl ApiServer {
             path.join("tokens"),
             format!("{TOKEN},admin,1,system:masters"),
         )?;
-        let mut issue = Command::new(binary::placement_ctl()?);
+        let mut issue = Ctl::default().command("cert init --dir")?;
         // Any private key can sign service account tokens.
-        output(issue.args(["cert", "init", "--dir"]).arg(path))?;
+        output(issue.arg(path))?;
         let [port] = ports::several()?;
         let mut command = Command::new(installed("bin/kube-apiserver")?);
         command.current_dir(path).args([

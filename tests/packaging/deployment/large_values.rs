@@ -1,7 +1,6 @@
 //! Values near the highest request limit, on every path that a value takes through a cluster.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -32,12 +31,8 @@ fn library(url: String) -> Result<placement_client::Client> {
     Ok(options.deadline(DEADLINE).client()?)
 }
 
-fn ctl(server: &Server) -> Result<Command> {
-    let mut command = Command::new(binary::placement_ctl()?);
-    command.args(["--endpoint", &server.endpoint(), "--timeout", "120"]);
-    command.args(["--http-endpoint", &server.http_endpoint()]);
-    Ok(command)
-}
+/// Enough for the largest value on a busy machine.
+const TIMEOUT_FLAG: &str = "--timeout 120";
 
 fn start(dir: Option<&TempDir>) -> Result<Server> {
     let options = Options {
@@ -122,7 +117,11 @@ async fn large_values_pass_rest_gateway_cli_and_backup() -> Result<()> {
     let (server, dir) = (start(None)?, TempDir::new_in(binary::scratch()?)?);
     let rest = format!("{}/v1/kv/rest", server.http_url());
     ureq::put(&rest).send(&value(b'r')[..])?;
-    let page = ctl(&server)?.args(["api", "GET", "/v1/kv/rest"]).output()?;
+    let page = server
+        .ctl()
+        .command(TIMEOUT_FLAG)?
+        .args(["api", "GET", "/v1/kv/rest"])
+        .output()?;
     ensure!(
         page.stdout.len() > LIMIT - 100,
         "{}",
@@ -139,19 +138,32 @@ async fn large_values_pass_rest_gateway_cli_and_backup() -> Result<()> {
     let file = dir.path().join("value");
     fs::write(&file, value(b'c'))?;
     succeed(
-        ctl(&server)?
+        server
+            .ctl()
+            .command(TIMEOUT_FLAG)?
             .args(["kv", "put", "ctl", "-"])
             .stdin(fs::File::open(&file)?),
     )?;
-    let read = succeed(ctl(&server)?.args(["kv", "get", "ctl"]))?;
+    let read = succeed(
+        server
+            .ctl()
+            .command(TIMEOUT_FLAG)?
+            .args(["kv", "get", "ctl"]),
+    )?;
     ensure!(read.trim_end().as_bytes() == value(b'c'));
 
     let refused = library(server.url())?.put("over", vec![0; LIMIT]).await;
     ensure!(refused.is_err_and(|error| error.to_string().contains("too large")));
 
     let backup = dir.path().join("backup");
-    succeed(ctl(&server)?.args(["snapshot", "save"]).arg(&backup))?;
-    let mut restore = ctl(&server)?;
+    succeed(
+        server
+            .ctl()
+            .command(TIMEOUT_FLAG)?
+            .args(["snapshot", "save"])
+            .arg(&backup),
+    )?;
+    let mut restore = server.ctl().command(TIMEOUT_FLAG)?;
     restore.args(["snapshot", "restore", "--cluster-name=test", "--data-path"]);
     succeed(restore.arg(dir.path().join("data")).arg(&backup))?;
     let restored = start(Some(&dir))?;

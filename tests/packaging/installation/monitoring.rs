@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
 use harness::server::START_DEADLINE;
-use harness::{Options, Server, binary, server, wait};
+use harness::{Ctl, Options, Server, binary, server, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -43,17 +43,10 @@ fn metrics(text: &str) -> BTreeSet<String> {
 /// Starts a server with a peer certificate, without which the certificate metrics are absent.
 fn node(dir: &TempDir, tls_keys: &str) -> Result<Server> {
     let path = |file: &str| dir.path().join(file).display().to_string();
-    for arguments in [
-        &["init"][..],
-        &["issue", "member", "1"],
-        &["issue", "client", "prometheus"],
-    ] {
-        let mut command = Command::new(binary::placement_ctl()?);
-        command
-            .args(["cert", arguments[0], "--dir", &path("")])
-            .args(&arguments[1..]);
-        printed(&command.output()?)?;
-    }
+    let ctl = Ctl::default().in_directory(dir);
+    ctl.run("cert init --dir .")?;
+    ctl.run("cert issue --dir . member 1")?;
+    ctl.run("cert issue --dir . client prometheus")?;
     let [cert, key, ca] = ["node-1-peer.crt", "node-1-peer.key", "peer-ca.crt"].map(path);
     let config =
         format!("[tls]\npeer_cert = {cert:?}\npeer_key = {key:?}\npeer_ca = {ca:?}\n{tls_keys}");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::Ctl;
 use harness::wait;
 
 use super::rig::{DEADLINE, GROUP, Rig};
@@ -203,13 +204,9 @@ fn doctor_reports_a_hung_majority_within_its_timeout() -> Result<()> {
         .others(survivor)
         .into_iter()
         .try_for_each(|id| center.pause(id))?;
-    let output = std::process::Command::new(harness::binary::placement_ctl()?)
-        .args([
-            "doctor",
-            "--http-endpoint",
-            &center.member(survivor)?.http_endpoint(),
-        ])
-        .output()?;
+    let output = Ctl::default()
+        .http(center.member(survivor)?.http_endpoint())
+        .output("doctor")?;
     let found = String::from_utf8(output.stdout)?;
     ensure!(
         found.contains("no quorum: 1 of 3") && !found.contains("advertise_http"),

@@ -1,11 +1,10 @@
 //! A center with brokers and one group, and the ways to look at them.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
-use harness::{Brokers, Cluster, binary, wait};
+use harness::{Brokers, Cluster, wait};
 use serde_json::Value;
 
 /// Longest that anything may take on a busy machine.
@@ -41,16 +40,7 @@ impl Rig {
 
     /// The exit code of `placement-ctl`, and all that it printed.
     pub fn try_ctl(&self, line: &str) -> Result<(i32, String)> {
-        let members = self.center.ids().into_iter();
-        let endpoints = members.map(|id| Ok(self.center.member(id)?.http_endpoint()));
-        let output = Command::new(binary::placement_ctl()?)
-            .args(["--endpoint", &self.center.urls().join(",")])
-            .args([
-                "--http-endpoint",
-                &endpoints.collect::<Result<Vec<_>>>()?.join(","),
-            ])
-            .args(line.split(' '))
-            .output()?;
+        let output = self.center.ctl(&self.center.ids())?.output(line)?;
         let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
         Ok((output.status.code().context("an exit code")?, printed))
     }

@@ -12,7 +12,7 @@ use harness::process::{Process, Signal};
 use harness::{Cluster, binary, wait};
 use tempfile::TempDir;
 
-use super::{DEADLINE, ctl};
+use super::DEADLINE;
 
 const SHARDS: u32 = 12;
 const WORKERS: u32 = 4;
@@ -62,12 +62,10 @@ impl Rig {
         };
         (1..=WORKERS).try_for_each(|worker| rig.spawn(worker))?;
         (1..=WORKERS).try_for_each(|worker| rig.await_state(worker, "serving").map(drop))?;
-        ctl(
-            &rig.center,
-            1,
-            &format!("group create jobs --shards {SHARDS} --mode assignment"),
-        )?;
-        ctl(&rig.center, 1, "cluster balance manual")?;
+        rig.center.ctl(&[1])?.run(&format!(
+            "group create jobs --shards {SHARDS} --mode assignment"
+        ))?;
+        rig.center.ctl(&[1])?.run("cluster balance manual")?;
         rig.await_work(Duration::ZERO, 0)?;
         Ok(rig)
     }
@@ -198,11 +196,10 @@ fn a_shard_has_one_owner_through_kills_pauses_and_partitions() -> Result<()> {
     let owner = rig.await_work(now(), 0)?[&0].worker;
     rig.network.isolate(owner.into());
     let leader = rig.center.leader(DEADLINE)?;
-    ctl(
-        &rig.center,
-        leader,
-        &format!("shard transfer jobs/0 --to {}", owner % WORKERS + 1),
-    )?;
+    rig.center.ctl(&[leader])?.run(&format!(
+        "shard transfer jobs/0 --to {}",
+        owner % WORKERS + 1
+    ))?;
     rig.center.kill(leader)?;
     rig.await_state(owner, "fenced")?;
     rig.await_work(now(), owner)?;
@@ -221,9 +218,9 @@ fn a_shard_has_one_owner_through_kills_pauses_and_partitions() -> Result<()> {
 #[test]
 fn drain_shutdown_and_rebalance_hand_shards_over() -> Result<()> {
     let mut rig = Rig::start()?;
-    let health = ctl(&rig.center, 1, "cluster health")?;
+    let health = rig.center.ctl(&[1])?.run("cluster health")?;
     ensure!(health.contains("; 0 shards would be without"), "{health}");
-    ctl(&rig.center, 1, "node drain 1 --wait")?;
+    rig.center.ctl(&[1])?.run("node drain 1 --wait")?;
     rig.await_work(now(), 1)?;
 
     let stopping = rig.workers.get_mut(&2).context("a worker")?;
@@ -233,8 +230,8 @@ fn drain_shutdown_and_rebalance_hand_shards_over() -> Result<()> {
     rig.spawn(2)?;
     rig.await_state(2, "serving")?;
 
-    ctl(&rig.center, 1, "node undrain 1")?;
-    ctl(&rig.center, 1, "rebalance --wait")?;
+    rig.center.ctl(&[1])?.run("node undrain 1")?;
+    rig.center.ctl(&[1])?.run("rebalance --wait")?;
     let share = (SHARDS / WORKERS) as usize;
     wait::until("an equal share for each worker", DEADLINE, || {
         let owners = rig.await_work(now(), 0).ok()?;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use harness::{Brokers, Cluster, wait};
 use serde_json::json;
 
-use super::{DEADLINE, ctl};
+use super::DEADLINE;
 
 const CLUSTER: &str = "/v1/clusters/example:test";
 
@@ -19,14 +19,18 @@ fn concurrent_edits_through_different_members_are_all_kept() -> Result<()> {
     let mut brokers = Brokers::under(center)?;
     brokers.add(1, "a")?;
     wait::until("the broker", DEADLINE, || {
-        ctl(center, 1, "broker show 1").ok()
+        center.ctl(&[1]).ok()?.run("broker show 1").ok()
     })?;
     for round in 1..=ROUNDS {
         let edit = |command: &str, names: &[&str]| {
             thread::scope(|scope| {
                 for (member, name) in (1..).zip(names) {
                     scope.spawn(move || {
-                        ctl(center, member, &format!("{command} {name}={round}")).unwrap()
+                        center
+                            .ctl(&[member])
+                            .unwrap()
+                            .run(&format!("{command} {name}={round}"))
+                            .unwrap()
                     });
                 }
             })

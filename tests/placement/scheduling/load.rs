@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use harness::{Brokers, Cluster, wait};
 use serde_json::Value;
 
-use super::{DEADLINE, ctl};
+use super::DEADLINE;
 
 const GROUP: &str = "orders";
 const CLUSTER: &str = "/v1/clusters/example:test";
@@ -24,7 +24,11 @@ fn start(center: &Cluster) -> Result<Brokers> {
         brokers.add(node, rack)?;
     }
     wait::until("the load settings", DEADLINE, || {
-        ctl(center, 1, "load settings --report-interval-ms 400").ok()
+        center
+            .ctl(&[1])
+            .ok()?
+            .run("load settings --report-interval-ms 400")
+            .ok()
     })?;
     brokers.create_group(GROUP, 24)?;
     Ok(brokers)
@@ -67,7 +71,12 @@ fn skewed_load_is_evened_out_and_a_full_disk_is_relieved() -> Result<()> {
         effect["after_permille"].as_u64() < effect["before_permille"].as_u64(),
         "{effect}"
     );
-    ensure!(ctl(&center, follower, &format!("plan show {id}"))?.contains("highest utilization"));
+    ensure!(
+        center
+            .ctl(&[follower])?
+            .run(&format!("plan show {id}"))?
+            .contains("highest utilization")
+    );
 
     // A new leader of the center collects the reports again, and does not fall back to counts.
     let leader = center.leader(DEADLINE)?;
@@ -82,7 +91,11 @@ fn skewed_load_is_evened_out_and_a_full_disk_is_relieved() -> Result<()> {
         "{load}"
     );
     wait::until("an explanation by load", DEADLINE, || {
-        let explained = ctl(&center, follower, "shard explain orders/0").ok();
+        let explained = center
+            .ctl(&[follower])
+            .ok()?
+            .run("shard explain orders/0")
+            .ok();
         explained.filter(|it| it.contains("of which this shard"))
     })?;
 
@@ -92,7 +105,10 @@ fn skewed_load_is_evened_out_and_a_full_disk_is_relieved() -> Result<()> {
         load["nodes"][0]["watermark"] == "high"
     })?;
     await_json(&center, follower, "/nodes/1", |node| node["replicas"] == 0)?;
-    let refused = ctl(&center, follower, "shard move orders/0 --from 4 --to 1").err();
+    let refused = center
+        .ctl(&[follower])?
+        .run("shard move orders/0 --from 4 --to 1")
+        .err();
     ensure!(refused.is_some_and(|it| it.to_string().contains("low disk watermark")));
     drop(filler);
     std::fs::remove_file(brokers.data(1).join("filler"))?;
@@ -111,11 +127,9 @@ fn rule_violations_are_repaired_or_shown_as_blocked() -> Result<()> {
     let has_written = || std::fs::metadata(brokers.acknowledged(GROUP)).ok();
     wait::until("the writer", Duration::from_secs(30), has_written)?;
 
-    ctl(
-        &center,
-        1,
-        "group rules orders --require tier=ssd --leader-zone b",
-    )?;
+    center
+        .ctl(&[1])?
+        .run("group rules orders --require tier=ssd --leader-zone b")?;
     await_json(&center, 2, "/shards", |it| {
         let is_on_ssd =
             |shard: &Value| entries(&shard["replicas"]).all(|node| node.as_u64() <= Some(3));
@@ -124,14 +138,26 @@ fn rule_violations_are_repaired_or_shown_as_blocked() -> Result<()> {
             .count()
             == 24
     })?;
-    ensure!(ctl(&center, 3, "group rules orders")?.contains("tier=ssd"));
+    ensure!(
+        center
+            .ctl(&[3])?
+            .run("group rules orders")?
+            .contains("tier=ssd")
+    );
 
-    let printed = ctl(&center, 1, "group rules orders --require tier=nvme")?;
+    let printed = center
+        .ctl(&[1])?
+        .run("group rules orders --require tier=nvme")?;
     ensure!(
         printed.contains("blocked") && printed.contains("rules do not allow"),
         "{printed}"
     );
-    ensure!(ctl(&center, 1, "group rules orders --clear")?.contains("done"));
+    ensure!(
+        center
+            .ctl(&[1])?
+            .run("group rules orders --clear")?
+            .contains("done")
+    );
     println!("{}", writer.finish()?);
     Ok(())
 }
