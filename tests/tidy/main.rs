@@ -77,11 +77,10 @@ fn dependencies_run_one_way() {
 #[test]
 fn every_system_test_is_compiled() {
     let tree = Tree::load();
-    let paths = tree.sources().map(|file| file.path.as_str());
-    none(workspace::undeclared_tests(
-        paths,
-        tree.text("tests/system.rs"),
-    ));
+    let sources = tree
+        .sources()
+        .map(|file| (file.path.as_str(), tree.text(&file.path)));
+    none(workspace::undeclared_tests(&sources.collect()));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Rules for the dependencies of the workspace's crates.
 
+use std::collections::BTreeMap;
+
 use toml::{Table, Value};
 
 use crate::finding::Finding;
@@ -69,6 +71,9 @@ const DIRECTION: [(&str, &[&str]); 17] = [
     ),
 ];
 
+/// How the paths of the crate roots in tests/ end.
+const TEST_ROOTS: [&str; 3] = ["/lib.rs", "/main.rs", "/system.rs"];
+
 /// Third-party crates that only one crate may depend on.
 const CONFINED: [(&str, &str); 5] = [
     ("raft", "consensus"),
@@ -96,19 +101,29 @@ pub fn dependencies(tree: &Tree) -> Vec<Finding> {
         .collect()
 }
 
-/// Cargo does not discover the root package's tests, so each must be a module of `system`, the text of tests/system.rs.
-pub fn undeclared_tests<'a>(paths: impl Iterator<Item = &'a str>, system: &str) -> Vec<Finding> {
+/// Cargo does not discover the root package's tests, so each must be declared by its parent module. `sources` maps the
+/// path of each Rust file to its text.
+pub fn undeclared_tests(sources: &BTreeMap<&str, &str>) -> Vec<Finding> {
     let is_undeclared = |path: &&str| {
-        let module = path
-            .strip_prefix("tests/")
-            .and_then(|rest| rest.split(['/', '.']).next());
-        module.is_some_and(|module| {
-            !["harness", "release", "system", "tidy"].contains(&module)
-                && !system.contains(&format!("\nmod {module};"))
-        })
+        let module = path.trim_end_matches(".rs").trim_end_matches("/mod");
+        let (parent, name) = module.rsplit_once('/').unwrap_or_default();
+        let declares = |suffix: &&str| {
+            sources
+                .get(format!("{parent}{suffix}").as_str())
+                .is_some_and(|text| text.contains(&format!("mod {name};")))
+        };
+        let is_root = TEST_ROOTS.iter().any(|root| path.ends_with(root));
+        path.starts_with("tests/")
+            && !is_root
+            && ![".rs", "/mod.rs"].iter().chain(&TEST_ROOTS).any(declares)
     };
-    let finding = |path| Finding::file(path, "never runs: declare its module in tests/system.rs");
-    paths.filter(is_undeclared).map(finding).collect()
+    let finding = |path| Finding::file(path, "never runs: declare it in its parent module");
+    sources
+        .keys()
+        .copied()
+        .filter(is_undeclared)
+        .map(finding)
+        .collect()
 }
 
 fn manifest(path: &str, text: &str) -> Vec<Finding> {
@@ -172,14 +187,15 @@ mod tests {
 
     #[test]
     fn undeclared_tests_are_found() {
-        let paths = [
-            "src/a.rs",
-            "tests/a.rs",
-            "tests/a/b.rs",
-            "tests/b.rs",
-            "tests/c/mod.rs",
+        let sources = [
+            ("src/a.rs", ""),
+            ("tests/system.rs", "mod a;"),
+            ("tests/a/mod.rs", "mod b;"),
+            ("tests/a/b.rs", ""),
+            ("tests/a/forgotten.rs", ""),
+            ("tests/forgotten/mod.rs", ""),
         ];
-        assert_eq!(undeclared_tests(paths.into_iter(), "\nmod a;\n").len(), 2);
+        assert_eq!(undeclared_tests(&sources.into()).len(), 2);
     }
 
     #[test]
