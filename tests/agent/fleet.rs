@@ -32,6 +32,10 @@ hooks.drop = ["./run.sh"]
 hooks.status = ["./run.sh"]
 "#;
 
+/// Makes a fault count after one second instead of three, for tests that wait beyond that. The status hook keeps its
+/// usual deadline, which a busy machine needs.
+pub const QUICK_FAILURE: &str = "timing.failure_ms = 1000\ntiming.status_timeout_ms = 3000\n";
+
 /// A line of the shared file: `TIME SHARD EPOCH NODE`.
 #[derive(Clone, Debug)]
 pub struct Step {

@@ -43,10 +43,15 @@ fn hang_is_detected_despite_a_long_hook_ms() -> Result<()> {
 
 #[test]
 fn slow_hooks_hold_up_neither_other_shards_nor_their_own_transfer() -> Result<()> {
-    let script = r#"[[ $PLACEMENT_HOOK$PLACEMENT_GROUP != followlogs && $PLACEMENT_HOOK$PLACEMENT_SHARD != leadjobs/0 ]] || exec sleep 300"#;
+    let script = r#"
+        [[ $PLACEMENT_HOOK$PLACEMENT_GROUP != followlogs && $PLACEMENT_HOOK$PLACEMENT_SHARD != leadjobs/0 ]] ||
+        { echo started >>slow$PLACEMENT_NODE; exec sleep 300; }"#;
     let fleet = Fleet::with_script(2, &format!("{HOOKS}timing.hook_ms = 600000"), script)?;
     fleet.ctl("group create logs --shards 40 --replicas 2")?;
-    outlast(2);
+    // Each broker follows half of the shards.
+    for file in ["slow1", "slow2"] {
+        fleet.wait_for_text(file, &"started\n".repeat(20))?;
+    }
     fleet.ctl("group create other --shards 2 --replicas 2")?;
     fleet.wait_for_text("node1.out", ": following")?;
     fleet.create_jobs(2, 2)?;

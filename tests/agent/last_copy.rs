@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use harness::process::Signal;
 use harness::wait;
 
-use super::fleet::{DEADLINE, Fleet, HOOKS, outlast, parent};
+use super::fleet::{DEADLINE, Fleet, HOOKS, QUICK_FAILURE, outlast, parent};
 
 /// A hook fails on broker N while the file `fail.HOOKN` exists, and its status is the file `statusN`.
 const SCRIPT: &str = r#"
@@ -16,8 +16,16 @@ const SCRIPT: &str = r#"
 
 /// Returns the leader of `logs/0`, and the pid of its program.
 fn start(replicas: u32) -> Result<(Fleet, u32, u32)> {
+    start_with(replicas, "")
+}
+
+fn start_with(replicas: u32, timing: &str) -> Result<(Fleet, u32, u32)> {
     let hooks = HOOKS.replace(r#""sleep", "1800""#, r#""./run.sh""#);
-    let fleet = Fleet::with_script(replicas, &format!("{hooks}timing.lag_ms = 2000"), SCRIPT)?;
+    let fleet = Fleet::with_script(
+        replicas,
+        &format!("{hooks}{timing}timing.lag_ms = 2000"),
+        SCRIPT,
+    )?;
     fleet.ctl("cluster balance manual")?;
     fleet.ctl(&format!(
         "group create logs --shards 1 --replicas {replicas}"
@@ -64,11 +72,11 @@ fn it_is_killed_only_after_a_successor_has_led() -> Result<()> {
 
 #[test]
 fn status_that_fails_on_every_replica_moves_nothing() -> Result<()> {
-    let (fleet, leader, program) = start(2)?;
+    let (fleet, leader, program) = start_with(2, QUICK_FAILURE)?;
     for node in [3 - leader, leader] {
         fleet.touch(&format!("fail.status{node}"))?;
     }
-    outlast(8);
+    outlast(6);
     ensure!(parent(program).is_some(), "it was killed");
     ensure!(fleet.wait_for_state("logs/0", "failing", "out of memory")? == leader);
     ensure!(!fleet.logs().contains("stopped"), "{}", fleet.logs());
@@ -77,10 +85,10 @@ fn status_that_fails_on_every_replica_moves_nothing() -> Result<()> {
 
 #[test]
 fn leader_outlasts_a_repeated_lead_hook_that_fails() -> Result<()> {
-    let (mut fleet, leader, program) = start(3)?;
+    let (mut fleet, leader, program) = start_with(3, QUICK_FAILURE)?;
     fleet.touch(&format!("fail.lead{leader}"))?;
     fleet.process(leader % 3 + 1).signal(Signal::Terminate)?;
-    outlast(8);
+    outlast(6);
     ensure!(parent(program).is_some(), "it was killed");
     ensure!(fleet.wait_for_state("logs/0", "failing", "out of memory")? == leader);
     fs::remove_file(fleet.path(format!("fail.lead{leader}")))?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::fleet::{Fleet, HOOKS, WORKER};
+use super::fleet::{Fleet, HOOKS, QUICK_FAILURE, WORKER, outlast};
 
 #[test]
 fn crash_loop_moves_the_shard_and_shows_while_it_fails_everywhere() -> Result<()> {
@@ -65,12 +65,12 @@ fn offline_hook_runs_without_the_program_and_shows_its_progress() -> Result<()> 
     let hooks = HOOKS.replace(r#""sleep", "1800""#, r#""./run.sh""#);
     let fleet = Fleet::with_script(
         1,
-        &format!("{hooks}hooks.offline = [\"./run.sh\"]\nmax_replicas = 1"),
+        &format!("{hooks}{QUICK_FAILURE}hooks.offline = [\"./run.sh\"]\nmax_replicas = 1"),
         script,
     )?;
     fleet.create_jobs(1, 1)?;
     fleet.wait_for_state("jobs/0", "starting", ": 42 %")?;
-    super::fleet::outlast(5);
+    outlast(3);
     fleet.touch("prepared")?;
     fleet.wait_for_state("jobs/0", "ready", "")?;
     ensure!(
