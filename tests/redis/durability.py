@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
+from unittest import mock
 
 import redis
 
@@ -241,6 +242,19 @@ def server_that_restarts_empty_refuses_reads_until_it_has_the_data(server: str, 
     rig.set_blocked(replica, "dport", False)
     check_keys(rig, KEYS)
     until("the default", lambda: "yes" in rig.local(replica).config_get("replica-serve-stale-data").values())
+
+
+@test
+def replica_with_the_address_of_another_cannot_lead(directory: Path) -> None:
+    rig = filled(directory)
+    primary, impostor, other = roles(rig)
+    rig.halt([impostor], signal.SIGTERM)
+    with mock.patch.object(rig, "host", return_value=rig.host(other)):
+        rig.boot(impostor)
+    until("its link", lambda: rig.local(impostor).info()["master_link_status"] == "up")
+    assert "address_clash" in str(rig.request("health")["problems"])
+    time.sleep(3)
+    assert sorted(rig.shard()["isr"]) == sorted([primary, other])
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 
 use crate::records::Record;
 use placement_client::cluster::{
-    IsrMember, Layout, NodeState, Shard, Unclean, is_assignment_group,
+    IsrMember, Layout, Node, NodeState, Shard, Unclean, is_assignment_group,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,6 +53,8 @@ pub struct Peer {
     pub is_stopping: bool,
     /// Whether it has the [`FAILSAFE_LABEL`].
     pub is_failsafe: bool,
+    /// Whether another live replica has the same address, so that the program cannot tell their positions apart.
+    pub shares_address: bool,
 }
 
 impl Peer {
@@ -78,12 +80,21 @@ impl Assignment {
         let id = shard.id?;
         let group = layout.groups.get(&id.group)?;
         let policy = group.policy.as_ref()?;
+        let hosts = || shard.replicas.iter().chain(&shard.learners);
+        let is_live =
+            |node: &Node| matches!(node.state(), NodeState::Serving | NodeState::Draining);
         let peer = |id: &u32| {
             let node = layout.nodes.get(id).filter(|_| *id != me.node)?;
+            let mut others = hosts()
+                .filter(|other| *other != id)
+                .filter_map(|other| layout.nodes.get(other));
             let peer = Peer {
                 epoch: node.epoch,
                 address: node.addresses.first().cloned().unwrap_or_default(),
-                is_live: matches!(node.state(), NodeState::Serving | NodeState::Draining),
+                shares_address: others.any(|other| {
+                    is_live(other) && other.addresses.first() == node.addresses.first()
+                }),
+                is_live: is_live(node),
                 is_stopping: node.stopping,
                 is_failsafe: node
                     .labels
@@ -92,7 +103,6 @@ impl Assignment {
             };
             Some((*id, peer))
         };
-        let hosts = shard.replicas.iter().chain(&shard.learners);
         Some(Assignment {
             record: Record {
                 name: ShardName {
@@ -108,7 +118,7 @@ impl Assignment {
             allows_unclean: policy.unclean() != Unclean::Never,
             replicas_wanted: policy.replicas,
             leads: shard.leader == me.node && shard.leader_node_epoch == me.epoch,
-            peers: hosts.filter_map(peer).collect(),
+            peers: hosts().filter_map(peer).collect(),
         })
     }
 

@@ -136,7 +136,10 @@ impl Isr {
             });
             let position = status.followers.get(&peer.address).copied();
             let has_advanced = position.is_some_and(|it| follower.advance(it, end, now));
-            let may_join = !shard.isr.contains(node) && !peer.is_stopping && !shard.recovering;
+            let may_join = !shard.isr.contains(node)
+                && !peer.is_stopping
+                && !peer.shares_address
+                && !shard.recovering;
             follower.phase = match follower.phase {
                 _ if !may_join || now.saturating_sub(follower.caught_up_at) > self.lag_max => {
                     Phase::Idle

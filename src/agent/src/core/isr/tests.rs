@@ -20,6 +20,7 @@ impl Leader {
             is_live: true,
             is_stopping: false,
             is_failsafe: true,
+            shares_address: false,
         };
         let name = ShardName {
             group: "g".to_owned(),

@@ -182,6 +182,7 @@ impl Center {
                     is_live: broker.is_live,
                     is_stopping: false,
                     is_failsafe: true,
+                    shares_address: false,
                 },
             )
         });
