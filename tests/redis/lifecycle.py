@@ -243,6 +243,7 @@ def power_loss_keeps_the_data_of_the_last_in_sync_replicas(rig: AgentRig, writer
         rig.start(node, f"rack{node}")
     previews = until("all logs", lambda: [row for row in rig.request("recovery")["shards"] if len(row["logs"]) == 3])
     assert not previews[0]["replicas_agree"] and previews[0]["chosen"] != stale, previews
+    assert all(rig.request(f"nodes/{node}")["asynchronous"] for node in NODES)
     rig.ctl("shard", "recover", "--all", "--accept-loss")
 
 

@@ -86,8 +86,15 @@ impl Core {
         held: Vec<Held>,
         now: Time,
     ) -> Core {
+        // After a restart of all replicas, the center compares their positions before any of them follows.
+        let has_position = |held: &Held| {
+            let status = sample.status.shard(&held.record.name);
+            held.record.is_replicated && status.is_some_and(|status| status.position.is_some())
+        };
+        let may_lag =
+            settings.hooks.contains(&Kind::Follow) && settings.is_synchronous != Some(true);
         let mut core = Core {
-            is_asynchronous: settings.has_driver,
+            is_asynchronous: settings.has_driver || may_lag && held.iter().any(has_position),
             settings,
             me,
             now,
