@@ -239,9 +239,17 @@ def server_that_restarts_empty_refuses_reads_until_it_has_the_data(server: str, 
         raise AssertionError(f"the server answers {rig.local(replica).get(KEYS[0])}")
     except redis.ResponseError as error:
         assert "Link with" in str(error)
+    rig.local(replica).config_rewrite()
     rig.set_blocked(replica, "dport", False)
     check_keys(rig, KEYS)
     until("the default", lambda: "yes" in rig.local(replica).config_get("replica-serve-stale-data").values())
+    until("the user's file", lambda: "stale-data no" not in (rig.example / "redis.conf").read_text())
+
+
+@test
+def reads_are_not_held_if_an_acl_would_keep_them_so(directory: Path) -> None:
+    rig = filled(directory, Setup(["user default on nopass ~* &* +@all -config|set"]))
+    assert all("yes" in rig.local(node).config_get("replica-serve-stale-data").values() for node in NODES)
 
 
 @test

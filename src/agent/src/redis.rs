@@ -74,10 +74,11 @@ impl Driver {
     }
 
     async fn allow_stale_reads(&self) {
-        let result = self
-            .connection
-            .send(&[&["CONFIG", "SET", STALE_READS, "yes"]])
-            .await;
+        let mut commands: Vec<&[&str]> = vec![&["CONFIG", "SET", STALE_READS, "yes"]];
+        if self.launch.off_thread(Launch::has_copied_hold).await == Ok(true) {
+            commands.push(&["CONFIG", "REWRITE"]);
+        }
+        let result = self.connection.send(&commands).await;
         // A busy server is asked again.
         self.holds_reads
             .set(matches!(result, Err(Refusal::Failed(_))));

@@ -66,6 +66,20 @@ fn check_names_what_would_stop_redis() -> Result<()> {
             "not an address of this machine",
         ),
         ("shutdown-on-sigterm nosave", "loses data"),
+        (
+            "requirepass secret\nuser default on >other +@all",
+            "refuses the agent",
+        ),
+        ("user default on >secret +@all", "it needs a password"),
+        (
+            "user default on nopass +@all -replicaof",
+            "may not run REPLICAOF",
+        ),
+        ("user default on nopass +@all -psync", "may not run PSYNC"),
+        (
+            "requirepass secret\nmasterauth old-secret",
+            "refuses replicas",
+        ),
     ] {
         let output = agent(&directory, conf)?.arg("--check-config").output()?;
         let text = printed(&output);
@@ -73,6 +87,25 @@ fn check_names_what_would_stop_redis() -> Result<()> {
             output.status.code() == Some(2) && text.contains(cause) && !text.contains("secret"),
             "{conf}: {text}"
         );
+    }
+    Ok(())
+}
+
+#[test]
+fn check_names_an_unusable_sentinel_address() -> Result<()> {
+    let directory = TempDir::new()?;
+    for (listen, cause) in [
+        ("127.0.0.1:7001", "Redis itself listens"),
+        ("203.0.113.77:7002", "not an address of this machine"),
+    ] {
+        let flags = [
+            "--check-config",
+            "--address=127.0.0.1:7001",
+            "--sentinel-listen",
+            listen,
+        ];
+        let text = printed(&agent(&directory, "")?.args(flags).output()?);
+        ensure!(text.contains(cause), "{text}");
     }
     Ok(())
 }

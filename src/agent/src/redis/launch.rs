@@ -1,6 +1,7 @@
 //! How the server is started: with the user's `redis.conf`, followed by a file with what the agent has to set.
 
 mod log_file;
+mod rights;
 mod saving;
 mod trial;
 
@@ -243,7 +244,7 @@ impl Launch {
         if conf.get("repl-diskless-sync-delay").is_none() {
             lines.push(("repl-diskless-sync-delay", "0"));
         }
-        if holds_reads(conf) {
+        if self.holds_reads(conf) {
             lines.push((STALE_READS, "no"));
         }
         let login = self.login(conf)?;
@@ -268,6 +269,18 @@ impl Launch {
         }));
         text.extend(saving::directive(conf, || self.version()));
         Ok(text)
+    }
+
+    /// A server that restarts empty would answer that no key exists. Only `CONFIG SET` can end the refusal.
+    fn holds_reads(&self, conf: &Conf) -> bool {
+        !conf.is(STALE_READS, "no") && self.may_set_config(conf)
+    }
+
+    /// Whether a `CONFIG REWRITE` has copied the refusal of reads into the user's file, with the other overrides.
+    pub(super) fn has_copied_hold(&self) -> Result<bool, String> {
+        let conf = self.conf()?;
+        let (host, _) = split_address(&self.address);
+        Ok(conf.is(STALE_READS, "no") && conf.is("replica-announce-ip", host))
     }
 
     /// Returns whether the server will refuse reads until the driver allows them.
@@ -296,7 +309,7 @@ impl Launch {
                     .map_err(|error| format!("{}: {error}", snapshot.display()))?,
             )?;
         }
-        Ok(holds_reads(&conf))
+        Ok(self.holds_reads(&conf))
     }
 
     /// Repeats the end of the server's log in the agent's, after it has exited during its start.
@@ -336,11 +349,6 @@ impl Launch {
         }
         Ok(())
     }
-}
-
-/// A server that restarts empty would answer that no key exists. Only `CONFIG` can end the refusal.
-fn holds_reads(conf: &Conf) -> bool {
-    !conf.is(STALE_READS, "no") && !conf.command("CONFIG").is_empty()
 }
 
 /// The names of the snapshot, the single append-only file, and the directory of several.

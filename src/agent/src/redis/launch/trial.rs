@@ -6,6 +6,7 @@ use super::log_file::LAST_LINES;
 use super::saving::Version;
 use crate::process;
 use crate::redis::conf::{Conf, Line, quote};
+use crate::redis::split_address;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::{IpAddr, UdpSocket};
@@ -17,7 +18,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// What every version logs after its start, in lower case.
 const READY: &str = "ready to accept connections";
@@ -25,16 +26,16 @@ const READY: &str = "ready to accept connections";
 const ISOLATION: &str = "port 0\nunixsocket trial.sock\nloglevel notice\nsyslog-enabled no\n";
 
 /// What a run has printed.
-enum Outcome {
-    /// The line that was waited for.
-    Found(String),
+enum Outcome<T> {
+    /// What was made of the line that was waited for.
+    Found(T),
     /// All lines up to its exit.
     Exited(Vec<String>),
 }
 
 impl Launch {
     pub(super) fn version(&self) -> Option<Version> {
-        let Ok(Outcome::Found(line)) = self.run_until("--version", " v=") else {
+        let Ok(Outcome::Found(line)) = self.run_until("--version", " v=", |line| line) else {
             return None;
         };
         let mut numbers = line.split_once(" v=")?.1.split('.');
@@ -51,13 +52,33 @@ impl Launch {
         problems.extend(
             unreadable.map(|path| format!("the server's user may not read {}", path.display())),
         );
-        problems.extend(foreign_addresses(&conf));
+        problems.extend(self.unusable_addresses(&conf));
         match self.refusal(&conf) {
             Ok(refusal) => problems.extend(refusal),
             // The real server needs no temporary directory.
             Err(error) => eprintln!("placement-agent: warning: cannot try Redis out: {error}"),
         }
         problems
+    }
+
+    fn unusable_addresses(&self, conf: &Conf) -> impl Iterator<Item = String> {
+        let sentinel = self.options.sentinel.listen;
+        let (_, port) = split_address(&self.address);
+        let taken = sentinel.filter(|listen| {
+            listen.port().to_string() == port
+                && (listen.ip().is_unspecified() || Some(listen.ip()) == self.ip())
+        });
+        // An address with a leading `-` is optional, and does not parse.
+        let hosts = conf.all("bind").next().unwrap_or_default();
+        hosts
+            .iter()
+            .filter_map(|host| Some(("bind", host.parse().ok()?)))
+            .chain(sentinel.map(|listen| ("sentinel.listen", listen.ip())))
+            .filter(|(_, ip)| is_foreign(*ip))
+            .map(|(key, ip)| format!("`{key}`: {ip} is not an address of this machine"))
+            .chain(
+                taken.map(|listen| format!("`sentinel.listen`: Redis itself listens at {listen}")),
+            )
     }
 
     fn unwritable_paths(&self, conf: &Conf) -> Vec<String> {
@@ -118,7 +139,7 @@ impl Launch {
         }
     }
 
-    /// Starts the server in an empty directory, and returns its reason if it exits.
+    /// Starts the server in an empty directory, and returns its reason if it exits or refuses a login.
     fn refusal(&self, conf: &Conf) -> io::Result<Option<String>> {
         let directory = tempfile::tempdir()?;
         if let Some(owner) = &self.owner {
@@ -152,10 +173,13 @@ impl Launch {
         let path = directory.path().join("trial.conf");
         self.create(&path, text.as_bytes())
             .map_err(io::Error::other)?;
-        Ok(match self.run_until(&path.to_string_lossy(), READY)? {
-            Outcome::Found(_) => None,
-            Outcome::Exited(output) => Some(explain(conf, &output)),
-        })
+        let log_in = |_| self.refused_login(conf, &directory.path().join("trial.sock"));
+        Ok(
+            match self.run_until(&path.to_string_lossy(), READY, log_in)? {
+                Outcome::Found(refusal) => refusal.map_err(io::Error::other)?,
+                Outcome::Exited(output) => Some(explain(conf, &output)),
+            },
+        )
     }
 
     fn for_trial(&self, line: &Line) -> String {
@@ -171,8 +195,13 @@ impl Launch {
         }
     }
 
-    /// Runs the server until it exits or prints `marker`, in any case.
-    fn run_until(&self, argument: &str, marker: &str) -> io::Result<Outcome> {
+    /// Runs the server until it exits or prints `marker`, in any case. `then` gets that line while it still runs.
+    fn run_until<T>(
+        &self,
+        argument: &str,
+        marker: &str,
+        then: impl FnOnce(String) -> T,
+    ) -> io::Result<Outcome<T>> {
         let (reader, writer) = UnixStream::pair()?;
         reader.set_read_timeout(Some(SILENCE_MAX))?;
         let writer = OwnedFd::from(writer);
@@ -182,7 +211,7 @@ impl Launch {
             .stderr(writer)
             .process_group(0)
             .spawn()?;
-        let outcome = read_until(&reader, marker);
+        let outcome = read_until(&reader, marker, then);
         let _ = kill_process_group(Pid::from_child(&server), Signal::KILL);
         // A running agent may have reaped it.
         let _ = server.wait();
@@ -197,12 +226,16 @@ impl Launch {
     }
 }
 
-fn read_until(output: impl Read, marker: &str) -> io::Result<Outcome> {
+fn read_until<T>(
+    output: impl Read,
+    marker: &str,
+    then: impl FnOnce(String) -> T,
+) -> io::Result<Outcome<T>> {
     let mut lines = Vec::new();
     for bytes in BufReader::new(output.take(OUTPUT_BYTES_MAX)).split(b'\n') {
         let line = String::from_utf8_lossy(&bytes?).into_owned();
         if line.to_lowercase().contains(marker) {
-            return Ok(Outcome::Found(line));
+            return Ok(Outcome::Found(then(line)));
         }
         lines.push(line);
     }
@@ -239,12 +272,6 @@ fn explain(conf: &Conf, output: &[String]) -> String {
     }
 }
 
-/// An address with a leading `-` is optional, and does not parse.
-fn foreign_addresses(conf: &Conf) -> impl Iterator<Item = String> {
-    let hosts = conf.all("bind").next().unwrap_or_default();
-    hosts.iter().filter_map(|host| {
-        let error = UdpSocket::bind((host.parse::<IpAddr>().ok()?, 0)).err()?;
-        (error.kind() == io::ErrorKind::AddrNotAvailable)
-            .then(|| format!("`bind`: {host} is not an address of this machine"))
-    })
+fn is_foreign(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
 }
