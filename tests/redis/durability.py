@@ -265,5 +265,13 @@ def replica_with_the_address_of_another_cannot_lead(directory: Path) -> None:
     assert sorted(rig.shard()["isr"]) == sorted([primary, other])
 
 
+@test
+def health_allows_for_a_primary_in_failsafe_mode(directory: Path) -> None:
+    rig = filled(directory)
+    rig.halt(list(NODES), signal.SIGKILL)
+    until("fenced brokers", lambda: "unavailable" in str(rig.request("health")["problems"]))
+    assert "failsafe mode may still serve" in str(rig.request("health")["problems"])
+
+
 if __name__ == "__main__":
     sys.exit(run_tests(list(TESTS), lambda name, directory: TESTS[name](directory)))

@@ -98,7 +98,7 @@ impl Lease {
     pub fn offer_failsafe(&self, end: Option<Time>) {
         let is_late =
             self.granted.expires().is_some() && self.remaining() < self.length.get() / PARTS;
-        let end = end.filter(|_| is_late);
+        let end = end.filter(|end| is_late && *end > clock::now());
         let before = self.failsafe.replace(end);
         match (before, end) {
             (None, Some(_)) => log::warn!(

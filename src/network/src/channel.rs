@@ -20,7 +20,8 @@ use tonic::transport::{Endpoint, Uri};
 use tonic::{ConnectError, Status};
 
 const HTTP_2: &[u8] = b"h2";
-const NOT_GRPC: &str = "the server closed the connection without speaking gRPC: is this its HTTP port instead of its gRPC port?";
+const NOT_GRPC: &str = "the connection ended before the server spoke gRPC: the network or the server has failed, or \
+                        this is its HTTP port instead of its gRPC port";
 /// The largest flow-control window that HTTP/2 allows. The windows of the streams limit memory. With less for the
 /// connection, a few unread streams would block all others, and h2 would close it once they hold more than one small
 /// frame per 512 bytes of it.

@@ -11,8 +11,10 @@ use std::collections::BTreeMap;
 
 /// Maximum brokers listed in one message.
 const NAMED_MAX: usize = 10;
-/// The same, if each has a sentence of its own.
+/// Maximum findings in one message, each of which is a sentence.
 const FINDINGS_MAX: usize = 3;
+/// The label of an agent whose program goes on leading while its followers are cut off from the center too.
+const FAILSAFE_LABEL: &str = "failsafe";
 
 pub(super) fn find(
     counts: &ShardCounts,
@@ -36,15 +38,25 @@ pub(super) fn find(
         }
         false => "refuse writes: fewer than min ISR replicas are in sync",
     };
+    let may_lead_unseen = state.nodes(cluster).any(|broker| {
+        broker.labels.others.contains_key(FAILSAFE_LABEL) && outages.failed.contains(&broker.id)
+    });
     let found = [
         (
             (Critical, "unavailable"),
             shards(
                 counts.unavailable.saturating_sub(unready + waiting),
-                "have no live leader",
+                if may_lead_unseen {
+                    "have no live leader that the center hears from"
+                } else {
+                    "have no live leader"
+                },
             ),
             if has_unreachable && outages.not_serving.is_empty() {
                 scheduler::entity::UNREACHABLE_REMEDY
+            } else if may_lead_unseen {
+                "check the network to the brokers, since a leader in failsafe mode may still serve without the \
+                 center; then start those that are down"
             } else {
                 "start the brokers that are down; if all run, see `placement-ctl shard recover --all --dry-run`"
             },
