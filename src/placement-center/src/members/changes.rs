@@ -32,6 +32,19 @@ fn admin_error(refused: ChangeRefused) -> AdminError {
     }
 }
 
+/// Repeats `change` while another change is in progress. The caller limits the time.
+pub(super) async fn retry_while_busy<T, F>(mut change: impl FnMut() -> F) -> Result<T, AdminError>
+where
+    F: Future<Output = Result<T, AdminError>>,
+{
+    loop {
+        match change().await {
+            Err(AdminError::Busy) => tokio::time::sleep(RETRY_DELAY).await,
+            ended => return ended,
+        }
+    }
+}
+
 impl Cluster {
     /// Proposes a membership change and waits until it is applied.
     async fn change(

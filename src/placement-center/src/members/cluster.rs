@@ -1,5 +1,6 @@
 //! The production implementation of [`Admin`]. Any member accepts a request and forwards it to the leader if needed.
 
+use super::changes::retry_while_busy;
 use super::wire::{Request, Response};
 use super::{
     AddMember, Admin, AdminFuture, AuditLogs, MemberRef, MemberRole, MemberStats, MemberView,
@@ -22,11 +23,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::StateStore;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 /// Delay before retrying a request that found no leader.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Timeout for another member's status, so that one that is down does not delay the response.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for a removed member to reconnect, and so learn of its removal.
+const DISMISSAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum audit entries per response: a few hundred kilobytes.
 const AUDIT_MAX: usize = 1_000;
 /// Timeout for the watch lag survey; the watch hub may be busy.
@@ -58,6 +62,8 @@ pub struct Cluster {
     pub(crate) watches: OnceLock<watch::Hub>,
     /// Read access to the audit log.
     pub(crate) audit_log: Arc<dyn AuditLog>,
+    /// Cancelled once this member knows that it was removed.
+    pub(crate) removed: CancellationToken,
 }
 
 impl Cluster {
@@ -143,7 +149,11 @@ impl Cluster {
                     peer_address: member.peer_address,
                     stays_learner: false,
                 };
-                self.add(add).await.map(|_| ())
+                let adding = retry_while_busy(|| self.add(add.clone()));
+                timeout(self.request_timeout, adding)
+                    .await
+                    .unwrap_or(Err(AdminError::Busy))
+                    .map(drop)
             }
             _ => Err(AdminError::Refused("invalid join request".to_owned())),
         };
@@ -388,10 +398,19 @@ impl Admin for Cluster {
 
     fn remove(&self, member: MemberRef) -> AdminFuture<'_, ()> {
         Box::pin(async {
-            match self.on_leader(Request::Remove(member)).await? {
-                Response::Done => Ok(()),
-                _ => Err(unexpected_response()),
+            let is_own = self.id_of(&member) == Ok(self.node_id);
+            let error = match self.on_leader(Request::Remove(member)).await {
+                Ok(Response::Done) => return Ok(()),
+                Ok(_) => unexpected_response(),
+                Err(error) => error,
+            };
+            // The leader disconnects a removed member, often before its response is sent.
+            if is_own && matches!(error, AdminError::Unknown(_)) {
+                return timeout(DISMISSAL_TIMEOUT, self.removed.cancelled())
+                    .await
+                    .map_err(|_| error);
             }
+            Err(error)
         })
     }
 

@@ -19,10 +19,6 @@ use protocol::placement::internal::v1::MemberUpdate;
 use state::machine;
 use state::members::Updated;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Retry interval while another membership change is in progress.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Lists and changes the members.
 pub(crate) struct MembersService {
@@ -127,19 +123,12 @@ impl MembersService {
     async fn retry_while_busy<T, F>(
         &self,
         deadline: Deadline,
-        mut change: impl FnMut() -> F,
+        change: impl FnMut() -> F,
     ) -> Result<T, AdminError>
     where
         F: Future<Output = Result<T, AdminError>>,
     {
-        let changing = async {
-            loop {
-                match change().await {
-                    Err(AdminError::Busy) => tokio::time::sleep(RETRY_PAUSE).await,
-                    ended => return ended,
-                }
-            }
-        };
+        let changing = super::changes::retry_while_busy(change);
         let changed = deadline.within(&self.raft.abort, changing).await;
         changed.unwrap_or_else(|_| Err(AdminError::Unknown("timed out".to_owned())))
     }

@@ -122,6 +122,7 @@ pub(super) async fn follow_members(
     loop {
         let members = Arc::clone(&changes.borrow_and_update());
         if members.was_removed(own.id) {
+            cluster.removed.cancel();
             return Err(NotAMember::Removed(own.id));
         }
         if let Some(transport) = cluster.requester.transport() {
@@ -138,6 +139,9 @@ pub(super) async fn follow_members(
                 // Read after the status, so that the members reflect everything it reports as applied.
                 let members = cluster.published.members.members();
                 if must_exit(dismissal, &own, &status, &members) {
+                    if dismissal == Dismissal::Removed {
+                        cluster.removed.cancel();
+                    }
                     return Err(NotAMember::from_peer(own.id, dismissal));
                 }
             }

@@ -406,6 +406,7 @@ fn cluster(
         heartbeat: config.raft.heartbeat,
         started: tokio::time::Instant::now(),
         watches: OnceLock::new(),
+        removed: CancellationToken::new(),
         audit_log,
     }
 }

@@ -145,3 +145,29 @@ async fn move_leader_works_only_on_leader() {
         member.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_join_at_once_and_remove_themselves() {
+    let members = three().await;
+    let address = format!("127.0.0.1:{}", members[0].config.peer_port);
+    let join = async |id| {
+        let directory = tempfile::tempdir().expect("a directory");
+        let config = Config {
+            join: vec![address.clone()],
+            ..member_config(id, &directory)
+        };
+        Member::restart(config, directory).await
+    };
+    let joined = futures::future::join_all((4..=7).map(&join)).await;
+    for member in &joined {
+        member.node.ready(TIMEOUT).await.expect("it follows");
+        let request = MemberRemoveRequest {
+            id: member.config.node_id,
+        };
+        client(member)
+            .await
+            .member_remove(request)
+            .await
+            .expect("it knows the outcome");
+    }
+}
