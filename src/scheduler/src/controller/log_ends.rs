@@ -7,8 +7,8 @@ use crate::entity::{Node, NodeId, NodeKey, ShardId};
 use crate::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
 
-/// Minimum time between two scans of the reports, in milliseconds.
-const SCAN_INTERVAL_MS: u64 = 1_000;
+/// The time between two scans grows by a millisecond for each shard with reports, up to this.
+const SCAN_INTERVAL_MAX_MS: u64 = 1_000;
 /// Most recoveries per scan: each takes a command and delays other commands.
 const DECISIONS_MAX: usize = 256;
 /// How long a shard waits after a restore for brokers that received its replicas after the backup.
@@ -117,7 +117,8 @@ impl LogEnds {
     /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has
     /// reported, or `wait` milliseconds have passed since the first report.
     pub fn decide(&mut self, state: &State, now: u64, wait: u64) -> Vec<Recovery> {
-        if self.shards.is_empty() || now < self.last_scan + SCAN_INTERVAL_MS {
+        let interval = SCAN_INTERVAL_MAX_MS.min(self.shards.len() as u64);
+        if self.shards.is_empty() || now < self.last_scan + interval {
             return Vec::new();
         }
         self.last_scan = now;

@@ -131,13 +131,8 @@ fn longest_log_leads_after_the_wait() {
         [],
         "node 3 may return"
     );
-    assert_eq!(
-        reported.decide(&state, 31_200, WAIT),
-        [],
-        "within the scan interval"
-    );
     let due = reported
-        .decide(&state, 32_000, WAIT)
+        .decide(&state, 31_000, WAIT)
         .pop()
         .expect("it is time");
     done(&mut state, Command::ApproveUnclean(due));
