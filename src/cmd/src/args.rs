@@ -119,10 +119,11 @@ fn flag(key: &'static Key, defaults: &Settings) -> Arg {
         key.help,
         key.text(defaults),
         key.name,
-        key.variable()
+        Vec::from_iter(key.spellings().map(|spelling| spelling.variable())).join(" or ")
     );
     let arg = Arg::new(key.name)
         .long(key.flag())
+        .visible_aliases(key.spellings().skip(1).map(|alias| alias.flag()))
         .value_name(key.value_name())
         .allow_negative_numbers(true)
         .help_heading(heading)

@@ -101,7 +101,7 @@ pub fn run(client: &Client, output: &Output, command: &DataFormatCommand) -> Res
                 }
                 raised => raised?,
             };
-            Ok(output.message(&raised, &format!("the data format is {number}"))?)
+            Ok(output.message(&raised, &format!("the data format is {}", raised.format))?)
         }
     }
 }

@@ -3,13 +3,13 @@
 use super::service::AuthService;
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
+use crate::members::features::Feature;
 use crate::raft::Deadline;
 use crate::server::cluster_name::check_full_name;
 use protocol::placement::internal::v1::ClusterGrant;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
 use scheduler::entity::{Liveness, NodeKey};
 use state::auth::{ClusterAccess, Rejection, State, access_name};
-use state::placement::TAGGED_FORMAT;
 
 impl AuthService {
     /// Replaces a role's grant on a cluster. [`ClusterAccess::None`] revokes it.
@@ -84,9 +84,7 @@ impl AuthService {
     }
 
     async fn change_cluster(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
-        self.members
-            .require_format(TAGGED_FORMAT, None, deadline)
-            .await?;
+        self.gate.require(Feature::CLUSTER_ACCESS, deadline).await?;
         self.raft
             .propose(state::machine::encode_cluster_change(change), deadline)
             .await

@@ -6,7 +6,7 @@ use super::password::Passwords;
 use super::password::{Password, PasswordsError};
 use crate::audit::{audit_change, audit_result};
 use crate::error::ServiceError;
-use crate::members::service::MembersService;
+use crate::members::features::Gate;
 use crate::raft::Raft;
 use crate::raft::{Caller, Deadline};
 use protocol::placement::internal::v1::auth_change::Change;
@@ -21,7 +21,7 @@ const NEWEST_INDEX: u64 = u64::MAX;
 /// Logs users in, and changes users and roles.
 pub(crate) struct AuthService {
     pub(crate) raft: Arc<Raft>,
-    pub(crate) members: Arc<MembersService>,
+    pub(crate) gate: Arc<Gate>,
     pub(crate) passwords: Passwords,
     /// The token signing keys, if configured.
     pub(crate) jwt: Option<Jwt>,

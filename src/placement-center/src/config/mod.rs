@@ -160,6 +160,8 @@ pub struct StorageConfig {
     pub open_files_max: Option<usize>,
     /// Write buffer size of each column family of the state; see [`WRITE_BUFFER_BYTES_MAX`].
     pub write_buffer_bytes: usize,
+    /// The data format that a new cluster takes.
+    pub initial_format: u8,
     /// Whether a large value raises the data format to the one that stores it once.
     pub large_values_raise_format: bool,
     /// Logical bytes of all retained versions above which writes that grow the store are refused.
@@ -290,6 +292,7 @@ impl Default for StorageConfig {
             block_cache_bytes: 64 * MIB,
             open_files_max: None,
             write_buffer_bytes: 32 * MIB,
+            initial_format: storage::FORMAT_MAX,
             large_values_raise_format: true,
             quota_bytes: 8192 * MIB as u64,
             auto_compaction_revisions: 0,

@@ -29,7 +29,7 @@ pub struct PlacementConfig {
     /// How long a change of leader waits for asynchronous replicas to report or catch up.
     pub position_wait: Duration,
     /// Whether the first suspect, asynchronous broker or capped worker raises the data format.
-    pub failover_raises_format: bool,
+    pub auto_raise_format: bool,
 }
 
 impl Default for PlacementConfig {
@@ -44,7 +44,7 @@ impl Default for PlacementConfig {
             fence_window: Duration::from_millis(defaults.freeze.window_ms),
             unclean_wait: Duration::from_millis(defaults.unclean_wait_ms),
             position_wait: Duration::from_millis(defaults.position_wait_ms),
-            failover_raises_format: true,
+            auto_raise_format: true,
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::error::ServiceError;
 use crate::lease::service::LeaseService;
-use crate::members::service::MembersService;
+use crate::members::features::Gate;
 use crate::raft::Deadline;
 use crate::raft::Raft;
 use protocol::etcdserverpb::request_op::Request;
@@ -24,7 +24,7 @@ pub(super) const SHORT_RANGE_KEYS_MAX: i64 = 512;
 /// Reads and writes keys.
 pub(crate) struct KvService {
     pub(crate) raft: Arc<Raft>,
-    pub(crate) members: Arc<MembersService>,
+    pub(crate) gate: Arc<Gate>,
     pub(crate) leases: Arc<LeaseService>,
 }
 

@@ -3,6 +3,7 @@
 
 use super::service::KvService;
 use crate::error::ServiceError;
+use crate::members::features::Feature;
 use crate::raft::Deadline;
 use protocol::etcdserverpb::CompactionResponse;
 use state::auth::AccessRequest;
@@ -26,9 +27,7 @@ impl KvService {
                 "placement-skip-to must be a revision from 1 to 2^62",
             ))?;
         self.raft.authorize(AccessRequest::AllData)?;
-        self.members
-            .require_feature(machine::SKIP_FEATURE, deadline)
-            .await?;
+        self.gate.require(Feature::SKIP_REVISIONS, deadline).await?;
         self.raft
             .propose(machine::encode_skip(target), deadline)
             .await

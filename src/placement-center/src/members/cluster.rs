@@ -56,6 +56,8 @@ pub struct Cluster {
     pub(crate) request_timeout: Duration,
     /// Heartbeat interval, to turn ticks into time.
     pub(crate) heartbeat: Duration,
+    /// The setting `storage.initial_format`.
+    pub(crate) initial_format: u8,
     /// When the node started.
     pub(crate) started: Instant,
     /// The watch hub, once started.
@@ -304,15 +306,9 @@ impl Cluster {
             revision: self.published.kv.revision(),
             figures: Some(self.stats().await),
             integrity: Some(self.published.integrity.report(self.node_id).into()),
-            features: [
-                state::machine::SKIP_FEATURE,
-                state::placement::IDENTITY_FEATURE,
-                state::placement::SCHEDULING_FEATURE,
-            ]
-            .map(str::to_owned)
-            .into_iter()
-            .chain((storage::FORMAT_MIN..=storage::FORMAT_MAX).map(state::machine::format_feature))
-            .collect(),
+            features: super::features::capabilities(
+                self.state.is_directory_new().then_some(self.initial_format),
+            ),
             data_format: Some(self.state.directory_format()),
             orphaned_brokers: self.published.placement.has_orphaned_brokers(),
         }

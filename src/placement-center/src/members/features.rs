@@ -1,161 +1,194 @@
-//! Keeps commands out of the log until every member can apply them.
+//! Keeps commands out of the log until every member can apply them, and raises the data format.
 
-use super::MemberStats;
-use super::service::MembersService;
+mod table;
+mod tasks;
+
+pub(crate) use table::Feature;
+
+use super::{Admin, MemberStats};
 use crate::audit::audit_change;
+use crate::config::Config;
 use crate::error::ServiceError;
 use crate::error::admin::AdminError;
-use crate::raft::Deadline;
-use consensus::Role;
-use state::kv::LARGE_VALUE_FORMAT;
-use state::machine;
-use std::convert::Infallible;
+use crate::raft::{Deadline, Raft, not_applied};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use storage::FORMAT_MIN;
+use table::Needs;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-/// The time for one attempt to raise the format for large values, and the least time between two.
-const RAISE_INTERVAL: Duration = Duration::from_secs(5);
+/// The least time between two attempts to enable a feature, each of which asks every member.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a request that can do without a feature waits for the members' versions: up to three round trips.
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member with a new data directory reports this, followed by its `storage.initial_format`.
+const NEW_PREFIX: &str = "initial-format-";
 
-impl MembersService {
-    /// Checks that every member reports `feature`.
-    ///
-    /// # Errors
-    /// [`AdminError::Refused`] names a member that runs an older version or does not respond.
-    pub(crate) async fn require_feature(
-        &self,
-        feature: &str,
-        deadline: Deadline,
-    ) -> Result<(), ServiceError> {
-        self.require_feature_since(feature, None, deadline).await
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// What a member reports in its status. `initial_format` is given while its data directory is new.
+pub(super) fn capabilities(initial_format: Option<u8>) -> Vec<String> {
+    let named = Feature::ALL
+        .iter()
+        .map(|feature| feature.needs)
+        .filter(|needs| matches!(needs, Needs::Capability(..)));
+    named
+        .chain((FORMAT_MIN..=storage::FORMAT_MAX).map(Needs::Format))
+        .map(Needs::capability)
+        .chain(initial_format.map(|format| format!("{NEW_PREFIX}{format}")))
+        .collect()
+}
+
+/// Decides whether a [`Feature`] may be used yet.
+pub(crate) struct Gate {
+    raft: Arc<Raft>,
+    admin: Arc<dyn Admin>,
+    config: Config,
+    /// When the last attempt to enable each feature began. Locked during one.
+    attempts: Mutex<BTreeMap<&'static str, Instant>>,
+}
+
+impl Gate {
+    pub(crate) fn new(raft: Arc<Raft>, admin: Arc<dyn Admin>, config: &Config) -> Gate {
+        Gate {
+            raft,
+            admin,
+            config: config.clone(),
+            attempts: Mutex::default(),
+        }
     }
 
-    async fn require_feature_since(
+    /// The data format of this member's state.
+    pub(crate) fn format(&self) -> Result<u8> {
+        self.raft.state.format().map_err(ServiceError::internal)
+    }
+
+    /// Whether the state already shuts out the versions that lack a feature.
+    pub(crate) fn is_enabled(&self, feature: Feature) -> bool {
+        match feature.needs {
+            Needs::Format(needed) => self.format().is_ok_and(|format| format >= needed),
+            Needs::Capability(_, is_in_use) => self.raft.published.placement.read(is_in_use),
+        }
+    }
+
+    /// Checks that a command of a feature may be proposed. That command then raises the format.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] names a setting, or a member that runs an older version or does not respond.
+    pub(crate) async fn require(&self, feature: Feature, deadline: Deadline) -> Result<()> {
+        self.require_since(feature, None, deadline).await
+    }
+
+    /// Like [`Gate::require`], for a request that can do without the feature and must not wait long.
+    pub(crate) async fn allows(&self, feature: Feature, deadline: Deadline) -> bool {
+        self.require(feature, deadline.no_later_than(VERSIONS_TIMEOUT))
+            .await
+            .is_ok()
+    }
+
+    /// Like [`Gate::require`]. Every member must also have been running since the `cause`, so that upgrading the last
+    /// one raises no format for something that happened before.
+    pub(crate) async fn require_since(
         &self,
-        feature: &str,
-        since: Option<Instant>,
+        feature: Feature,
+        cause: Option<Instant>,
         deadline: Deadline,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<()> {
+        if self.is_enabled(feature) {
+            return Ok(());
+        }
+        if let Some(switch) = feature
+            .switch
+            .filter(|switch| !(switch.is_on)(&self.config))
+        {
+            return refuse(format!("{} is false", switch.key));
+        }
         let is_newer = |stats: MemberStats| {
-            since.is_some_and(|since| Duration::from_millis(stats.uptime_ms) < since.elapsed())
+            cause.is_some_and(|cause| Duration::from_millis(stats.uptime_ms) < cause.elapsed())
         };
         // The member list must be current.
         self.raft.read_barrier(deadline).await?;
-        for (member, status) in self.admin.status_all().await.map_err(ServiceError::Admin)? {
+        let statuses = deadline
+            .within(&self.raft.abort, self.admin.status_all())
+            .await;
+        for (member, status) in statuses.map_err(not_applied)?? {
             let problem = match status {
                 Ok(status) if status.figures.is_some_and(is_newer) => {
                     "has started since".to_owned()
                 }
-                Ok(status) if status.features.iter().any(|name| name == feature) => continue,
+                Ok(status) if status.features.contains(&feature.needs.capability()) => continue,
                 Ok(_) => "runs an older version".to_owned(),
                 Err(reason) => format!("does not report its version: {reason}"),
             };
-            let text = format!("member {} {problem}", member.id);
-            return Err(ServiceError::Admin(AdminError::Refused(text)));
+            return refuse(format!("member {} {problem}", member.id));
         }
         Ok(())
     }
 
-    /// Checks that a command of data format `format` may be proposed: the cluster has that format already, or every
-    /// member reads it.
-    ///
-    /// `since` is the time of the cause, if the center can do without the command. Every member must have been running
-    /// since then, so that upgrading the last one raises no format for something that happened before.
-    ///
-    /// # Errors
-    /// As [`MembersService::require_feature`].
-    pub(crate) async fn require_format(
+    /// Raises the format for a feature that is asked for again and again, if [`Gate::require_since`] permits it.
+    pub(crate) async fn enable(
         &self,
-        format: u8,
-        since: Option<Instant>,
+        feature: Feature,
+        cause: Option<Instant>,
         deadline: Deadline,
-    ) -> Result<(), ServiceError> {
-        if self.raft.state.format().map_err(ServiceError::internal)? >= format {
+    ) -> Result<()> {
+        let mut attempts = self.attempts.lock().await;
+        if self.is_enabled(feature) {
             return Ok(());
         }
-        self.require_feature_since(&machine::format_feature(format), since, deadline)
-            .await
+        if attempts
+            .get(feature.name)
+            .is_some_and(|last| last.elapsed() < RETRY_INTERVAL)
+        {
+            return refuse("the last attempt has just failed".to_owned());
+        }
+        attempts.insert(feature.name, Instant::now());
+        // These refusals stay out of the audit log, which a rolling upgrade would fill.
+        self.require_since(feature, cause, deadline.no_later_than(VERSIONS_TIMEOUT))
+            .await?;
+        match feature.needs {
+            Needs::Format(format) => self.raise(format, deadline).await.map(drop),
+            Needs::Capability(..) => Ok(()),
+        }
     }
 
-    /// Raises the data format of every member without using a feature that needs it. Idempotent.
-    pub(crate) async fn raise_format(
-        &self,
-        format: u8,
-        deadline: Deadline,
-    ) -> Result<(), ServiceError> {
+    /// Raises the data format of every member to at least `format`, and returns the result.
+    pub(crate) async fn raise(&self, format: u8, deadline: Deadline) -> Result<u8> {
         let raising = async {
             self.raft.read_barrier(deadline).await?;
-            let current = self.raft.state.format().map_err(ServiceError::internal)?;
-            if format < current {
-                let text = format!("the data format is {current}, and cannot be lowered");
-                return Err(AdminError::Refused(text).into());
+            let current = self.format()?;
+            // Any other number may come from a script that prepares a new center for a feature.
+            if format == FORMAT_MIN && format < current {
+                return refuse(format!(
+                    "the data format is {current}, and cannot be lowered"
+                ));
             }
-            if format > current {
-                self.require_format(format, None, deadline).await?;
-                let command = machine::encode_raise_format(format);
-                // The leader tells a follower no outcome of this command, but the state does.
-                if let Err(error) = self.raft.write(command, deadline).await {
-                    let is_current = self.raft.read_barrier(deadline).await.is_ok();
-                    if !is_current || self.raft.state.format().ok() < Some(format) {
-                        return Err(error);
-                    }
-                }
-            }
-            Ok(())
+            self.propose(format, deadline).await?;
+            Ok(format.max(current))
         };
         audit_change(&format!("raise the data format to {format}"), raising).await
     }
 
-    /// On the leader, raises the data format when a large value is written and every member reads the format that
-    /// stores it separately. No write waits for this.
-    pub(crate) async fn raise_format_for_large_values(
-        self: Arc<Self>,
-        stop: CancellationToken,
-    ) -> Result<(), Infallible> {
-        let mut inlined = self.raft.published.kv.large_value_inlined.subscribe();
-        inlined.mark_changed();
-        let (written_tx, mut written_rx) = watch::channel(Instant::now());
-        let noticing = async {
-            while inlined.changed().await.is_ok() {
-                let status = self.raft.handle.status();
-                // A value of an earlier term comes from the log, where an older version may have left it.
-                if status.role == Role::Leader && status.term == *inlined.borrow_and_update() {
-                    written_tx.send_replace(Instant::now());
-                }
-            }
-        };
-        let raising = async {
-            while written_rx.changed().await.is_ok() {
-                let written = *written_rx.borrow_and_update();
-                let deadline = Deadline::after(RAISE_INTERVAL);
-                if let Err(error) = self
-                    .raise_format_since(LARGE_VALUE_FORMAT, written, deadline)
-                    .await
-                {
-                    log::debug!("large values stay in data format 1: {error}");
-                    tokio::time::sleep_until(deadline.at()).await;
-                }
-            }
-        };
-        stop.run_until_cancelled(futures::future::join(noticing, raising))
-            .await;
-        Ok(())
-    }
-
-    /// Raises the data format for something that happened at `cause`, if every member has been running since.
-    pub(crate) async fn raise_format_since(
-        &self,
-        format: u8,
-        cause: Instant,
-        deadline: Deadline,
-    ) -> Result<(), ServiceError> {
-        if self.raft.state.format().map_err(ServiceError::internal)? >= format {
+    async fn propose(&self, format: u8, deadline: Deadline) -> Result<()> {
+        let feature = Feature::of_format(format);
+        if self.is_enabled(feature) {
             return Ok(());
         }
-        // These refusals stay out of the audit log, which a rolling upgrade would fill.
-        self.require_format(format, Some(cause), deadline).await?;
-        self.raise_format(format, deadline).await
+        self.require(feature, deadline).await?;
+        let written = self
+            .raft
+            .write(state::machine::encode_raise_format(format), deadline)
+            .await;
+        // The leader tells a follower no outcome of this command, but the state does.
+        if self.raft.read_barrier(deadline).await.is_ok() && self.is_enabled(feature) {
+            return Ok(());
+        }
+        written.map(drop)
     }
+}
+
+fn refuse<T>(reason: String) -> Result<T> {
+    Err(AdminError::Refused(reason).into())
 }

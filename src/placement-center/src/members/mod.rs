@@ -4,7 +4,7 @@
 pub(crate) mod audit;
 mod changes;
 mod cluster;
-mod features;
+pub(crate) mod features;
 pub mod grpc;
 pub(crate) mod http;
 pub(crate) mod metrics;

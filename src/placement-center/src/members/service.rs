@@ -2,8 +2,10 @@
 //! and maps errors to etcd's.
 
 use super::Admin;
+use super::features::Gate;
 use super::{AddMember, MemberRef, MemberRole, MemberView};
 use crate::audit::audit_change;
+use crate::config::Config;
 use crate::error::admin::AdminError;
 use crate::error::{Outcome, ServiceError};
 use crate::members::audit::audited;
@@ -24,9 +26,15 @@ use std::sync::Arc;
 pub(crate) struct MembersService {
     pub(crate) raft: Arc<Raft>,
     pub(crate) admin: Arc<dyn Admin>,
+    pub(crate) gate: Arc<Gate>,
 }
 
 impl MembersService {
+    pub(crate) fn new(raft: Arc<Raft>, admin: Arc<dyn Admin>, config: &Config) -> MembersService {
+        let gate = Arc::new(Gate::new(Arc::clone(&raft), Arc::clone(&admin), config));
+        MembersService { raft, admin, gate }
+    }
+
     /// Adds a learner with an id chosen by the leader. It is promoted automatically unless the client asked for a
     /// learner.
     pub(super) async fn member_add(

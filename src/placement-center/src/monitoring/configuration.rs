@@ -44,7 +44,7 @@ async fn config(State(shared): State<Shared>, _: NoQuery) -> Json<Map<String, Va
         ..Settings::default()
     };
     let mut values = |section| -> Map<String, Value> {
-        let fields = keys(section).map(|key| (field_name(key), value(key, &mut settings)));
+        let fields = keys(section).map(|key| (field_name(&key), value(&key, &mut settings)));
         fields.collect()
     };
     let mut response = values("");
@@ -53,9 +53,11 @@ async fn config(State(shared): State<Shared>, _: NoQuery) -> Json<Map<String, Va
 }
 
 /// The keys of a section that the response shows; the top level is the section "".
-fn keys(section: &'static str) -> impl Iterator<Item = &'static Key> {
+fn keys(section: &'static str) -> impl Iterator<Item = Key> {
     let shown = KEYS.iter().filter(|key| !PROCESS_KEYS.contains(&key.name));
-    shown.filter(move |key| key.section() == section)
+    shown
+        .filter(move |key| key.section() == section)
+        .flat_map(Key::spellings)
 }
 
 /// Of a secret, the response shows only whether it is set.
@@ -91,13 +93,13 @@ fn section_schema(section: &'static str) -> Value {
         "tls" => "File paths only, never their contents.".to_owned(),
         _ => format!("See `[{section}]` of the configuration file."),
     };
-    let properties = keys(section).map(|key| (field_name(key), key_schema(key)));
-    let is_required = |key: &&Key| !matches!(key.kind, Kind::Target { .. } | Kind::File { .. });
+    let properties = keys(section).map(|key| (field_name(&key), key_schema(&key)));
+    let is_required = |key: &Key| !matches!(key.kind, Kind::Target { .. } | Kind::File { .. });
     json!({
         "type": "object",
         "description": description,
         "properties": properties.collect::<Map<_, _>>(),
-        "required": keys(section).filter(is_required).map(field_name).collect::<Vec<_>>(),
+        "required": keys(section).filter(is_required).map(|key| field_name(&key)).collect::<Vec<_>>(),
     })
 }
 

@@ -98,6 +98,13 @@ fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
         write_buffer_bytes: config.storage.write_buffer_bytes,
     };
     DataDir::open_with_file_limit(&config.data_path, &options, config.storage.open_files_max)
+        .and_then(|(directory, stores)| {
+            // A restored directory has an identity.
+            if directory.identity().is_none() {
+                stores.state.set_directory_new(true)?;
+            }
+            Ok((directory, stores))
+        })
         .map_err(|source| StartError::Open {
             path: config.data_path.clone(),
             source,

@@ -71,12 +71,13 @@ impl Services {
     pub(crate) fn new(config: &Config, parts: Parts) -> Services {
         let raft = || Arc::clone(&parts.raft);
 
-        let members = Arc::new(MembersService {
-            raft: raft(),
-            admin: Arc::clone(&parts.admin),
-        });
+        let members = Arc::new(MembersService::new(
+            raft(),
+            Arc::clone(&parts.admin),
+            config,
+        ));
         let auth = Arc::new(AuthService {
-            members: Arc::clone(&members),
+            gate: Arc::clone(&members.gate),
             raft: raft(),
             passwords: Passwords::default(),
             jwt: parts.jwt,
@@ -89,13 +90,12 @@ impl Services {
         });
         let kv = Arc::new(KvService {
             raft: raft(),
-            members: Arc::clone(&members),
+            gate: Arc::clone(&members.gate),
             leases: Arc::clone(&lease),
         });
         let placement = Arc::new(Placement {
-            raise_failed: tokio::sync::Mutex::default(),
             raft: raft(),
-            members: Arc::clone(&members),
+            gate: Arc::clone(&members.gate),
             controller: parts.brokers,
             config: config.placement.clone(),
             planning: Arc::new(Semaphore::new(1)),

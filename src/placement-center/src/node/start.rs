@@ -181,10 +181,10 @@ fn serve(
     tasks.spawn("announcement", announcing);
     let promoting = promote(opened.handle.clone(), members, stop.clone());
     tasks.spawn("promotion", promoting);
-    if config.storage.large_values_raise_format {
-        let raising = Arc::clone(&services.members).raise_format_for_large_values(stop.clone());
-        tasks.spawn("data format", raising);
-    }
+    tasks.spawn(
+        "feature gate",
+        Arc::clone(&services.members.gate).run(stop.clone()),
+    );
     spawn_controllers(&services, &mut tasks, &stop);
     let monitor = Monitor {
         service: Arc::clone(&services.maintenance),
@@ -406,6 +406,7 @@ fn cluster(
         heartbeat: config.raft.heartbeat,
         started: tokio::time::Instant::now(),
         watches: OnceLock::new(),
+        initial_format: config.storage.initial_format,
         removed: CancellationToken::new(),
         audit_log,
     }

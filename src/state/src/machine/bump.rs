@@ -11,15 +11,12 @@ use protocol::etcdserverpb::{CompactionRequest, CompactionResponse, ResponseHead
 use protocol::placement::internal::v1::command;
 use storage::ApplyBatch;
 
-/// The name under which a member reports that it can apply [`encode_skip`].
-pub const SKIP_FEATURE: &str = "skip-revisions";
-
 /// First byte of a skip command. The rest is a compaction with the target revision, and needs its permission.
 const SKIP_V1: u8 = 0x80;
 /// First byte of a bump command, which no client can send.
 const BUMP_V1: u8 = 0x81;
 
-/// Encodes a command that moves the key revision forward to `revision`. Every member must report [`SKIP_FEATURE`].
+/// Encodes a command that moves the key revision forward to `revision`. Every member must support it.
 pub fn encode_skip(revision: i64) -> Bytes {
     let request = CompactionRequest {
         revision,

@@ -8,12 +8,7 @@ use bytes::Bytes;
 use protocol::placement::internal::v1::{LeaseCheckpoint, command};
 use storage::{FORMAT_MAX, FORMAT_MIN};
 
-/// The name under which a member reports that it reads data format `format`.
-pub fn format_feature(format: u8) -> String {
-    format!("data-format-{format}")
-}
-
-/// Marks an encoded command as one of data format `format`. Every member must report [`format_feature`] before it is
+/// Marks an encoded command as one of data format `format`. Every member must read that format before it is
 /// proposed.
 pub fn with_format(format: u8, command: &[u8]) -> Bytes {
     with_first_byte(format, command)

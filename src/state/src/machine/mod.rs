@@ -10,8 +10,8 @@ mod priority;
 mod quick;
 mod reply;
 
-pub use bump::{SKIP_FEATURE, encode_bump, encode_skip};
-pub use format::{encode_raise_format, format_feature, with_format};
+pub use bump::{encode_bump, encode_skip};
+pub use format::{encode_raise_format, with_format};
 pub use priority::{is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 

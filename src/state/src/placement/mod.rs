@@ -31,12 +31,6 @@ use storage::Family;
 /// Column family of the placement records, in restore order; see `rows`.
 const PLACEMENT: Family = Family("placement");
 
-/// The name under which a member reports that it can apply the commands about identities and restores.
-pub const IDENTITY_FEATURE: &str = "broker-identity";
-
-/// The same for rules, assignment groups and load.
-pub const SCHEDULING_FEATURE: &str = "scheduling";
-
 /// The column families of this state machine.
 pub const FAMILIES: &[Family] = &[PLACEMENT];
 

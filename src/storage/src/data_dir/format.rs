@@ -5,10 +5,10 @@
 //! older release can open it.
 
 use super::file_error;
-use super::files::{create_durably, may_precede_format};
+use super::files::{create_durably, may_precede_format, sync_dir};
 use crate::{Error, Result};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The data format of a new directory, which every release reads.
@@ -17,6 +17,8 @@ pub const FORMAT_MIN: u8 = 1;
 pub const FORMAT_MAX: u8 = 3;
 
 const NAME: &str = "FORMAT";
+/// An empty file that exists until a new member has the format of its cluster.
+const NEW_NAME: &str = "NEW";
 const PREFIX: &str = "placement-center data format ";
 /// Read limit for the file. No valid one is longer.
 const FILE_BYTES_MAX: u64 = 128;
@@ -26,6 +28,7 @@ pub(crate) struct FormatFile {
     /// `None` for a directory in memory.
     directory: Option<PathBuf>,
     format: AtomicU8,
+    is_new: AtomicBool,
     /// Held while the file is replaced. Readers of `format` do not wait for that sync.
     raising: Mutex<()>,
 }
@@ -50,6 +53,10 @@ impl FormatFile {
 
     fn new(directory: Option<PathBuf>, format: u8) -> Arc<FormatFile> {
         Arc::new(FormatFile {
+            is_new: directory
+                .as_ref()
+                .is_some_and(|path| path.join(NEW_NAME).exists())
+                .into(),
             directory,
             format: AtomicU8::new(format),
             raising: Mutex::new(()),
@@ -58,6 +65,24 @@ impl FormatFile {
 
     pub(crate) fn format(&self) -> u8 {
         self.format.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_new(&self, is_new: bool) -> Result<()> {
+        if let Some(directory) = &self.directory {
+            let path = directory.join(NEW_NAME);
+            if is_new {
+                create_durably(&path, &[])?;
+            } else if path.exists() {
+                std::fs::remove_file(&path).map_err(file_error("remove", &path))?;
+                sync_dir(directory)?;
+            }
+        }
+        self.is_new.store(is_new, Ordering::Release);
+        Ok(())
     }
 
     /// Raises the format durably, unless it is `format` or later already.
@@ -72,11 +97,13 @@ impl FormatFile {
         let _raising = self.raising.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(path) = self.directory.as_ref().filter(|_| format > self.format()) {
             write(path, format)?;
-            log::warn!(
-                "raised the data directory {} to format {format}: a version that reads only older formats cannot open \
-                 it any more",
-                path.display()
-            );
+            if !self.is_new() {
+                log::warn!(
+                    "raised the data directory {} to format {format}: a version that reads only older formats cannot \
+                     open it any more",
+                    path.display()
+                );
+            }
         }
         self.format.fetch_max(format, Ordering::AcqRel);
         Ok(())

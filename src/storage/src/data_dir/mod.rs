@@ -3,6 +3,7 @@
 //! ```text
 //! LOCK       held exclusively while a process uses the directory
 //! FORMAT     the newest data format that the directory may hold (see `format`)
+//! NEW        exists until a new member has the format of its cluster
 //! identity   cluster, node, and the log watermark (see `identity`)
 //! raft/      the log; `raft/SYNCED` names its last synced write (see `log_store::stamp`)
 //! state/     the state; `state-N/` once a snapshot has replaced it, with N stored in the log

@@ -159,6 +159,16 @@ impl StateStore {
         self.shared.format_file.format()
     }
 
+    /// Whether the data directory is marked as new. Its format is then raised without a warning.
+    pub fn is_directory_new(&self) -> bool {
+        self.shared.format_file.is_new()
+    }
+
+    /// Durably marks the data directory as new, or removes the mark.
+    pub fn set_directory_new(&self, is_new: bool) -> Result<()> {
+        self.shared.format_file.set_new(is_new)
+    }
+
     /// The applied index that would survive a crash now. The log must be kept from there on.
     pub fn flushed_index(&self) -> Result<u64> {
         let row = self.engine().get_flushed(APPLIED_FAMILY, POSITION_KEY)?;

@@ -31,7 +31,10 @@ pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw
             continue;
         }
         let origin = Origin::Environment(name.to_owned());
-        match KEYS.iter().find(|key| key.variable() == name) {
+        match KEYS
+            .iter()
+            .find(|key| key.spellings().any(|spelling| spelling.variable() == name))
+        {
             Some(key) => entries.push((key, raw(key, value, &origin)?, origin)),
             None => reject_typo(name, origin)?,
         }
@@ -56,6 +59,7 @@ fn raw(key: &'static Key, value: &OsString, origin: &Origin) -> Result<Raw, Erro
 fn reject_typo(name: &str, origin: Origin) -> Result<(), Error> {
     let near = KEYS
         .iter()
+        .flat_map(Key::spellings)
         .map(|key| (strsim::damerau_levenshtein(name, &key.variable()), key))
         .filter(|(edits, _)| *edits <= TYPING_ERRORS_MAX)
         .min_by_key(|(edits, _)| *edits);

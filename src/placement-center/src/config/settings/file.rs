@@ -71,7 +71,10 @@ impl Reader<'_> {
                 format!("{section}.{}", name.get_ref())
             };
             let origin = self.origin(&name.span());
-            if let Some(key) = KEYS.iter().find(|key| key.name == full) {
+            if let Some(key) = KEYS
+                .iter()
+                .find(|key| key.spellings().any(|spelling| spelling.name == full))
+            {
                 entries.push((key, self.raw(key, value), origin));
                 continue;
             }

@@ -20,11 +20,17 @@ pub use table::KEYS;
 /// An unknown name gets a suggestion if about one in this many characters differs.
 const SUGGESTION_EDITS_SHARE: usize = 3;
 
+/// Keys that were released under another name, each with that name.
+const ALIASES: [(&str, &str); 1] = [(
+    "placement.auto_raise_format",
+    "placement.failover_raises_format",
+)];
+
 /// Shown in place of a secret.
 pub(crate) const SECRET: &str = "(not shown)";
 
 /// One key of the configuration.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Key {
     /// Dotted name, as in the file.
     pub name: &'static str,
@@ -35,7 +41,7 @@ pub struct Key {
 }
 
 /// The type of a key: how it is parsed, its range and its field. `set` receives only validated values.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 #[allow(
     missing_docs,
     reason = "every field is a bound or the accessor of the setting"
@@ -112,6 +118,12 @@ fn network(text: &str) -> Option<IpNet> {
 }
 
 impl Key {
+    /// The key under its name, and then under its aliases.
+    pub fn spellings(&self) -> impl Iterator<Item = Key> {
+        let aliases = ALIASES.into_iter().filter(|(name, _)| *name == self.name);
+        std::iter::once(*self).chain(aliases.map(|(_, name)| Key { name, ..*self }))
+    }
+
     /// Section of the key in the file; empty for the keys above all sections.
     pub fn section(&self) -> &'static str {
         self.name.split_once('.').map_or("", |(section, _)| section)

@@ -40,9 +40,6 @@ async fn raise(
             format!("this version reads formats {FORMAT_MIN} to {FORMAT_MAX}"),
         ));
     }
-    shared
-        .service
-        .raise_format(format, shared.deadline())
-        .await?;
+    let format = shared.service.gate.raise(format, shared.deadline()).await?;
     Ok(Json(DataFormat { format }))
 }

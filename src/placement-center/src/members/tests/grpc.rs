@@ -176,7 +176,11 @@ fn isolated_service(node: &Fixture) -> Grpc<MembersService> {
     let raft = Arc::clone(&node.raft);
     Grpc::new(
         &node.services.frontend,
-        &Arc::new(MembersService { raft, admin }),
+        &Arc::new(MembersService::new(
+            raft,
+            admin,
+            &crate::config::Config::default(),
+        )),
     )
 }
 

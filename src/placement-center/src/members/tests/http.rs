@@ -153,7 +153,11 @@ impl Server {
         let administration = Http::new(
             &limits,
             &node.raft,
-            &Arc::new(MembersService { raft, admin }),
+            &Arc::new(MembersService::new(
+                raft,
+                admin,
+                &crate::config::Config::default(),
+            )),
         );
         let routes = routes().with_state(administration).into_bare_router();
         let router = guarded(routes, limits);

@@ -13,11 +13,11 @@
 //! on the center does not delay it.
 
 mod balancing;
-mod format;
 mod forwarded;
 mod probe;
 mod proof;
 mod reconcile;
+mod suspicions;
 mod throttle;
 mod updates;
 

@@ -1,9 +1,9 @@
 //! Runs the controller's passes while this member is the Raft leader, and proposes their commands: fencing, elections
 //! and operator steps.
 
-use super::format::FormatGate;
 use super::throttle::ElectionThrottle;
 use super::{Controller, probe};
+use crate::members::features::Gate;
 use crate::placement::service::Placement;
 use consensus::Role;
 use scheduler::controller::Host;
@@ -43,7 +43,7 @@ pub(crate) async fn run_controller(
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
     let controller = Arc::clone(&placement.controller);
-    let mut gate = FormatGate::new(placement);
+    let mut enabling = JoinSet::new();
     let mut changes = controller.core.host.placement.subscribe();
     let mut probes = JoinSet::new();
     let mut pause = Duration::ZERO;
@@ -64,7 +64,7 @@ pub(crate) async fn run_controller(
         changes.mark_unchanged();
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            took = controller.reconcile(&mut probes, &mut gate) => pause = took * PAUSE_FACTOR,
+            took = controller.reconcile(&mut probes, &placement.gate, &mut enabling) => pause = took * PAUSE_FACTOR,
         }
     }
 }
@@ -72,7 +72,12 @@ pub(crate) async fn run_controller(
 impl Controller {
     /// Runs passes and proposes their commands until no follow-up work remains. Returns the longest time that a pass
     /// locked the placement state.
-    async fn reconcile(&self, probes: &mut JoinSet<()>, gate: &mut FormatGate) -> Duration {
+    async fn reconcile(
+        &self,
+        probes: &mut JoinSet<()>,
+        gate: &Arc<Gate>,
+        enabling: &mut JoinSet<()>,
+    ) -> Duration {
         while probes.try_join_next().is_some() {}
         let Some(term) = self.follow_leadership().await else {
             return Duration::ZERO;
@@ -92,7 +97,7 @@ impl Controller {
             self.counters.passes.fetch_add(1, Relaxed);
             self.counters.pass_micros.fetch_add(micros, Relaxed);
             lock_time = lock_time.max(took);
-            gate.admit(&mut result);
+            super::suspicions::admit(&mut result, gate, enabling);
             self.probe(result.probes, probes);
             let mut commands = result.commands;
             let has_more = commands.len() > COMMANDS_PER_PASS_MAX;

@@ -170,7 +170,7 @@ impl Brokers<'_> {
                     .await?;
                 if sets_caps {
                     self.store.read_at(revision, |_| ()).await?;
-                    self.store.enforce_caps(self.leader, cluster, 0).await;
+                    self.store.enforce_caps(cluster, 0).await;
                 }
                 return Ok(revision);
             }

@@ -2,9 +2,10 @@
 
 use super::leader::Leader;
 use super::names::{ClusterName, full_name};
-use super::store::{Store, VERSIONS_TIMEOUT};
+use super::store::Store;
 use super::{Result, Versioned};
 use crate::audit::{audit_change, wording};
+use crate::members::features::Feature;
 use crate::raft::Caller;
 use crate::server::cluster_name::check_cluster;
 use scheduler::entity::*;
@@ -63,9 +64,7 @@ impl Clusters<'_> {
         let store = self.store;
         let uuid = |state: &State| state.cluster_uuid(cluster).to_owned();
         let known = store.local().read(uuid);
-        let soon = store.deadline.no_later_than(VERSIONS_TIMEOUT);
-        let supported = soon.within(&store.raft.abort, store.require_identities());
-        if !known.is_empty() || !matches!(supported.await, Ok(Ok(()))) {
+        if !known.is_empty() || !store.allows(Feature::IDENTITIES).await {
             return Ok(known);
         }
         let random = replica::peer::random().map_err(crate::error::ServiceError::internal)?;
@@ -80,7 +79,7 @@ impl Clusters<'_> {
         let store = self.store;
         let deleting = async {
             let cluster = store.cluster(name).await?;
-            store.require_identities().await?;
+            store.require(Feature::IDENTITIES).await?;
             let has_brokers = (store.local()).read(|state| state.nodes(cluster).next().is_some());
             let entries = (store.raft.published.registry).read(|registry| registry.size(cluster));
             // If there are brokers, the state machine rejects the command and names them.

@@ -7,11 +7,12 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
+use crate::members::features::Feature;
 use crate::raft::reply::FromReply;
 use rest::groups::{Creation, PolicyPatch, Update};
 use scheduler::entity::*;
 use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, ShardCounts, State};
-use state::placement::{Scan, TAGGED_FORMAT, count_shards};
+use state::placement::{Scan, count_shards};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
@@ -65,7 +66,7 @@ impl Groups<'_> {
                 }
             };
             if has_options {
-                self.store.require_scheduling().await?;
+                self.store.require(Feature::SCHEDULING).await?;
             }
             let group = NewGroup {
                 cluster,
@@ -80,7 +81,7 @@ impl Groups<'_> {
                 Origin::Empty => self.create_empty(group).await,
                 Origin::Adopted(source) => self.adopt(group, source).await,
                 Origin::Recovered(_) => {
-                    self.store.require_identities().await?;
+                    self.store.require(Feature::IDENTITIES).await?;
                     self.propose(group).await
                 }
             }
@@ -115,7 +116,7 @@ impl Groups<'_> {
         if alone.policy == group.policy {
             return self.propose(alone).await;
         }
-        if self.store.may_use_format(TAGGED_FORMAT).await {
+        if self.store.allows(Feature::ATOMIC_ADOPTION).await {
             return self.propose(group).await;
         }
         let expected = Some(alone.policy.clone());
@@ -200,11 +201,11 @@ impl Groups<'_> {
         match (pool, &result) {
             (Some((cluster, _)), Ok((_, revision))) => {
                 self.store.read_at(*revision, |_| ()).await?;
-                self.store.enforce_caps(self.leader, cluster, 0).await;
+                self.store.enforce_caps(cluster, 0).await;
                 result
             }
             (Some((cluster, added)), Err(ServiceError::Placement(Rejection::CapsReached(_)))) => {
-                self.store.enforce_caps(self.leader, cluster, added).await;
+                self.store.enforce_caps(cluster, added).await;
                 self.store.propose(command).await
             }
             _ => result,
@@ -294,7 +295,7 @@ impl Groups<'_> {
         };
         let updating = async {
             if update.rules.is_some() {
-                self.store.require_scheduling().await?;
+                self.store.require(Feature::SCHEDULING).await?;
             }
             let mut last_rejection = Rejection::StalePolicy;
             for _ in 0..ATTEMPTS_MAX {
@@ -352,7 +353,7 @@ impl Groups<'_> {
         );
         let changing = async {
             let (group, _) = self.get(cluster, name, |_, group| group.id).await?;
-            self.store.require_scheduling().await?;
+            self.store.require(Feature::SCHEDULING).await?;
             self.store
                 .change(Command::UpdateGroup(GroupChange::of_rules(group, rules)))
                 .await

@@ -5,6 +5,7 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::audit::{audit_change, wording};
+use crate::members::features::Feature;
 use crate::placement::controller::{
     BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports,
 };
@@ -14,15 +15,11 @@ use scheduler::load::{Figures, LoadExplanation, Report, Summary};
 use scheduler::{Command, Intent, NewPlan, Session, State, WhatIf};
 use state::placement::added_format;
 use std::time::Duration;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 /// Hottest shards in a summary, unless the request gives a number.
 const HOTTEST_DEFAULT: usize = 20;
 /// How long an explanation waits for the Raft leader. It is useful without the load.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// The least time between two attempts to raise the data format, each of which asks every member.
-const RAISE_INTERVAL: Duration = Duration::from_secs(5);
 
 replies! { BrokerResponse: LoadResponse { BrokerResponse::Load(response) => response? } }
 replies! { LoadResponse:
@@ -55,7 +52,6 @@ pub(crate) struct LoadStatus {
 pub(crate) struct Load<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
-    pub(super) raise_failed: &'a Mutex<Option<Instant>>,
 }
 
 impl Load<'_> {
@@ -70,22 +66,23 @@ impl Load<'_> {
                 .await?;
             self.store.read_at(revision, |_| ()).await?;
         }
-        let format = self.store.format()?;
+        let format = self.store.gate.format()?;
         let total = report
             .shards
             .iter()
             .fold(report.capacity + report.used, |total, (_, load)| {
                 total + *load
             });
-        let Some(needed) = added_format(&total).filter(|needed| *needed > format) else {
+        if added_format(&total) <= Some(format) {
             return self.record(session, report, format).await;
-        };
+        }
         // Recorded first, so that a report with a stale session raises no format.
         let receipt = self.record(session, report.clone(), format).await?;
-        match self.raise_format(needed).await {
-            true => self.record(session, report, needed).await,
-            false => Ok(receipt),
+        if !self.store.enable(Feature::CPU_AND_MEMORY).await {
+            return Ok(receipt);
         }
+        self.record(session, report, self.store.gate.format()?)
+            .await
     }
 
     /// Records the resources that a data format has. Others must not reach the leader, whose plans and responses
@@ -113,28 +110,6 @@ impl Load<'_> {
         })
     }
 
-    /// Returns whether the center has a data format, after raising it if every member reads it.
-    pub(super) async fn raise_format(self, format: u8) -> bool {
-        let mut failed = self.raise_failed.lock().await;
-        if self.store.format().is_ok_and(|current| current >= format) {
-            return true;
-        }
-        if failed.is_some_and(|time| time.elapsed() < RAISE_INTERVAL) {
-            return false;
-        }
-        *failed = Some(Instant::now());
-        // Asked first, to keep the refusals during a rolling upgrade out of the audit log.
-        let is_raised = self.store.may_use_format(format).await
-            && self
-                .store
-                .members
-                .raise_format(format, self.store.deadline)
-                .await
-                .is_ok();
-        failed.take_if(|_| is_raised);
-        is_raised
-    }
-
     pub(crate) async fn change_settings(
         self,
         cluster: &ClusterName,
@@ -152,7 +127,7 @@ impl Load<'_> {
     }
 
     async fn store_settings(self, cluster: ClusterId, change: LoadSettingsChange) -> Result<u64> {
-        self.store.require_scheduling().await?;
+        self.store.require(Feature::SCHEDULING).await?;
         self.store
             .change(Command::SetLoadSettings(cluster, change))
             .await

@@ -26,11 +26,10 @@ pub(crate) mod store;
 use super::controller::Controller;
 use crate::config::PlacementConfig;
 use crate::error::ServiceError;
-use crate::members::service::MembersService;
+use crate::members::features::Gate;
 use crate::raft::{Deadline, Raft};
 use std::sync::Arc;
-use tokio::sync::{Mutex, Semaphore};
-use tokio::time::Instant;
+use tokio::sync::Semaphore;
 
 pub(crate) type Result<T> = std::result::Result<T, ServiceError>;
 
@@ -43,13 +42,11 @@ pub(crate) const WEIGHT: u32 = rest::brokers::WEIGHT;
 /// What the services of one member are built on.
 pub(crate) struct Placement {
     pub(crate) raft: Arc<Raft>,
-    pub(crate) members: Arc<MembersService>,
+    pub(crate) gate: Arc<Gate>,
     pub(crate) controller: Arc<Controller>,
     pub(crate) config: PlacementConfig,
     /// Allows one planner run at a time, since it occupies a whole core.
     pub(crate) planning: Arc<Semaphore>,
-    /// When a report last failed to raise the data format. Locked during an attempt.
-    pub(crate) raise_failed: Mutex<Option<Instant>>,
 }
 
 impl Placement {
@@ -87,13 +84,13 @@ services! {
     registration: registration::Registration { store, leader, clusters }
     groups: groups::Groups { store, leader, load }
     shards: shards::Shards { store, leader, load }
-    readiness: readiness::ShardReports { store, leader, load }
+    readiness: readiness::ShardReports { store, leader }
     lookup: lookup::Lookup { store }
     recovery: recovery::Recovery { store, leader }
     moves: moves::Moves { store, load }
     plans: plans::Plans { store }
     planner: planning::Planner { store, load, planning }
-    load: load::Load { store, leader, raise_failed }
+    load: load::Load { store, leader }
     health: health::Health { store, leader, load }
 }
 
@@ -109,7 +106,7 @@ impl<'a> Services<'a> {
     pub(crate) fn store(self) -> store::Store<'a> {
         store::Store {
             raft: &self.placement.raft,
-            members: &self.placement.members,
+            gate: &self.placement.gate,
             is_linearizable: self.is_linearizable,
             deadline: self.deadline,
         }
@@ -122,10 +119,6 @@ impl<'a> Services<'a> {
             config: &self.placement.config,
             deadline: self.deadline,
         }
-    }
-
-    fn raise_failed(self) -> &'a Mutex<Option<Instant>> {
-        &self.placement.raise_failed
     }
 
     fn planning(self) -> &'a Arc<Semaphore> {

@@ -2,26 +2,20 @@
 
 use super::Result;
 use super::leader::Leader;
-use super::load::Load;
 use super::names::{ClusterName, SessionName};
 use super::store::Store;
-use crate::error::ServiceError;
+use crate::members::features::Feature;
 use crate::placement::controller::BrokerRequest;
 use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::entity::ShardId;
 use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session};
-use state::placement::TAGGED_FORMAT;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// The data format of a partial [`Command::FinishHandovers`] and [`Command::PublishAddresses`].
-const FORMAT: u8 = 2;
 
 #[derive(Clone, Copy)]
 pub(crate) struct ShardReports<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
-    pub(super) load: Load<'a>,
 }
 
 impl ShardReports<'_> {
@@ -62,10 +56,7 @@ impl ShardReports<'_> {
         }) {
             return Ok(());
         }
-        let may_raise = self.leader.config.failover_raises_format;
-        if self.store.format()? >= TAGGED_FORMAT
-            || may_raise && self.load.raise_format(TAGGED_FORMAT).await
-        {
+        if self.store.enable(Feature::ASYNCHRONOUS_REPLICAS).await {
             self.store
                 .change(Command::MarkAsynchronous(session))
                 .await?;
@@ -93,10 +84,6 @@ impl ShardReports<'_> {
             .await?;
         for addresses in addresses.chunks(BATCH_MAX).map(<[_]>::to_vec) {
             store
-                .members
-                .require_format(FORMAT, None, store.deadline)
-                .await?;
-            store
                 .change(Command::PublishAddresses {
                     session,
                     sequence,
@@ -113,16 +100,10 @@ impl ShardReports<'_> {
             return Ok(());
         };
         // Version 0.2.0 supports stops of up to a lease, so these must not end the way back to it.
-        let format = self
-            .store
-            .raft
-            .state
-            .format()
-            .map_err(ServiceError::internal)?;
-        let quick_ms = if format < FORMAT {
-            self.leader.lease_times().lease.into()
-        } else {
+        let quick_ms = if self.store.gate.is_enabled(Feature::SINGLE_HANDOVERS) {
             0
+        } else {
+            self.leader.lease_times().lease.into()
         };
         let stops = statuses.values().map(|status| status.stopping_ms);
         let newest_slow = stops.filter(|stop_ms| *stop_ms > quick_ms).min();
@@ -139,8 +120,8 @@ impl ShardReports<'_> {
         });
         for shards in stopped.chunks(BATCH_MAX).map(<[_]>::to_vec) {
             self.store
-                .members
-                .require_format(FORMAT, Some(began), self.store.deadline)
+                .gate
+                .require_since(Feature::SINGLE_HANDOVERS, Some(began), self.store.deadline)
                 .await?;
             self.store
                 .change(Command::FinishHandovers {

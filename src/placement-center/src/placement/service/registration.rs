@@ -113,7 +113,7 @@ impl Registration<'_> {
                 Rejection::Waiting("the broker was removed while it registered".to_owned())
             })?;
         if caps != Caps::default() {
-            self.store.enforce_caps(self.leader, cluster, 0).await;
+            self.store.enforce_caps(cluster, 0).await;
         }
         Ok(Registered {
             node,

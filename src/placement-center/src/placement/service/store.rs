@@ -5,21 +5,15 @@ use super::names::{ClusterName, SessionName, ShardName};
 use super::{Result, Versioned};
 use crate::audit::audit_change;
 use crate::error::{Outcome, ServiceError};
-use crate::members::service::MembersService;
+use crate::members::features::{Feature, Gate};
 use crate::raft::reply::{FromReply, replies, typed};
 use crate::raft::{Deadline, Interrupted, Raft};
 use consensus::StateMachine;
 use scheduler::entity::*;
 use scheduler::{Command, PartialUpdate, Reply, Session, State};
 use state::machine::{self, Machine};
-use state::placement::{
-    IDENTITY_FEATURE, PlacementReader, PlacementReply, SCHEDULING_FEATURE, TAGGED_FORMAT,
-};
+use state::placement::{PlacementReader, PlacementReply};
 use std::time::Duration;
-
-/// How long a request that can do without a feature waits for the members' versions. Asking for them takes up to three
-/// round trips.
-pub(super) const VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time for a change that a request can do without. An agent gives its whole request two seconds.
 const OPTIONAL_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +39,7 @@ replies! { Reply:
 #[derive(Clone, Copy)]
 pub(crate) struct Store<'a> {
     pub(crate) raft: &'a Raft,
-    pub(super) members: &'a MembersService,
+    pub(super) gate: &'a Gate,
     pub(super) is_linearizable: bool,
     pub(crate) deadline: Deadline,
 }
@@ -121,11 +115,9 @@ impl<'a> Store<'a> {
         command: Command,
     ) -> Result<Versioned<T>> {
         let encoded = machine::encode_placement(&command);
-        let format = Machine::data_format(&encoded);
-        if format >= TAGGED_FORMAT && format > self.format()? {
-            self.members
-                .require_format(format, None, self.deadline)
-                .await?;
+        let feature = Feature::of_format(Machine::data_format(&encoded));
+        if !self.gate.is_enabled(feature) {
+            self.require(feature).await?;
             // Even a rejected command would raise the format and end rollbacks, so it is tried on a copy first.
             let mut copy = self.local().read(State::clone);
             if let Reply::Refused(rejection) =
@@ -153,26 +145,26 @@ impl<'a> Store<'a> {
         }
     }
 
-    /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. That needs data
-    /// format 3. Without it the request goes on, and the next one tries again.
-    pub(super) async fn enforce_caps(self, leader: Leader<'_>, cluster: ClusterId, added: u32) {
-        if self.may_raise_format(leader)
-            && self
-                .local()
-                .read(|state| state.may_exceed_caps(cluster, added))
+    /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. If that fails, the
+    /// request goes on, and the next one tries again.
+    pub(super) async fn enforce_caps(self, cluster: ClusterId, added: u32) {
+        if !self
+            .local()
+            .read(|state| state.may_exceed_caps(cluster, added))
         {
-            let deadline = self.deadline.no_later_than(OPTIONAL_CHANGE_TIMEOUT);
-            let enforcing =
-                Box::pin(Store { deadline, ..self }.change(Command::EnforceCaps(cluster)));
-            if !matches!(
-                deadline.within(&self.raft.abort, enforcing).await,
-                Ok(Ok(_))
-            ) {
-                log::warn!(
-                    "failovers in cluster {} can exceed caps: not every member is known to be upgraded",
-                    cluster.0
-                );
-            }
+            return;
+        }
+        let deadline = self.deadline.no_later_than(OPTIONAL_CHANGE_TIMEOUT);
+        let store = Store { deadline, ..self };
+        let enforcing = async {
+            store.require(Feature::ENFORCED_CAPS).await?;
+            store.change(Command::EnforceCaps(cluster)).await
+        };
+        if let Err(reason) = Box::pin(enforcing).await {
+            log::warn!(
+                "failovers in cluster {} can exceed caps: {reason}",
+                cluster.0
+            );
         }
     }
 
@@ -214,40 +206,19 @@ impl<'a> Store<'a> {
         })
     }
 
-    /// Checks that every member can apply the commands of [`IDENTITY_FEATURE`].
-    pub(super) async fn require_identities(self) -> Result<()> {
-        self.require(IDENTITY_FEATURE, State::has_identities).await
+    /// See [`Gate::require`].
+    pub(super) async fn require(self, feature: Feature) -> Result<()> {
+        self.gate.require(feature, self.deadline).await
     }
 
-    /// Checks that every member can apply the commands of [`SCHEDULING_FEATURE`].
-    pub(super) async fn require_scheduling(self) -> Result<()> {
-        self.require(SCHEDULING_FEATURE, State::has_scheduling_records)
-            .await
+    /// See [`Gate::allows`].
+    pub(crate) async fn allows(self, feature: Feature) -> bool {
+        self.gate.allows(feature, self.deadline).await
     }
 
-    /// The data format of this member's state.
-    pub(super) fn format(self) -> Result<u8> {
-        self.raft.state.format().map_err(ServiceError::internal)
-    }
-
-    /// Whether a request that can do without data format 3 may use it.
-    pub(crate) fn may_raise_format(self, leader: Leader<'_>) -> bool {
-        leader.config.failover_raises_format
-            || self.format().is_ok_and(|format| format >= TAGGED_FORMAT)
-    }
-
-    /// Whether every member is known to read a data format.
-    pub(crate) async fn may_use_format(self, format: u8) -> bool {
-        let soon = self.deadline.no_later_than(VERSIONS_TIMEOUT);
-        let asking = self.members.require_format(format, None, soon);
-        matches!(soon.within(&self.raft.abort, asking).await, Ok(Ok(())))
-    }
-
-    async fn require(self, feature: &'static str, is_in_use: fn(&State) -> bool) -> Result<()> {
-        if self.local().read(is_in_use) {
-            return Ok(());
-        }
-        self.members.require_feature(feature, self.deadline).await
+    /// Whether [`Gate::enable`] succeeds.
+    pub(super) async fn enable(self, feature: Feature) -> bool {
+        self.gate.enable(feature, None, self.deadline).await.is_ok()
     }
 }
 

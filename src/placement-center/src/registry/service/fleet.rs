@@ -2,12 +2,12 @@
 
 use super::{Registry, or_default};
 use crate::audit::{audit_change, wording};
+use crate::members::features::Feature;
 use crate::placement::service::names::{ClusterName, SessionName, broker_id};
 use crate::placement::service::{Result, Versioned};
 use registry::Command;
 use registry::entity::{Ack, Millis};
 use scheduler::entity::{ClusterId, Liveness, NodeId, NodeKey};
-use state::placement::TAGGED_FORMAT;
 
 /// Default time for brokers to acknowledge a broadcast.
 const BROADCAST_MS: Millis = 30_000;
@@ -64,7 +64,7 @@ impl Fleet<'_> {
         ack: Ack,
     ) -> Result<u64> {
         let ack = match ack {
-            Ack::Answered(_) if !self.registry.store.may_use_format(TAGGED_FORMAT).await => {
+            Ack::Answered(_) if !self.registry.store.allows(Feature::BROADCAST_ANSWERS).await => {
                 Ack::Applied
             }
             ack => ack,
@@ -112,7 +112,7 @@ impl Fleet<'_> {
                     nodes,
                     timeout,
                 },
-                Some(_) if self.registry.store.may_use_format(TAGGED_FORMAT).await => {
+                Some(_) if self.registry.store.allows(Feature::QUEUED_RESTARTS).await => {
                     Command::QueueRestart {
                         cluster,
                         nodes,

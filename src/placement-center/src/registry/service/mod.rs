@@ -8,6 +8,7 @@ pub(crate) mod fleet;
 
 use crate::audit::audit_change;
 use crate::error::ServiceError;
+use crate::members::features::Feature;
 use crate::placement::service::leader::Leader;
 use crate::placement::service::names::{ClusterName, missing};
 use crate::placement::service::store::Store;
@@ -134,12 +135,11 @@ impl<'a> Registry<'a> {
         }
     }
 
-    /// Whether the command registers an instance that belongs to the caller, which needs data format 3.
+    /// Whether the command registers an instance that belongs to the caller.
     async fn records_user(self, command: &Command) -> bool {
         matches!(command, Command::Register(instance) if instance.owner.is_none())
             && Caller::user().is_some()
-            && self.store.may_raise_format(self.leader)
-            && self.store.may_use_format(TAGGED_FORMAT).await
+            && self.store.allows(Feature::INSTANCE_OWNERS).await
     }
 
     /// Proposes a command for a cluster, and audits it as `what` if that is given.

@@ -171,6 +171,9 @@ pub const KEYS: &[Key] = keys! {
     /// Write buffer of each column family in MiB. Values above 64 act as 64, because the state is flushed at that size.
     /// A memory budget can lower the default.
     "storage.write_buffer_mib" => mib!(node.storage.write_buffer_bytes, 1..=65_536),
+    /// The data format in which a new cluster starts; an older one keeps a downgrade possible. The lowest value among
+    /// the members applies. It has no effect on an existing or restored cluster.
+    "storage.initial_format" => number!(node.storage.initial_format: u8, 1..=storage::FORMAT_MAX as u64),
     /// Raise the data format to 2 at the first value of 32 KiB or more; false keeps a downgrade to 0.2.0 possible. The
     /// leader's value applies.
     "storage.large_values_raise_format" => field!(Switch, node.storage.large_values_raise_format),
@@ -247,10 +250,9 @@ pub const KEYS: &[Key] = keys! {
     "placement.unclean_wait_ms" => millis!(node.placement.unclean_wait, 0..=86_400_000),
     /// How long a change of leader waits for asynchronous replicas to report their positions or catch up.
     "placement.position_wait_ms" => millis!(node.placement.position_wait, 100..=600_000),
-    /// Raise the data format to 3 when it is first needed for a suspect broker, an asynchronous broker, a worker's cap,
-    /// or the user who owns a registry instance. With false, the center does without these features until something
-    /// else raises the format.
-    "placement.failover_raises_format" => field!(Switch, node.placement.failover_raises_format),
+    /// Let an upgraded center raise its data format for features that it uses on its own initiative, such as avoiding a
+    /// suspect broker. With false, it does without them. Also named placement.failover_raises_format.
+    "placement.auto_raise_format" => field!(Switch, node.placement.auto_raise_format),
 
     /// Address that the DNS listener binds. If not set: addr.
     "dns.addr" => field!(Address, node.dns.addr),
