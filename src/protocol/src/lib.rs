@@ -10,7 +10,7 @@
 //! matches and trait implementations keep compiling. They work with every later center. For later fields, use
 //! `placement-client`, or generate your own code from `proto/`.
 //!
-//! [`placement::internal`], [`placement::peer`] and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
+//! `placement::internal`, `placement::peer` and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
 //! in any release.
 
 #[doc(hidden)]
@@ -56,6 +56,7 @@ pub mod placement {
         v1, "placement.v1", "servers/placement.v1");
 
     /// The service that members call on each other. Not public API.
+    #[doc(hidden)]
     pub mod peer {
         generated!(
             /// The gRPC service of the peer port.
@@ -63,6 +64,7 @@ pub mod placement {
     }
 
     /// Records that only members of the center exchange or store. Not public API.
+    #[doc(hidden)]
     pub mod internal {
         generated!(
             /// Commands of the replicated log.

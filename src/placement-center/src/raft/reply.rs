@@ -48,7 +48,7 @@ replies! { Reply:
     state::members::Updated { Reply::UpdateMember(updated) => updated }
     state::placement::PlacementReply { Reply::PlacementReply(applied) => applied }
     state::registry::RegistryReply { Reply::RegistryReply(applied) => applied }
-    () { Reply::Auth(reply) => reply? }
+    () { Reply::Done => () }
 }
 
 #[cfg(test)]

@@ -153,7 +153,7 @@ impl Raft {
 /// Turns an authorization failure in a reply into an error.
 pub(crate) fn permitted(reply: Reply) -> Result<Reply, ServiceError> {
     match reply {
-        Reply::Auth(Err(refusal)) => Err(refusal.into()),
+        Reply::Denied(refusal) => Err(refusal.into()),
         reply => Ok(reply),
     }
 }

@@ -80,7 +80,8 @@ impl Fixture {
             false => command,
         };
         match self.apply(command) {
-            Reply::Auth(reply) => reply,
+            Reply::Done => Ok(()),
+            Reply::Denied(rejection) => Err(rejection),
             reply => panic!("{reply:?}"),
         }
     }
@@ -102,7 +103,7 @@ impl Fixture {
     fn denied(&mut self, user: &str, command: &Bytes) -> Option<Rejection> {
         let command = self.as_user(user, command);
         match self.apply(command) {
-            Reply::Auth(Err(rejection)) => Some(rejection),
+            Reply::Denied(rejection) => Some(rejection),
             _ => None,
         }
     }
@@ -344,10 +345,7 @@ fn command_requires_permission_for_every_key() {
             "case {index} of root"
         );
         if fixture.state().is_enabled() {
-            let unsigned = matches!(
-                fixture.apply(command),
-                Reply::Auth(Err(Rejection::UserEmpty))
-            );
+            let unsigned = matches!(fixture.apply(command), Reply::Denied(Rejection::UserEmpty));
             assert!(unsigned, "case {index} without a user");
         } else {
             assert_eq!(fixture.change(Change::Enable(true)), Ok(()));
@@ -391,7 +389,7 @@ fn recreated_user_must_log_in_again() {
     // A role change takes effect at once and requires no new login.
     assert_eq!(fixture.change(revoke_role("ann", "app")), Ok(()));
     let auth_error = |reply| match reply {
-        Reply::Auth(Err(rejection)) => Some(rejection),
+        Reply::Denied(rejection) => Some(rejection),
         _ => None,
     };
     let denied = Some(Rejection::PermissionDenied);
@@ -464,12 +462,12 @@ fn placement_commands_allow_members_and_users() {
     });
     for command in [cluster, registry] {
         let own = fixture.apply(command.clone());
-        assert!(!matches!(own, Reply::Auth(_)), "{own:?}");
+        assert!(!matches!(own, Reply::Denied(_)), "{own:?}");
         assert_eq!(fixture.denied("ann", &command), None);
         // An anonymous client admitted by a member that did not yet know authentication was enabled.
         let anonymous = fixture.apply(machine::signed(&command, Author::default()));
         assert!(
-            matches!(anonymous, Reply::Auth(Err(Rejection::UserEmpty))),
+            matches!(anonymous, Reply::Denied(Rejection::UserEmpty)),
             "{anonymous:?}"
         );
     }
@@ -484,12 +482,9 @@ fn internal_commands_need_no_user() {
     assert!(matches!(fixture.apply(forget), Reply::Compact(Ok(_))));
     // Client-requested compaction is a different command and needs a user.
     let compact = machine::encode_compact(CompactionRequest::default());
-    assert!(matches!(fixture.apply(compact), Reply::Auth(Err(_))));
+    assert!(matches!(fixture.apply(compact), Reply::Denied(_)));
     let now_ms = unix_seconds() * 1000;
-    assert!(matches!(
-        fixture.apply_at(now_ms, login(7)),
-        Reply::Auth(Ok(()))
-    ));
+    assert!(matches!(fixture.apply_at(now_ms, login(7)), Reply::Done));
     assert_eq!(fixture.shown.auth.tokens().len(), 1);
     // Disabling authentication drops all tokens.
     assert_eq!(fixture.change(Change::Enable(false)), Ok(()));
@@ -508,7 +503,7 @@ fn change_is_published_before_commit() {
     };
     let mut batch = fixture.stores.writer.begin();
     let reply = fixture.machine.apply(context, change, &mut batch);
-    assert!(matches!(reply, Ok(Reply::Auth(Ok(())))));
+    assert!(matches!(reply, Ok(Reply::Done)));
     // The change is visible before the commit, and so before any later write in the same batch.
     let seen = fixture.shown.auth.state().expect("it is known");
     assert!(seen.user("ann").is_some_and(|ann| ann.roles().is_empty()));

@@ -5,22 +5,10 @@ use crate::auth::{AccessRequest, Author, Need, Rejection, needs};
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::ApplyContext;
 use prost::Message;
-use protocol::placement::internal::v1::ClusterAuthChange;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::cluster_auth_change::Change as ClusterChange;
 use protocol::placement::internal::v1::{AuthChange, Command, command};
 use storage::ApplyBatch;
-
-/// Encodes a grant on a cluster, or its closing or opening, for the log.
-pub fn encode_cluster_change(change: ClusterChange) -> Bytes {
-    let mut encoded = encode(command::Command::Auth(AuthChange::default())).to_vec();
-    change.encode(&mut encoded);
-    super::with_format(crate::placement::TAGGED_FORMAT, &encoded)
-}
-
-pub(super) fn decode_cluster_change(command: Bytes) -> Option<ClusterChange> {
-    ClusterAuthChange::decode(command).ok()?.change
-}
 
 impl Machine {
     pub(super) fn apply_cluster_change(

@@ -60,7 +60,7 @@ impl Machine {
         if self.auth.is_enabled()
             && let Err(refusal) = self.authorize(signs.author.as_ref(), &command, batch)?
         {
-            return Ok(Reply::Auth(Err(refusal)));
+            return Ok(Reply::Denied(refusal));
         }
         if request.revision > kv::REVISION_MAX {
             return Ok(Reply::Compact(Err(kv::Rejection::FutureRevision)));

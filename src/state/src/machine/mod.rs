@@ -4,10 +4,10 @@ mod access;
 mod bump;
 mod clusters;
 mod format;
-mod integrity;
 mod leases;
 mod priority;
 mod quick;
+mod released;
 mod reply;
 
 pub use bump::{encode_bump, encode_skip};
@@ -171,12 +171,12 @@ impl StateMachine for Machine {
         } = header;
         if let Some(command) = integrity {
             self.integrity.apply(command, batch);
-            return Ok(Reply::Auth(Ok(())));
+            return Ok(Reply::Done);
         }
         if self.auth.is_enabled()
             && let Err(refusal) = self.authorize(author.as_ref(), &command, batch)?
         {
-            return Ok(Reply::Auth(Err(refusal)));
+            return Ok(Reply::Denied(refusal));
         }
         let is_fenced = fence.is_some_and(|fence| !self.placement.serves(&fence));
         if let Some(refused) = is_fenced.then(|| fenced(&command)).flatten() {
@@ -225,15 +225,11 @@ impl StateMachine for Machine {
                 context,
                 batch,
             )?),
-            command::Command::Auth(change) => Reply::Auth(
-                match extended
-                    .filter(|_| change.change.is_none())
-                    .and_then(access::decode_cluster_change)
-                {
-                    Some(change) => self.apply_cluster_change(change, batch),
-                    None => self.apply_auth_change(&change, context, batch),
-                },
-            ),
+            command::Command::Auth(change) => match released::cluster_change(&change, extended) {
+                Some(change) => self.apply_cluster_change(change, batch),
+                None => self.apply_auth_change(&change, context, batch),
+            }
+            .map_or_else(Reply::Denied, |()| Reply::Done),
         })
     }
 
@@ -334,8 +330,10 @@ pub enum Reply {
     PlacementReply(placement::PlacementReply),
     /// Reply to a coordination command.
     RegistryReply(registry::RegistryReply),
-    /// Reply to a change of users, roles or alarms, or to any command that was denied.
-    Auth(Result<(), auth::Rejection>),
+    /// A command without a result, such as a change of users or alarms, was applied.
+    Done,
+    /// The command was not permitted, or its change of users and roles is invalid.
+    Denied(auth::Rejection),
 }
 
 /// Encodes a put for the log.
@@ -385,12 +383,12 @@ pub fn encode_placement(command: &scheduler::Command) -> Bytes {
     )))
 }
 
-pub use access::{encode_auth, encode_cluster_change, signed};
+pub use access::{encode_auth, signed};
 pub use clusters::encode_registry;
-pub use integrity::{encode_alarm, encode_hash_state};
 pub use leases::{
     encode_lease_checkpoint, encode_lease_expire, encode_lease_grant, encode_lease_revoke,
 };
+pub use released::{encode_alarm, encode_cluster_change, encode_hash_state};
 
 fn encode(command: command::Command) -> Bytes {
     encode_whole(&Command {

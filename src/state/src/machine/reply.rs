@@ -53,7 +53,8 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::LeaseRevoke(reply)) => wire(LEASE_REVOKE, reply, Wire::LeaseRevoke),
         Ok(Reply::PlacementReply(placed)) => Wire::Placement(placement::encode_placed(&placed)),
         Ok(Reply::RegistryReply(answered)) => Wire::Registry(registry::encode_result(&answered)),
-        Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Rejection::number)),
+        Ok(Reply::Done) => Wire::Auth(0),
+        Ok(Reply::Denied(refusal)) => Wire::Auth(refusal.number()),
         // Only the leader proposes these, so a forwarder gets no details.
         Ok(Reply::Decided(_)) => Wire::Failed(Failed {
             kind: failed::Kind::OutcomeUnknown.into(),
@@ -90,10 +91,10 @@ pub fn decode_reply(bytes: Bytes) -> Result<Result<Reply, ProposeError>, NotUnde
         Wire::Registry(answered) => {
             Reply::RegistryReply(registry::decode_result(&answered).ok_or(NotUnderstood)?)
         }
-        Wire::Auth(0) => Reply::Auth(Ok(())),
-        Wire::Auth(refusal) => Reply::Auth(Err(
-            auth::Rejection::from_number(refusal).ok_or(NotUnderstood)?
-        )),
+        Wire::Auth(0) => Reply::Done,
+        Wire::Auth(refusal) => {
+            Reply::Denied(auth::Rejection::from_number(refusal).ok_or(NotUnderstood)?)
+        }
         Wire::Refused(refused) => refusal_of(refused)?,
         Wire::Failed(failed) => return error_of(failed).map(Err),
     }))
