@@ -54,43 +54,7 @@ impl Error {
     }
 }
 
-/// Whether the center ended the registration at `epoch` because it was restored from an older backup. It then names an
-/// earlier epoch of the broker, whereas another process with the same id has a later one.
-pub fn is_lost_in_restore(reason: &placement_client::Error, epoch: u64) -> bool {
-    let placement_client::Error::Refused {
-        code: Code::Aborted,
-        message,
-    } = reason
-    else {
-        return false;
-    };
-    message
-        .rsplit_once(" is at epoch ")
-        .and_then(|(_, current)| current.parse::<u64>().ok())
-        .is_some_and(|current| current < epoch)
-}
-
 /// The program can no longer be trusted with its shards. Ends the registration; the agent then starts over.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(pub String);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_earlier_epoch_means_a_restore() {
-        for (code, message, is_restore) in [
-            (Code::Aborted, "stale epoch: broker 1 is at epoch 9", true),
-            (Code::Aborted, "stale epoch: broker 1 is at epoch 11", false),
-            (Code::NotFound, "no broker 1", false),
-        ] {
-            let reason = placement_client::Error::Refused {
-                code,
-                message: message.to_owned(),
-            };
-            assert_eq!(is_lost_in_restore(&reason, 10), is_restore, "{message}");
-        }
-    }
-}

@@ -11,7 +11,7 @@ use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::core::{Event, Fate, ProgramEvent};
 use crate::endpoint::{self, Published};
-use crate::error::{Error, Failure, is_lost_in_restore};
+use crate::error::{Error, Failure};
 use crate::fleet;
 use crate::health;
 use crate::lease::TICK;
@@ -274,7 +274,7 @@ impl Agent {
             fatal = tokio::select! {
                 reason = session.broker.ended() => {
                     log::warn!("the center does not know this registration: {reason}");
-                    is_restored = is_lost_in_restore(&reason, session.broker.member().epoch);
+                    is_restored = session.broker.is_lost_in_restore();
                     (!self.config.is_ephemeral() && !is_restored).then_some(Error::Unregistered(reason))
                 }
                 result = shut_down(session, &mut self.signals) => result.err(),

@@ -29,7 +29,7 @@ pub async fn destruction(center: &Center, output: &Output, command: &Command) ->
         Ok(None) => return Ok(()),
         Ok(Some(question)) => question,
         // A user may be allowed to delete what it cannot read.
-        Err(error) if error.to_string().contains("permission denied") => {
+        Err(error) if error.is_denied() => {
             format!("Cannot tell how much this destroys: {error}. Go on?")
         }
         Err(error) => return Err(error),

@@ -20,6 +20,7 @@ const INTERRUPTED: u8 = 130;
 
 /// Error metadata that says whether a failed write may have been applied.
 const OUTCOME_METADATA: &str = "placement-outcome";
+const REASON_METADATA: &str = "placement-reason";
 
 /// Why a command failed.
 #[derive(Debug, Error)]
@@ -100,6 +101,8 @@ pub enum Error {
         message: String,
         /// The gRPC code.
         code: Code,
+        /// Whether the request was refused for lack of a login.
+        lacks_login: bool,
         /// Whether a write may have been applied.
         outcome_unknown: bool,
     },
@@ -321,6 +324,11 @@ impl Error {
                 status.message().to_owned()
             },
             code: status.code(),
+            lacks_login: match status.metadata().get(REASON_METADATA) {
+                Some(reason) => reason == "user_missing",
+                // As from etcd, or a center before 0.5.0.
+                None => status.message().contains("user name is empty"),
+            },
             outcome_unknown: write && reported_unknown.unwrap_or(broken_off),
         }
     }
@@ -361,6 +369,15 @@ impl Error {
         }
     }
 
+    /// Whether the user lacks a permission.
+    pub fn is_denied(&self) -> bool {
+        match self {
+            Error::Refused { code, .. } => *code == Code::PermissionDenied,
+            Error::Http { code, .. } => code == "permission_denied",
+            _ => false,
+        }
+    }
+
     /// Whether retrying is pointless.
     pub fn is_final(&self) -> bool {
         matches!(self, Error::Output(_)) || self.exit_code() == USAGE
@@ -370,8 +387,10 @@ impl Error {
     pub fn printable(&self) -> String {
         match self {
             Error::Refused {
-                endpoint, message, ..
-            } if message.contains("user name is empty") => needs_login(endpoint),
+                endpoint,
+                lacks_login: true,
+                ..
+            } => needs_login(endpoint),
             Error::Http { endpoint, code, .. } if code == "user_missing" => needs_login(endpoint),
             Error::Center(_) | Error::Local(_) | Error::Usage(_) => {
                 printable_lines(&self.to_string())

@@ -13,6 +13,7 @@ use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse, Session};
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -52,6 +53,8 @@ pub(super) struct Heartbeater {
     pub(super) keeps_roles: bool,
     pub(super) report: watch::Receiver<Report>,
     pub(super) state: watch::Sender<NodeState>,
+    /// The epoch that the center has in place of this one.
+    pub(super) other_epoch: Arc<OnceLock<u64>>,
 }
 
 /// A stream to one member.
@@ -184,7 +187,12 @@ impl Heartbeater {
         };
         match stream.responses.message().await {
             Ok(Some(response)) => Ok((stream, response)),
-            Err(status) if classify(&status) == RetryDecision::Refused => Err(refused(&status)),
+            Err(status) if classify(&status) == RetryDecision::Refused => {
+                if let Some(epoch) = current_epoch(&status) {
+                    let _ = self.other_epoch.set(epoch);
+                }
+                Err(refused(&status))
+            }
             Err(status) => Err(Error::Lost(crate::retry::text(&status))),
             Ok(None) => Err(Error::Lost("the stream has ended".to_owned())),
         }
@@ -255,5 +263,30 @@ impl Heartbeater {
         let state = response.state();
         self.state
             .send_if_modified(|known| std::mem::replace(known, state) != state);
+    }
+}
+
+/// The broker's epoch that a refusal names. A center before 0.5.0 has it only in the text.
+fn current_epoch(status: &Status) -> Option<u64> {
+    let number = match status.metadata().get("placement-broker-epoch") {
+        Some(value) => value.to_str().ok()?,
+        None => status.message().rsplit_once(" is at epoch ")?.1,
+    };
+    number.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn epoch_is_read_from_the_text_only_without_metadata() {
+        let mut status = Status::aborted("stale epoch: broker 1 is at epoch 9");
+        assert_eq!(current_epoch(&status), Some(9));
+        status
+            .metadata_mut()
+            .insert("placement-broker-epoch", 11.into());
+        assert_eq!(current_epoch(&status), Some(11));
+        assert_eq!(current_epoch(&Status::not_found("no broker 1")), None);
     }
 }

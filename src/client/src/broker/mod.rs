@@ -54,6 +54,7 @@ use crate::client::{CallOptions, Client};
 use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState};
 use crate::{Code, Error};
 use heartbeat::{Heartbeater, Report};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
@@ -77,6 +78,7 @@ pub struct Broker {
     report: watch::Sender<Report>,
     state: watch::Receiver<NodeState>,
     end: watch::Receiver<Option<Error>>,
+    other_epoch: Arc<OnceLock<u64>>,
     _held: oneshot::Sender<()>,
     /// Keeps the directory locked.
     _directory: Option<DataDirectory>,
@@ -188,7 +190,9 @@ impl Client {
         let (state_sender, state) = watch::channel(state);
         let (ended, end) = watch::channel(None);
         let (held, dropped) = oneshot::channel();
+        let other_epoch = Arc::default();
         let heartbeat = Heartbeater {
+            other_epoch: Arc::clone(&other_epoch),
             client: self.clone(),
             session: session.clone(),
             lease: lease.clone(),
@@ -214,6 +218,7 @@ impl Client {
             report,
             state,
             end,
+            other_epoch,
             _held: held,
             _directory: run.directory.clone(),
         }
@@ -289,6 +294,14 @@ impl Broker {
     /// removed. The process must then exit, unless it is [ephemeral](Registration::ephemeral).
     pub async fn ended(&self) -> Error {
         ended(self.end.clone()).await
+    }
+
+    /// Whether the registration has [ended](Broker::ended) because the center was restored from an older backup. No other
+    /// process has the id then, and the broker may register again.
+    pub fn is_lost_in_restore(&self) -> bool {
+        self.other_epoch
+            .get()
+            .is_some_and(|epoch| *epoch < self.session.epoch)
     }
 }
 

@@ -34,6 +34,10 @@ pub const LEADER_METADATA: &str = "placement-leader";
 pub const LEADER_ADDRESS_METADATA: &str = "placement-leader-address";
 /// Metadata key: whether a request that was not applied is worth retrying: `yes`, `after-login` or `no`.
 const RETRY_METADATA: &str = "placement-retry";
+/// Metadata key for [`ErrorInfo::error_code`], so that no client has to match the text.
+const REASON_METADATA: &str = "placement-reason";
+/// Metadata key for the broker's current epoch, if the request has named another.
+const BROKER_EPOCH_METADATA: &str = "placement-broker-epoch";
 
 /// Prefix of every error text of the etcd services.
 const ETCD_PREFIX: &str = "etcdserver: ";
@@ -278,7 +282,12 @@ impl ServiceError {
     /// Status of the native services.
     pub fn into_native_status(self) -> tonic::Status {
         let row = self.info();
-        tonic::Status::with_metadata(row.native_code(), row.message.as_ref(), metadata(&row))
+        let mut metadata = metadata(&row);
+        if let ServiceError::Placement(scheduler::Rejection::StaleNodeEpoch { current, .. }) = self
+        {
+            metadata.insert(BROKER_EPOCH_METADATA, current.into());
+        }
+        tonic::Status::with_metadata(row.native_code(), row.message.as_ref(), metadata)
     }
 }
 
@@ -427,19 +436,9 @@ fn behind(leader: Option<u64>) -> ErrorInfo {
         .with_leader(leader)
 }
 
-fn overloaded() -> ErrorInfo {
-    row(
-        Code::ResourceExhausted,
-        "too many requests",
-        StatusCode::TOO_MANY_REQUESTS,
-        "overloaded",
-        HINT_RETRY,
-    )
-}
-
 fn propose(error: &ProposeError) -> ErrorInfo {
     match error {
-        ProposeError::Overloaded => overloaded(),
+        ProposeError::Overloaded => limits::overloaded(),
         ProposeError::TooLarge { .. } => ServiceError::TooLarge.info(),
         ProposeError::NotLeader { leader: None } => ServiceError::NoLeader.info(),
         ProposeError::NotLeader { leader } | ProposeError::Superseded { leader } => {
@@ -465,7 +464,7 @@ fn propose(error: &ProposeError) -> ErrorInfo {
 fn read(error: &ReadError) -> ErrorInfo {
     match error {
         ReadError::NoLeader => ServiceError::NoLeader.info(),
-        ReadError::Overloaded => overloaded(),
+        ReadError::Overloaded => limits::overloaded(),
         ReadError::Stopping => ServiceError::Stopping(Outcome::NotApplied).info(),
         ReadError::LeaderChanged => {
             unavailable("leader changed", "leader_changed", Outcome::NotApplied)
@@ -476,6 +475,7 @@ fn read(error: &ReadError) -> ErrorInfo {
 
 fn metadata(row: &ErrorInfo) -> MetadataMap {
     let mut metadata = MetadataMap::new();
+    metadata.insert(REASON_METADATA, MetadataValue::from_static(row.error_code));
     metadata.insert(
         OUTCOME_METADATA,
         MetadataValue::from_static(row.outcome.as_str()),

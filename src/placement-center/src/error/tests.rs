@@ -316,3 +316,15 @@ fn retry_metadata_agrees_with_the_texts_that_released_clients_match() {
         assert_eq!(retry.and_then(|it| it.to_str().ok()), expected, "{error:?}");
     }
 }
+
+#[test]
+fn stale_broker_learns_the_reason_and_the_epoch() {
+    let refusal = scheduler::Rejection::StaleNodeEpoch {
+        node: scheduler::entity::NodeId(1),
+        current: 3,
+    };
+    let status = ServiceError::from(refusal).into_native_status();
+    let headers = status.metadata().clone().into_headers();
+    assert_eq!(headers["placement-reason"], "stale_epoch");
+    assert_eq!(headers["placement-broker-epoch"], "3");
+}
