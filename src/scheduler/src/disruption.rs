@@ -1,6 +1,7 @@
 //! Whether a broker can be stopped without costing a shard its writes.
 
 use crate::availability::DownNodes;
+use crate::constraints::{Candidate, Duty};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::state::State;
@@ -85,58 +86,48 @@ impl State {
                     .is_some_and(Node::is_reliable)
         };
         let mut groups = self.groups().filter(|group| group.cluster == cluster);
-        groups.find_map(
-            |Group {
-                 id,
-                 name,
-                 policy,
-                 options,
-                 ..
-             }| {
-                let mut shards = self.shards(*id).iter().enumerate();
-                let (number, absent) = if options.is_assignment() {
-                    let others = || {
-                        self.nodes(cluster).filter(|broker| {
-                            let takes_shards =
-                                !(broker.cordoned || broker.draining || broker.run.hidden);
-                            broker.id != stopped
-                                && takes_shards
-                                && options.rules.allows(&broker.labels)
-                        })
-                    };
-                    let absent = others()
-                        .next()
-                        .filter(|_| others().all(|broker| !works(broker.id)))?;
-                    (
-                        shards.find(|(_, shard)| shard.is_led_by(stopped))?.0,
-                        absent.id,
-                    )
-                } else {
-                    let stays = |slot: &&Slot| {
-                        slot.sync == InSync::Yes && slot.role != Role::Removing && works(slot.node)
-                    };
-                    shards.find_map(|(number, shard)| {
-                        let others = || shard.slots().iter().filter(|slot| slot.node != stopped);
-                        let is_needed = shard.isr().any(|node| node == stopped)
-                            && others().filter(stays).count() < usize::from(policy.min_isr);
-                        Some((
-                            number,
-                            others().rfind(|slot| is_needed && !stays(slot))?.node,
-                        ))
-                    })?
+        groups.find_map(|group| {
+            let name = &group.name;
+            let options = &group.options;
+            let mut shards = self.shards(group.id).iter().enumerate();
+            let (number, absent) = if options.is_assignment() {
+                let others = || {
+                    self.nodes(cluster).filter(|broker| {
+                        broker.id != stopped
+                            && Candidate::for_group(broker, options).passes_once_back(Duty::Owner)
+                    })
                 };
-                let (condition, remedy) = match down.contains(absent) {
-                    true => ("is down", format!("start broker {absent}")),
-                    false => (
-                        "is not reliably in sync",
-                        format!("wait for broker {absent}, or check its log"),
-                    ),
+                let absent = others()
+                    .next()
+                    .filter(|_| others().all(|broker| !works(broker.id)))?;
+                (
+                    shards.find(|(_, shard)| shard.is_led_by(stopped))?.0,
+                    absent.id,
+                )
+            } else {
+                let stays = |slot: &&Slot| {
+                    slot.sync == InSync::Yes && slot.role != Role::Removing && works(slot.node)
                 };
-                let effect = format!(
-                    "stopping broker {stopped} would stop the writes to shard {name}/{number}"
-                );
-                Some((format!("{effect}: broker {absent} {condition}"), remedy))
-            },
-        )
+                shards.find_map(|(number, shard)| {
+                    let others = || shard.slots().iter().filter(|slot| slot.node != stopped);
+                    let is_needed = shard.isr().any(|node| node == stopped)
+                        && others().filter(stays).count() < usize::from(group.policy.min_isr);
+                    Some((
+                        number,
+                        others().rfind(|slot| is_needed && !stays(slot))?.node,
+                    ))
+                })?
+            };
+            let (condition, remedy) = match down.contains(absent) {
+                true => ("is down", format!("start broker {absent}")),
+                false => (
+                    "is not reliably in sync",
+                    format!("wait for broker {absent}, or check its log"),
+                ),
+            };
+            let effect =
+                format!("stopping broker {stopped} would stop the writes to shard {name}/{number}");
+            Some((format!("{effect}: broker {absent} {condition}"), remedy))
+        })
     }
 }

@@ -7,6 +7,13 @@ use crate::state::{NodeEntry, State};
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+impl Node {
+    /// Whether the filters let it own shards under these rules, whatever its caps.
+    pub fn may_own(&self, rules: &Rules) -> bool {
+        Candidate::new(self, rules).passes(Duty::Owner)
+    }
+}
+
 impl State {
     /// A broker as a candidate for new shards of a group, whatever its caps.
     pub(crate) fn candidate<'a>(

@@ -196,6 +196,16 @@ impl<'a> Candidate<'a> {
         self.constraint(duty).is_none()
     }
 
+    /// Whether it passes all filters but those that only wait for the broker to return or to recover.
+    pub(crate) fn passes_once_back(&self, duty: Duty) -> bool {
+        use Constraint::*;
+        FILTERS.iter().all(|Filter(name, forces, rejects)| {
+            matches!(name, NotServing | Stopping | Maintenance | Suspect)
+                || forces[duty as usize] == Force::Off
+                || !rejects(self)
+        })
+    }
+
     /// The force of the strongest filter that rejects it. Inlined, to skip the filters of other duties.
     #[inline(always)]
     pub(super) fn objection(&self, duty: Duty) -> Force {

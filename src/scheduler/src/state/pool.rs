@@ -84,14 +84,19 @@ impl State {
         })
     }
 
+    fn usable(&self, cluster: ClusterId) -> impl Iterator<Item = &Node> {
+        self.nodes(cluster)
+            .filter(|broker| broker.may_own(&Rules::default()))
+    }
+
     /// The shards that want a place, and the places that the caps allow. `None` if a usable broker has no cap.
     pub fn slots(&self, cluster: ClusterId) -> Option<(u64, u64)> {
         let held: u64 = self
             .node_entries(cluster)
             .map(|entry| u64::from(entry.node_load.in_sync))
             .sum();
-        let usable = self.nodes(cluster).filter(|broker| broker.may_receive());
-        let places: Option<u64> = usable
+        let places: Option<u64> = self
+            .usable(cluster)
             .map(|broker| broker.caps.lowest().map(u64::from))
             .sum();
         Some((held + self.ownerless(cluster).count() as u64, places?))
@@ -102,8 +107,8 @@ impl State {
         let (wanted, places) = self
             .slots(cluster)
             .filter(|_| self.enforces_caps(cluster))?;
-        let usable = self.nodes(cluster).filter(|broker| broker.may_receive());
-        let (cap, largest) = usable
+        let (cap, largest) = self
+            .usable(cluster)
             .filter_map(|broker| Some((broker.caps.lowest()?, broker.id)))
             .max()?;
         let waiting = wanted.saturating_sub(places - u64::from(cap));

@@ -98,8 +98,7 @@ impl LossForecast {
         }
         if self.owners.0 != Some(id.group) {
             let brokers = state.nodes(self.cluster);
-            let eligible =
-                brokers.filter(|it| it.may_receive() && options.rules.allows(&it.labels));
+            let eligible = brokers.filter(|broker| broker.may_own(&options.rules));
             self.owners = (
                 Some(id.group),
                 eligible.filter_map(|it| position(it.id)).collect(),

@@ -136,8 +136,7 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
         .chunk_by(|one, next| one.group == next.group)
         .filter_map(|shards| {
             let group = state.group(shards[0].group)?;
-            let is_eligible =
-                |broker: &Node| broker.may_receive() && group.options.rules.allows(&broker.labels);
+            let is_eligible = |broker: &Node| broker.may_own(&group.options.rules);
             let cause = if state.nodes(cluster).any(is_eligible) {
                 "for a worker below its cap"
             } else {
