@@ -9,7 +9,6 @@ extern crate self as scheduler;
 
 pub mod controller;
 pub mod entity;
-pub mod invariants;
 pub mod load;
 pub mod planner;
 

@@ -126,7 +126,7 @@ fn constraint(run: &Run<'_>, shard: usize) -> Option<Shortage> {
         .filter_map(|node| assignment.reject_reason(query, node))
         .collect();
     let any = |test: fn(&RejectReason) -> bool| reasons.iter().any(test);
-    if any(|it| matches!(it, RejectReason::Full { .. })) {
+    if any(|it| matches!(it, RejectReason::Full)) {
         Some(Shortage::Full)
     } else if any(|it| matches!(it, RejectReason::Down | RejectReason::Cordoned)) {
         Some(Shortage::Closed)

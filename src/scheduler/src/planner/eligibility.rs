@@ -1,12 +1,10 @@
 //! Reads the masks that the caller has computed from the filters, and the counts that change while a plan is made.
 
-use std::fmt;
-
 use super::assignment::Assignment;
 
 /// Why a node cannot take a replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RejectReason {
+pub(super) enum RejectReason {
     /// It already has a replica of the shard.
     Holds,
     /// It is down.
@@ -16,32 +14,9 @@ pub enum RejectReason {
     /// It is cordoned.
     Cordoned,
     /// Its rack is at the per-rack limit for the shard.
-    Rack {
-        /// The rack.
-        rack: u32,
-        /// The limit.
-        most: u32,
-    },
+    Rack,
     /// It is at its replica cap.
-    Full {
-        /// The cap.
-        max: u32,
-    },
-}
-
-impl fmt::Display for RejectReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RejectReason::Holds => write!(f, "already has a replica"),
-            RejectReason::Down => write!(f, "is down"),
-            RejectReason::Leaves => write!(f, "is being drained"),
-            RejectReason::Cordoned => write!(f, "is cordoned"),
-            RejectReason::Rack { most, .. } => {
-                write!(f, "its rack is at the limit of {most} replicas per shard")
-            }
-            RejectReason::Full { max } => write!(f, "is at its cap of {max} replicas"),
-        }
-    }
+    Full,
 }
 
 /// A replica that needs a target node.
@@ -77,8 +52,7 @@ impl Assignment<'_> {
             return None;
         }
         let most = self.limits.most(self.wanted(query.shard));
-        let rack = node.rack;
-        (self.in_rack(query.shard, rack) >= most).then_some(RejectReason::Rack { rack, most })
+        (self.in_rack(query.shard, node.rack) >= most).then_some(RejectReason::Rack)
     }
 
     /// Whether a node is at its cap.
@@ -93,9 +67,7 @@ impl Assignment<'_> {
 
     /// Why a node cannot take the replica now, including its cap.
     pub(super) fn reject_reason(&self, query: TargetQuery, to: u32) -> Option<RejectReason> {
-        self.hard_reject_reason(query, to).or_else(|| {
-            let max = self.node(to).replicas_max;
-            self.is_full(to).then_some(RejectReason::Full { max })
-        })
+        self.hard_reject_reason(query, to)
+            .or_else(|| self.is_full(to).then_some(RejectReason::Full))
     }
 }

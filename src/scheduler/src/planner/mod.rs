@@ -20,7 +20,6 @@ mod chain;
 mod count_table;
 mod deal;
 mod eligibility;
-mod explain;
 mod failover_load;
 mod forecast;
 mod groups;
@@ -42,8 +41,6 @@ mod targets;
 mod tests;
 
 pub use blocked::{Blocked, Shortage};
-pub use eligibility::RejectReason;
-pub use explain::Evaluation;
 pub use failover_load::{FailoverLoad, FailoverSimulator};
 pub use forecast::{Event, Forecast, Load, failover_load, loads};
 pub use lookup::shard_of;

@@ -461,7 +461,7 @@ proptest! {
         for (scale, _) in &machines {
             fleet.add_broker(Resources::from_fn(|it| CAPACITY[it] * scale), 100);
         }
-        fleet.previous = Some(invariants::Previous::default());
+        fleet.check = crate::tests::invariants::asserting();
         let loads: Vec<ShardLoad> = shards.iter().map(|(heat, size)| log_load(heat.pow(3) * MB / 50, size * MB)).collect();
         let leader_zones = zones.iter().map(|it| (*it).to_owned()).collect();
         let preferring = Rules { leader_zones, ..Rules::default() };

@@ -24,6 +24,7 @@ mod hidden;
 mod histories;
 mod identities;
 mod intents;
+mod invariants;
 mod load;
 mod model;
 mod moves;

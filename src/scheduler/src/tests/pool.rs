@@ -3,7 +3,7 @@
 use super::fixture::{CLUSTER, Fixture, key, registration};
 use super::fleet::Random;
 use crate::entity::*;
-use crate::invariants::{Previous, check};
+use crate::tests::invariants::{Previous, check};
 use crate::*;
 use std::collections::BTreeSet;
 

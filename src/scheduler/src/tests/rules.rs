@@ -29,7 +29,7 @@ fn add_broker(fleet: &mut Fleet, tier: &str) {
 /// Brokers 1 to 3 have the label `tier=ssd`, and 4 to 6 `tier=hdd`. One group of 30 idle shards has these rules.
 fn fleet(rules: Rules) -> (Fleet, GroupId) {
     let mut fleet = Fleet::new(1);
-    fleet.previous = Some(invariants::Previous::default());
+    fleet.check = crate::tests::invariants::asserting();
     for tier in ["ssd", "ssd", "ssd", "hdd", "hdd", "hdd"] {
         add_broker(&mut fleet, tier);
     }

@@ -1,39 +1,7 @@
-//! Explanations, reverts and forecasts of plans.
+//! Reverts and forecasts of plans.
 
 use super::fixture::*;
 use crate::planner::*;
-
-#[test]
-fn explain_gives_a_reason_for_every_other_node() {
-    let mut problem = cluster(3, 3, 90, 3);
-    problem.nodes[0].leaves = true;
-    problem.nodes[3].accepts = false;
-    let (plan, _) = settled(&problem);
-    let at = plan
-        .moves
-        .iter()
-        .position(|it| it.reason == Motive::Drain)
-        .unwrap();
-    let evaluations = plan.explain(&problem, at).unwrap();
-    // Nodes 0, 3 and 6 share a rack; the other racks hold a replica each.
-    assert_eq!(evaluations[0], Evaluation::Excluded(RejectReason::Leaves));
-    assert_eq!(evaluations[3], Evaluation::Excluded(RejectReason::Cordoned));
-    assert_eq!(evaluations[6], Evaluation::Chosen);
-    for node in [1, 2, 4, 5, 7, 8] {
-        let Evaluation::Excluded(reject_reason) = evaluations[node] else {
-            panic!("{node}: {}", evaluations[node]);
-        };
-        assert!(matches!(
-            reject_reason,
-            RejectReason::Holds | RejectReason::Rack { most: 1, .. }
-        ));
-    }
-    assert_eq!(
-        plan.moves[at].reason.to_string(),
-        "the broker is being drained"
-    );
-    assert_eq!(plan.explain(&problem, usize::MAX), Ok(vec![]));
-}
 
 #[test]
 fn revert_restores_the_problem() {

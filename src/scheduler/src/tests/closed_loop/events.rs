@@ -33,7 +33,7 @@ pub(super) enum Event {
 pub(super) fn draw_fleet(seed: u64) -> Fleet {
     let mut fleet = Fleet::new(seed);
     fleet.balances_counts = true;
-    fleet.previous = Some(Default::default());
+    fleet.check = crate::tests::invariants::asserting();
     fleet.noise_percent = pick(&mut fleet, &[0, 0, 5]);
     fleet.saturates = pick(&mut fleet, &[false, true]);
     fleet.copy_seconds = pick(&mut fleet, &[1, 3, 12]);

@@ -10,7 +10,6 @@ pub use test_random::Random;
 
 use scheduler::controller::{Core, Host, Settings};
 use scheduler::entity::*;
-use scheduler::invariants::{Previous, check};
 use scheduler::load::{Report, Snapshot};
 use scheduler::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,8 +76,8 @@ pub struct Fleet {
     pub lagging: BTreeSet<(ShardId, NodeId)>,
     pub random: Random,
     pub moved: Vec<Moved>,
-    /// If set, the invariants are checked after every command.
-    pub previous: Option<Previous>,
+    /// Runs after every command.
+    pub check: Box<dyn FnMut(&State)>,
     term: u64,
     /// Seconds since the start.
     seconds: u64,
@@ -112,7 +111,7 @@ impl Fleet {
             lagging: BTreeSet::new(),
             random: Random::new(seed),
             moved: Vec::new(),
-            previous: None,
+            check: Box::new(|_| ()),
             term: 0,
             seconds: 0,
             leaders: BTreeMap::new(),
@@ -205,10 +204,7 @@ impl Fleet {
         let is_step = matches!(command, Command::StepOperator { .. });
         let Member { state, now } = &mut self.core.host;
         let outcome = state.apply(state.revision() + 1, *now, command);
-        if let Some(previous) = &mut self.previous {
-            assert_eq!(check(state, previous), []);
-            previous.advance(state);
-        }
+        (self.check)(state);
         let moves = outcome.changes.iter().filter_map(|key| match *key {
             Key::Shard(id) => {
                 let to = state.shard(id)?.leader?.node;

@@ -2,8 +2,8 @@
 
 use super::data::{Data, View};
 use crate::entity::*;
-use crate::invariants::{Previous, check};
 use crate::tests::fixture::{CLUSTER, UUID, key, registration};
+use crate::tests::invariants::{Previous, check};
 use crate::*;
 use std::collections::BTreeMap;
 

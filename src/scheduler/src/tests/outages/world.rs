@@ -7,8 +7,8 @@ use super::logs::Replication;
 use crate::controller::liveness::{Heartbeat, Load};
 use crate::controller::{Core, Settings};
 use crate::entity::*;
-use crate::invariants::{Previous, check};
 use crate::tests::fleet::{CLUSTER, Member, Random};
+use crate::tests::invariants::{Previous, check};
 use crate::*;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -73,3 +73,12 @@ pub fn check(state: &State, previous: &Previous) -> Vec<Violation> {
     }
     violations
 }
+
+/// Asserts the invariants on each state of a history.
+pub fn asserting() -> Box<dyn FnMut(&State)> {
+    let mut previous = Previous::default();
+    Box::new(move |state| {
+        assert_eq!(check(state, &previous), []);
+        previous.advance(state);
+    })
+}
