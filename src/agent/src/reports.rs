@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 /// Pause between two looks for changes to report.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// The same after a center of an earlier version has refused a report.
+/// Pause after a center of an earlier version has refused a report.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps the center informed of every shard's condition.

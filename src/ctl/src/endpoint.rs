@@ -9,7 +9,7 @@ use placement_client::connection::Address;
 
 /// Environment variable for the gRPC endpoints, used if no flag or profile gives them.
 pub const VARIABLE: &str = "PLACEMENT_CTL_ENDPOINT";
-/// The same for the HTTP API.
+/// Environment variable for the HTTP endpoints.
 pub const HTTP_VARIABLE: &str = "PLACEMENT_CTL_HTTP_ENDPOINT";
 
 /// Offset of the HTTP port from the gRPC port, in the defaults and in config/cluster.

@@ -39,7 +39,7 @@ mod tests {
     use crate::mvccpb::{Event, KeyValue, event::EventType};
     use prost::Message;
 
-    /// The same message with the field types that prost would generate.
+    /// A watch response with the field types that prost would generate.
     #[derive(Clone, PartialEq, prost::Message)]
     struct Generated {
         #[prost(message, optional, tag = "1")]

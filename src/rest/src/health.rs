@@ -37,7 +37,7 @@ pub struct Report {
     /// Shards that a broker reports as failing. Absent if no broker reports on its shards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<usize>,
-    /// The same for those that are starting.
+    /// Shards that a broker reports as starting; absent if no broker reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starting: Option<usize>,
     /// The ids of the brokers without a valid lease.

@@ -66,7 +66,7 @@ pub struct HotShardView {
 pub struct EffectView {
     /// The highest utilization of any resource on any broker before the moves, in thousandths.
     pub before_permille: u64,
-    /// The same after the moves.
+    /// The highest utilization after the moves, in thousandths.
     pub after_permille: u64,
     /// A highest utilization that no placement can beat.
     pub lower_bound_permille: u64,

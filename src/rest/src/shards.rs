@@ -106,7 +106,7 @@ pub struct ExplanationView {
 pub struct ShardLoadView {
     /// The smoothed load on the leader.
     pub leader: Resources,
-    /// The same on each follower.
+    /// The smoothed load on each follower.
     pub follower: Resources,
     /// Whether it exceeds the capacity of every broker that may hold it.
     pub too_hot: bool,

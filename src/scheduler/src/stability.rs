@@ -86,7 +86,7 @@ impl State {
         self.planner_inputs_of(id, None, now)
     }
 
-    /// The same for `only` the groups of one mode.
+    /// The planner's inputs for `only` the groups of one mode.
     pub(crate) fn planner_inputs_of(
         &self,
         id: ClusterId,

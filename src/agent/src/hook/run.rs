@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 /// Output that is kept of the status hook. Enough for tens of thousands of shards.
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
-/// The same for other output, which is only quoted.
+/// Output that is kept of the other hooks, which is only quoted.
 const TAIL_BYTES_MAX: usize = 8 << 10;
 
 /// One run of a hook. One that is not configured succeeds without output.

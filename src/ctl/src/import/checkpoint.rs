@@ -42,7 +42,7 @@ impl Checkpoint {
         Ok(self)
     }
 
-    /// The same checkpoint at another revision.
+    /// This checkpoint at another revision.
     pub fn at(self, revision: i64) -> Checkpoint {
         Checkpoint { revision, ..self }
     }

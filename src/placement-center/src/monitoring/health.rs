@@ -124,7 +124,7 @@ enum Check {
     NonLearner,
     /// The Raft task, the log and apply have made progress within the request timeout.
     Progress,
-    /// The same within [`STUCK_TIMEOUTS`] of them.
+    /// The Raft task, the log and apply have made progress within [`STUCK_TIMEOUTS`] request timeouts.
     NotStuck,
     /// This member could form a quorum without the leader, unless too few others are up.
     PeerLinks,

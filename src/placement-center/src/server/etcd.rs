@@ -5,5 +5,5 @@
 /// release that behaviour is compared with; 3.6 would promise downgrade commands.
 pub const ETCD_API_VERSION: &str = "3.5.30";
 
-/// The same without its patch level, as etcd reports the version of a cluster.
+/// The version of a cluster as etcd reports it: without a patch level.
 pub const ETCD_CLUSTER_VERSION: &str = "3.5.0";

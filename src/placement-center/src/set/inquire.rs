@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 /// The time for one server's response. The name lookup has its own limit.
 const RESPONSE_TIME: Duration = Duration::from_secs(4);
-/// The same for a response that waits for a membership change.
+/// The time for a response that waits for a membership change.
 const REMOVAL_TIME: Duration = Duration::from_secs(15);
 
 /// What one round of inquiries found out about a server.

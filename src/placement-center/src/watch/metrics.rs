@@ -4,7 +4,7 @@ use crate::metrics::count;
 use crate::metrics::text::Page;
 use state::watch::WatchMetrics;
 
-/// Writes them.
+/// Writes the metrics of the watches.
 pub(crate) fn watches(page: &mut Page, metrics: &WatchMetrics) {
     let name = "etcd_debugging_mvcc_watch_stream_total";
     page.gauge(name, "Open watch streams.", count(&metrics.streams));

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 /// How long a caller may be silent before it is taken for one of protocol 1, which waits five seconds for the
 /// challenge. A gRPC client sends its preface as soon as it has connected, but a tunnel or a proxy delays it.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// The same while a member is known to use protocol 1, and no gRPC client has been that late. A wrong guess costs the
+/// The wait while a member is known to use protocol 1, and no gRPC client has been that late. A wrong guess costs the
 /// caller one more connection.
 const SILENCE_EXPECTED: Duration = Duration::from_millis(100);
 /// Size of the buffer for the first bytes. Larger reads bypass it.

@@ -144,7 +144,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// The same for a group with these options.
+    /// A broker for any shard of a group with these options.
     pub(crate) fn for_group(broker: &'a Node, options: &'a GroupOptions) -> Candidate<'a> {
         Candidate {
             needs_storage: !options.is_assignment(),
@@ -152,12 +152,12 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// The same for a group without rules.
+    /// A broker for any shard of a group without rules.
     pub(crate) fn without_rules(broker: &'a Node) -> Candidate<'a> {
         Candidate::new(broker, &NO_RULES)
     }
 
-    /// The same for work that a suspect takes if no other broker can.
+    /// Ignores a suspicion, for work that a suspect takes if no other broker can.
     pub(crate) fn if_need_be(self) -> Candidate<'a> {
         Candidate {
             is_suspect: false,

@@ -40,7 +40,7 @@ impl DomainLimit {
         DomainLimit::among(state.nodes(cluster), policy.spread, policy.replicas, rules)
     }
 
-    /// The same for any brokers.
+    /// The limit per failure domain among the given brokers.
     pub(crate) fn among<'a>(
         brokers: impl Iterator<Item = &'a Node>,
         spread: Domain,

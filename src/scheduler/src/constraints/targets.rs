@@ -42,7 +42,7 @@ pub(crate) enum Urgency {
     Planned,
     /// It prefers a broker with room.
     Failover,
-    /// The same, but the shard fails where it is, so it also tries a suspect.
+    /// The shard fails where it is, so it prefers a broker with room, but also tries a suspect.
     Rescue,
 }
 

@@ -138,7 +138,7 @@ struct BrokerSession {
     heartbeat: Option<Heartbeat>,
     /// When the last lease that the broker may hold expires, including drift.
     leased_until: u64,
-    /// The same for all earlier incarnations of the broker.
+    /// When the last lease of any earlier incarnation expires.
     earlier_until: u64,
     probe: Probe,
     /// Reported for fencing: heartbeats no longer renew the lease, so a late one cannot race with the fence.

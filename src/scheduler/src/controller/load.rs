@@ -20,7 +20,7 @@ pub(super) struct ClusterReports {
 pub struct Sample {
     /// The layout with the smoothed load.
     pub snapshot: Arc<Snapshot>,
-    /// The same for people.
+    /// The load as it is shown to people.
     pub summary: Summary,
 }
 

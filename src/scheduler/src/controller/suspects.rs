@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SCAN_INTERVAL_MS: Millis = 1_000;
 /// How long a broker that has returned may take from one replica in sync to the next.
 const CATCH_UP_MS: Millis = 60_000;
-/// The same for a replica that has every committed record already.
+/// How long a replica that has every committed record may take to rejoin the ISR.
 const REJOIN_MS: Millis = 10_000;
 /// How long a shard refuses writes before it tries a leader that is as suspect as its current one.
 const RETRY_MS: Millis = 60_000;

@@ -46,7 +46,7 @@ pub struct LoadSettings {
     pub report_interval_ms: Millis,
     /// Maximum total size of the replicas that are being copied to one broker. A larger replica moves alone.
     pub node_in_bytes: u64,
-    /// The same for the whole cluster.
+    /// Maximum total size of the replicas that are being copied in the whole cluster.
     pub cluster_bytes: u64,
 }
 
@@ -140,7 +140,7 @@ pub struct DiskPressure {
 pub struct LoadEffect {
     /// The highest utilization of any resource on any broker before the moves, in thousandths.
     pub before_permille: u64,
-    /// The same after the moves.
+    /// The highest utilization after the moves, in thousandths.
     pub after_permille: u64,
     /// A highest utilization that no placement can beat.
     pub lower_bound_permille: u64,

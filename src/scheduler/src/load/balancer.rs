@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// Consecutive samples in which a cluster must be unbalanced before it gets a plan.
 const UNBALANCED_SAMPLES: u32 = 3;
-/// The same while a plan is running, which the new one replaces.
+/// Consecutive unbalanced samples after which a running plan is replaced.
 const REPLAN_SAMPLES: u32 = 6;
 
 /// The load balancer of one cluster, for one term of the Raft leader.

@@ -24,7 +24,7 @@ const SLACK_PERCENT: u32 = 1;
 pub(super) struct Bound {
     /// The lower bound on the highest utilization.
     pub(super) lowest: u64,
-    /// The same for what the shards cause.
+    /// The lower bound on the highest utilization that the shards cause.
     pub(super) peak: u64,
     /// The highest utilization that a single large shard must cause.
     hottest: u64,
@@ -32,7 +32,7 @@ pub(super) struct Bound {
     current: u64,
     /// For each broker, the highest utilization if shards could be divided freely.
     pub(super) levels: Vec<u64>,
-    /// The same without the sizes.
+    /// For each broker, its level if only rates counted, and no sizes.
     rate_levels: Vec<u64>,
     /// The shards that exceed the capacity of every broker that may hold them, hottest first.
     pub(super) too_hot: Vec<u32>,

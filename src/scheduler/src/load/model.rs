@@ -188,7 +188,7 @@ impl<'a> Model<'a> {
         self.allows_in_exchange(shift, &Resources::ZERO)
     }
 
-    /// The same, if the target gives away the sizes in `freed` in exchange.
+    /// Whether a shift is allowed if its target gives away the sizes in `freed` in exchange.
     pub(super) fn allows_in_exchange(&self, shift: Shift, freed: &Resources) -> bool {
         let Shift {
             shard, from, to, ..

@@ -171,7 +171,7 @@ impl BrokerLoad {
         &self.spaces[size as usize]
     }
 
-    /// The same, if it has fresh figures.
+    /// The space for a size, if it has fresh figures.
     pub(super) fn measured(&self, size: Resource) -> Option<&Space> {
         (self.reports == Freshness::Fresh && self.capacity[size] > 0).then(|| self.space(size))
     }

@@ -102,7 +102,8 @@ impl Snapshot {
         resources.any(|it| own[it] == 0 && self.capacity[it] > 0 && amount[it] > 0)
     }
 
-    /// The same for a part of a shard's load. Memory that its leader does not measure either is only an estimate.
+    /// Whether a broker does not measure a part of a shard's load. Memory that its leader does not measure either is
+    /// only an estimate.
     pub(super) fn is_blind_to(&self, broker: usize, shard: usize, amount: Resources) -> bool {
         let is_measured = || {
             self.layout.shards[shard]

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct KvReader {
     revision: AtomicI64,
-    /// The same revision, for waiters.
+    /// The current revision, for waiters.
     reached: watch::Sender<i64>,
     compacted_revision: AtomicI64,
     logical_bytes: AtomicU64,

@@ -105,7 +105,7 @@ impl Hub {
         (Hub { shared, meter }, dispatcher, commands_rx)
     }
 
-    /// The same hub, whose new streams charge their queued events to `meter`.
+    /// A handle whose new streams charge their queued events to `meter`.
     pub fn metered(&self, meter: Arc<dyn Meter>) -> Hub {
         Hub {
             shared: Arc::clone(&self.shared),

@@ -88,7 +88,7 @@ impl Stamper {
         Ok((engine, stamper))
     }
 
-    /// The same check for a simulated disk.
+    /// Checks that a simulated disk has its last synced write.
     pub(crate) fn open_memory(engine: &Engine, marker: MemoryMarker) -> Result<Stamper> {
         let synced = last_synced(&marker.evidence(), &MEMORY_PREFIX);
         check(engine, synced, Path::new("memory"))?;

@@ -9,7 +9,7 @@ use crate::server::etcd::ETCD_API_VERSION;
 use crate::server::grpc::metrics::Metrics;
 use replica::peer::{LinkState, LinkStatus, Traffic};
 
-/// Writes them for the member `node_id`.
+/// Writes the metrics that have etcd's names, for the member `node_id`.
 pub fn etcd(page: &mut Page, node_id: u64, metrics: &Metrics, links: &[LinkStatus]) {
     let local = format!("{node_id:x}");
     let name = "etcd_server_id";

@@ -154,7 +154,7 @@ pub(super) async fn all_announced(members: &[Member]) {
     .await;
 }
 
-/// The same member with an empty disk.
+/// A member's configuration with an empty disk.
 fn wiped(config: Config) -> (Config, TempDir) {
     let directory = tempfile::tempdir().expect("a directory");
     let config = Config {

@@ -28,7 +28,7 @@ pub(super) struct Proof {
     started: Clocks,
 }
 
-/// The same moment on two clocks.
+/// One moment on two clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Clocks {
     /// The monotonic clock, which stops while the machine is suspended.

@@ -160,7 +160,7 @@ pub(super) fn selection(query: &Query) -> Result<Selection, ApiError> {
     })
 }
 
-/// The same without the cursor.
+/// The shards that a query selects, without its cursor.
 fn filters(query: &Query) -> Result<Selection, ApiError> {
     let problem = query.text(ONLY).map(|word| {
         let known = PROBLEM_NAMES.iter().position(|name| *name == word);

@@ -22,7 +22,7 @@ const MESSAGE_BYTES: usize = 256 * 1024;
 /// Delay before a progress message after changes that the filter excludes, so that one message covers many.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
 
-/// The same for a watch without progress messages. Every broker has one, and a busy lock must not keep waking them all.
+/// The pause of a watch without progress messages. Every broker has one, and a busy lock must not keep waking them all.
 const QUIET_PAUSE: Duration = Duration::from_millis(200);
 
 struct Watcher {

@@ -47,7 +47,7 @@ impl<S> WriteDeadline<S> {
         self.expire(context).map(Err)
     }
 
-    /// The same for a flush or shutdown. On a plain socket these never block, and counting them as progress would reset
+    /// Times a flush or shutdown. On a plain socket these never block, and counting them as progress would reset
     /// the timer of a stalled write. With TLS they may block, and count as progress only if they did.
     fn settle(
         &mut self,

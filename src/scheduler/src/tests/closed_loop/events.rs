@@ -21,7 +21,7 @@ pub(super) enum Event {
     StopsMeasuring(NodeId, Resource),
     /// Other data fills its disk to this percentage, which may exceed the capacity.
     DiskFills(NodeId, u64),
-    /// The same for its memory.
+    /// Other data fills its memory to this percentage.
     MemoryFills(NodeId, u64),
     /// The traffic goes to other shards, and takes this percentage of the fleet's network.
     LoadShifts(u64),

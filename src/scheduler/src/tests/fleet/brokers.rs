@@ -17,7 +17,7 @@ pub struct Machine {
     pub capacity: Resources,
     /// Bytes on its disk that belong to no replica.
     pub other_disk: u64,
-    /// The same for its memory.
+    /// Bytes of its memory that belong to no replica.
     pub other_memory: u64,
     pub sends_reports: bool,
     /// How long its reports take to arrive.
@@ -206,7 +206,7 @@ impl Fleet {
         (running.map(|node| (node, self.total(node, &hosted[&node])))).collect()
     }
 
-    /// The same in thousandths of its capacity.
+    /// Each broker's load in thousandths of its capacity.
     pub fn utilization(&self) -> BTreeMap<NodeId, Resources> {
         let mut used = self.used();
         for (node, used) in &mut used {

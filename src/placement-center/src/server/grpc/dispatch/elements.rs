@@ -28,7 +28,7 @@ static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
         .expect("the compiled-in descriptors are valid")
 });
 
-/// The same request, whose body fails in place of the last frame of a message with too many elements.
+/// Makes a request's body fail in place of the last frame of a message with too many elements.
 pub(super) fn limited(request: Request<Body>, limits: &LimitsConfig) -> Request<Body> {
     let elements_max = limits.request_elements_max();
     if limits.message_bytes_max() <= ELEMENT_BYTES_MIN * elements_max {

@@ -22,7 +22,7 @@ pub(super) fn is_used<B>(request: &Request<B>) -> bool {
     encoding.is_some_and(|encoding| encoding == "gzip")
 }
 
-/// The same request without compression. `bytes_max` bounds each message before and after decompression.
+/// Decompresses a request. `bytes_max` bounds each message before and after decompression.
 pub(super) fn decompressed(mut request: Request<Body>, bytes_max: usize) -> Request<Body> {
     request.headers_mut().remove(GRPC_ENCODING);
     request.map(|body| {
