@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use clap::Parser;
 use scheduler::planner::{
-    Candidate, Event, Group, Hold, NewGroup, Node, Problem, Racks, Replica, Shard, failover_load,
-    place, plan,
+    Event, GroupInput, GroupToPlace, Hold, NodeForGroup, NodeInput, Problem, Racks, Replica,
+    ShardInput, failover_load, place, plan,
 };
 
 /// What to measure.
@@ -73,27 +73,27 @@ const FLEETS: [Fleet; 4] = [
 impl Fleet {
     /// The fleet with all groups placed in sequence.
     fn problem(&self) -> Problem {
-        let node = |at| Node::new((self.weight)(at), at / self.per_rack);
-        let nodes: Vec<Node> = (0..self.racks * self.per_rack).map(node).collect();
-        let seat = |node: &Node| Candidate {
+        let node = |at| NodeInput::new((self.weight)(at), at / self.per_rack);
+        let nodes: Vec<NodeInput> = (0..self.racks * self.per_rack).map(node).collect();
+        let seat = |node: &NodeInput| NodeForGroup {
             node: *node,
             replicas: 0,
             leaders: 0,
         };
-        let mut seats: Vec<Candidate> = nodes.iter().map(seat).collect();
+        let mut seats: Vec<NodeForGroup> = nodes.iter().map(seat).collect();
         let mut problem = Problem {
             nodes,
             ..Problem::default()
         };
         for group in 0..self.shards / GROUP {
-            let wanted = NewGroup {
+            let wanted = GroupToPlace {
                 shards: GROUP,
                 replicas: REPLICAS,
                 racks: Racks::Strict,
                 seed: u64::from(group),
             };
             let placed = place(&seats, wanted).expect("a healthy fleet has room");
-            problem.groups.push(Group {
+            problem.groups.push(GroupInput {
                 replicas: REPLICAS,
                 racks: Racks::Strict,
             });
@@ -107,7 +107,7 @@ impl Fleet {
                     in_sync: true,
                 };
                 let replicas: Vec<Replica> = nodes.iter().map(replica).collect();
-                problem.shards.push(Shard {
+                problem.shards.push(ShardInput {
                     replicas: &replicas,
                     leader: Some(nodes[0]),
                     group,
@@ -120,7 +120,7 @@ impl Fleet {
 
     /// One more node for each rack.
     fn growth(&self) -> Vec<Event> {
-        let node = |rack| Event::AddNode(Node::new((self.weight)(rack), rack));
+        let node = |rack| Event::AddNode(NodeInput::new((self.weight)(rack), rack));
         (0..self.racks).map(node).collect()
     }
 }

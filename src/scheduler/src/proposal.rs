@@ -165,7 +165,7 @@ impl PlannerInput {
 
     fn add(&mut self, state: &State, group: &Group, is_planned: bool) {
         let number = self.problem.groups.len() as u32;
-        self.problem.groups.push(planner::Group {
+        self.problem.groups.push(planner::GroupInput {
             replicas: u32::from(group.policy.replicas),
             racks: racks_of(&group.policy),
         });
@@ -187,7 +187,7 @@ impl PlannerInput {
                 || shard.recovering
                 || !is_planned
                 || state.operator_of(id).is_some();
-            self.problem.shards.push(planner::Shard {
+            self.problem.shards.push(planner::ShardInput {
                 replicas: &replicas,
                 leader: shard.leader.and_then(|leader| position(leader.node)),
                 group: number,
@@ -319,7 +319,7 @@ pub(crate) fn racks_of(policy: &Policy) -> Racks {
 
 /// Closes a broker of the planner to what the filters rule out. `has_preferred`: the group's zones can be kept.
 pub(crate) fn mask(
-    row: &mut planner::Node,
+    row: &mut planner::NodeInput,
     candidate: &Candidate<'_>,
     options: &GroupOptions,
     has_preferred: bool,
@@ -339,11 +339,16 @@ fn planner_cap(spare: i64) -> u32 {
 }
 
 /// Converts a broker for the planner. One that has been down for `wait` counts as lost.
-pub(crate) fn planner_node(node: &Node, rack: u32, now: Millis, wait: Millis) -> planner::Node {
+pub(crate) fn planner_node(
+    node: &Node,
+    rack: u32,
+    now: Millis,
+    wait: Millis,
+) -> planner::NodeInput {
     let serves = node.liveness == Liveness::Serving;
     let waited = now.saturating_sub(node.since) >= wait && node.maintenance.is_none();
     let spare = Spare::of(node.caps, 0, 0);
-    planner::Node {
+    planner::NodeInput {
         weight: node.weight.clamp(1, WEIGHT_MAX),
         rack,
         replicas_max: planner_cap(spare.replicas),

@@ -231,7 +231,7 @@ impl Simulator {
                         .filter(|_| domain == self.spread)
                         .map(FailureDomain::Named);
                     let rack = known.map_or(next, |it| *racks.entry(it).or_insert(next));
-                    let mut node = planner::Node::new(*weight, rack);
+                    let mut node = planner::NodeInput::new(*weight, rack);
                     let broker =
                         added_broker(labels.len(), Labels::of(self.spread, label), *weight);
                     mask(
@@ -262,7 +262,11 @@ impl Simulator {
     }
 
     /// Like [`planner::failover_load`], except that any broker can take over an assignment shard.
-    fn failover_load(&self, problem: &Problem, loads: &[planner::Load]) -> planner::FailoverLoad {
+    fn failover_load(
+        &self,
+        problem: &Problem,
+        loads: &[planner::NodeCounts],
+    ) -> planner::FailoverLoad {
         let weights = problem
             .nodes
             .iter()

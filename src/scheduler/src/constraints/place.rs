@@ -4,7 +4,7 @@ use super::{Candidate, DomainLimit, Duty, FailureDomain};
 use crate::command::SHARDS_MAX;
 use crate::entity::*;
 use crate::load::{Freshness, NodeUsage, Summary};
-use crate::planner::{self, NewGroup};
+use crate::planner::{self, GroupToPlace};
 use crate::proposal::{planner_node, racks, racks_of};
 use crate::reply::Rejection;
 use crate::state::{NodeEntry, State};
@@ -208,8 +208,8 @@ fn place_among(
     let nodes: Vec<&Node> = targets.iter().map(|entry| &entry.node).collect();
     check_domains(state, cluster, policy, &options.rules, &nodes)?;
     let candidates = targets.iter().zip(racks(&nodes, policy.spread));
-    let candidates = candidates.map(|(target, rack)| planner::Candidate {
-        node: planner::Node {
+    let candidates = candidates.map(|(target, rack)| planner::NodeForGroup {
+        node: planner::NodeInput {
             weight: weigh(&target.node)
                 .unwrap_or(1)
                 .clamp(1, planner::WEIGHT_MAX),
@@ -218,7 +218,7 @@ fn place_among(
         replicas: target.node_load.replicas,
         leaders: target.node_load.leaders,
     });
-    let group = NewGroup {
+    let group = GroupToPlace {
         shards: count,
         replicas: u32::from(policy.replicas),
         racks: racks_of(policy),
@@ -239,7 +239,7 @@ fn place_among(
 }
 
 /// Converts the planner's error, adding the number of the first shard that does not fit.
-fn refuse(rejection: planner::Unplaceable, group: NewGroup, first: u32) -> Rejection {
+fn refuse(rejection: planner::Unplaceable, group: GroupToPlace, first: u32) -> Rejection {
     match rejection {
         planner::Unplaceable::Invalid(invalid) => Rejection::Invalid(invalid.to_string()),
         planner::Unplaceable::Nodes { replicas, nodes } => Rejection::TooFewNodes {

@@ -2,7 +2,7 @@
 
 mod recurrence;
 
-use super::readiness::{Readiness, Reports, ShardState};
+use super::readiness::{Readiness, ShardReports, ShardState};
 use crate::constraints::Urgency;
 use crate::entity::*;
 use crate::{Command, IsrReport, LeaderChoice, NewPlan, Observations, Session, State};
@@ -19,14 +19,14 @@ const MEMORY_MS: Millis = 3_600_000;
 /// The shards that have failed in this term.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
-    shards: BTreeMap<ShardId, History>,
+    shards: BTreeMap<ShardId, FailureHistory>,
     recurrences: Recurrences,
     /// For each broker, the number of shards that have failed on it and work elsewhere.
     pub(super) failed_shards: BTreeMap<NodeKey, usize>,
 }
 
 #[derive(Debug, Default)]
-struct History {
+struct FailureHistory {
     /// When it last failed on each broker, and in which of its registrations.
     brokers: BTreeMap<NodeKey, (Millis, NodeEpoch)>,
     /// The leader epoch of the last failure, and when that began.
@@ -44,7 +44,7 @@ impl Failures {
     pub(super) fn decide(
         &mut self,
         state: &State,
-        reports: &Reports,
+        reports: &ShardReports,
         observed: &Observations,
         now: Millis,
     ) -> Vec<Command> {
@@ -115,7 +115,7 @@ impl Failures {
 
     /// Takes a leader that still fails after its failover out of the ISR, if that can do without it. Commits would
     /// otherwise wait for the successor's lag limit.
-    fn dismiss_deposed(&mut self, state: &State, reports: &Reports) -> Vec<Command> {
+    fn dismiss_deposed(&mut self, state: &State, reports: &ShardReports) -> Vec<Command> {
         let commands = self.shards.iter_mut().filter_map(|(id, history)| {
             let shard = state.shard(*id)?;
             let leader = shard.acting_leader()?;
@@ -145,7 +145,7 @@ impl Failures {
     }
 
     /// Notes recoveries, and forgets old failures and those of brokers that have restarted.
-    fn update(&mut self, state: &State, reports: &Reports, now: Millis) {
+    fn update(&mut self, state: &State, reports: &ShardReports, now: Millis) {
         self.failed_shards.clear();
         self.shards.retain(|id, history| {
             history.brokers.retain(|key, (time, epoch)| {
@@ -230,7 +230,7 @@ impl Failures {
     }
 }
 
-impl History {
+impl FailureHistory {
     fn record(&mut self, leader: Session, leader_epoch: u64, now: Millis) {
         let is_repeat = self
             .brokers

@@ -20,7 +20,7 @@ use crate::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
 use crate::mutation::mutant;
 use crate::{Session, State};
 pub use expiry::ExpiredLease;
-use handovers::Handovers;
+use handovers::PendingHandovers;
 use serde::{Deserialize, Serialize};
 use snapshot::BrokerInfo;
 pub use snapshot::BrokerSnapshot;
@@ -119,7 +119,7 @@ pub struct Sessions {
     /// Time of the last call of `tick`; `None` if stall detection is not in use.
     last_tick: Option<u64>,
     brokers: BTreeMap<NodeKey, BrokerSession>,
-    handovers: Handovers,
+    handovers: PendingHandovers,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -164,7 +164,7 @@ impl Sessions {
             revision: 0,
             last_tick: None,
             brokers: BTreeMap::new(),
-            handovers: Handovers::default(),
+            handovers: PendingHandovers::default(),
         }
     }
 
@@ -194,7 +194,7 @@ impl Sessions {
     pub fn promote(&mut self, term: u64, state: &State, now: u64, stamp: Millis) {
         self.term = Some(term);
         self.revision = 0;
-        self.handovers = Handovers::default();
+        self.handovers = PendingHandovers::default();
         self.brokers.clear();
         self.update(BrokerSnapshot::take(state), now);
         for broker in self.brokers.values_mut() {

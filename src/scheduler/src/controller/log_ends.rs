@@ -38,12 +38,12 @@ pub(super) struct Position {
 /// The reports received, by shard.
 #[derive(Debug, Default)]
 pub struct LogEnds {
-    shards: BTreeMap<ShardId, ShardReports>,
+    shards: BTreeMap<ShardId, ReportedEnds>,
     last_scan: u64,
 }
 
 #[derive(Debug, Default)]
-struct ShardReports {
+struct ReportedEnds {
     /// When the first report arrived.
     since: u64,
     leader_epoch: u64,
@@ -68,10 +68,10 @@ impl LogEnds {
             }
             let reported = self.shards.entry(log.shard).or_default();
             if reported.leader_epoch != log.leader_epoch {
-                *reported = ShardReports {
+                *reported = ReportedEnds {
                     since: now,
                     leader_epoch: log.leader_epoch,
-                    ..ShardReports::default()
+                    ..ReportedEnds::default()
                 };
             }
             reported.received.insert(node.node, now);

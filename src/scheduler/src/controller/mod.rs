@@ -98,7 +98,7 @@ pub struct Core<H> {
     sessions: Mutex<Sessions>,
     log_ends: Mutex<LogEnds>,
     /// Locked after the state, and before `failures` and `log_ends`.
-    shard_reports: Mutex<readiness::Reports>,
+    shard_reports: Mutex<readiness::ShardReports>,
     failures: Mutex<failures::Failures>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
@@ -155,7 +155,7 @@ impl<H: Host> Core<H> {
     pub fn demote(&self) {
         self.sessions.lock().demote();
         *self.log_ends.lock() = LogEnds::default();
-        *self.shard_reports.lock() = readiness::Reports::new(self.host.now_ms());
+        *self.shard_reports.lock() = readiness::ShardReports::new(self.host.now_ms());
         *self.failures.lock() = failures::Failures::default();
         *self.successions.lock() = succession::Successions::default();
         *self.suspects.lock() = suspects::Suspects::default();

@@ -114,10 +114,10 @@ impl Readiness {
 
 /// The latest report of each broker.
 #[derive(Debug, Default)]
-pub(super) struct Reports {
+pub(super) struct ShardReports {
     /// When this member became the leader.
     since: Millis,
-    brokers: BTreeMap<NodeKey, Reported>,
+    brokers: BTreeMap<NodeKey, ReportedShards>,
     /// See [`Readiness::taken_from`].
     taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
     /// When the target of each shard's move has last reported that it is starting.
@@ -127,7 +127,7 @@ pub(super) struct Reports {
 }
 
 #[derive(Debug)]
-struct Reported {
+struct ReportedShards {
     epoch: NodeEpoch,
     received: Millis,
     sequence: u64,
@@ -136,11 +136,11 @@ struct Reported {
     failing: Vec<ShardId>,
 }
 
-impl Reports {
-    pub(super) fn new(since: Millis) -> Reports {
-        Reports {
+impl ShardReports {
+    pub(super) fn new(since: Millis) -> ShardReports {
+        ShardReports {
             since,
-            ..Reports::default()
+            ..ShardReports::default()
         }
     }
 
@@ -150,7 +150,7 @@ impl Reports {
         Session { node, epoch }: Session,
         report: ShardReport,
         now: Millis,
-    ) -> Option<&Reported> {
+    ) -> Option<&ReportedShards> {
         let sequence = report.sequence;
         let known = self.brokers.get(&node).map(|it| (it.epoch, it.sequence));
         // A retry through another member can overtake a report.
@@ -162,7 +162,7 @@ impl Reports {
             let failing = failing.map(|(id, _)| *id).collect();
             self.brokers.insert(
                 node,
-                Reported {
+                ReportedShards {
                     epoch,
                     received: now,
                     sequence,
@@ -176,7 +176,7 @@ impl Reports {
         Some(reported)
     }
 
-    fn of(&self, state: &State, id: ShardId, node: NodeId) -> Option<&Reported> {
+    fn of(&self, state: &State, id: ShardId, node: NodeId) -> Option<&ReportedShards> {
         let cluster = state.group(id.group)?.cluster;
         self.brokers.get(&NodeKey { cluster, node })
     }

@@ -7,7 +7,7 @@
 //! * Otherwise the most advanced replica starts, once all have reported or the time is up.
 
 use super::log_ends::{LogEnds, Position};
-use super::readiness::Reports;
+use super::readiness::ShardReports;
 use crate::constraints::{Candidate, Duty};
 use crate::entity::*;
 use crate::mutation::mutant;
@@ -42,7 +42,7 @@ pub(super) struct Inputs<'a> {
     pub(super) state: &'a State,
     pub(super) observed: &'a Observations,
     pub(super) log_ends: &'a LogEnds,
-    pub(super) reports: &'a Reports,
+    pub(super) reports: &'a ShardReports,
     pub(super) now: Millis,
     pub(super) wait_ms: Millis,
 }

@@ -7,7 +7,7 @@
 mod history;
 mod links;
 
-use super::readiness::{Reports, ShardState};
+use super::readiness::{ShardReports, ShardState};
 use crate::constraints::Rank;
 use crate::entity::*;
 use crate::mutation::mutant;
@@ -45,7 +45,7 @@ pub(super) struct Suspects {
 pub(super) struct Evidence<'a> {
     pub(super) state: &'a State,
     pub(super) observed: &'a Observations,
-    pub(super) reports: &'a Reports,
+    pub(super) reports: &'a ShardReports,
     /// For each broker, the number of shards that have failed on it and work elsewhere.
     pub(super) failed_shards: &'a BTreeMap<NodeKey, usize>,
     /// Successors that did not catch up in time.

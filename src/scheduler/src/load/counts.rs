@@ -60,21 +60,21 @@ pub(super) fn even_out(model: &mut Model<'_>, idle: u64) {
 }
 
 /// The utilization within which a broker stays, so that the next plan has no reason to undo a move.
-struct Limits {
+struct UtilizationLimits {
     least: u64,
     most: Resources,
     /// Whether its CPU is in use. Moving an owner to it would then restart a process for no gain.
     is_employed: bool,
 }
 
-fn limits_of(model: &Model<'_>, idle: u64) -> Vec<Limits> {
+fn limits_of(model: &Model<'_>, idle: u64) -> Vec<UtilizationLimits> {
     let bound = Bound::of(model);
     let goals = bound
         .goals(model, 0)
         .into_iter()
         .zip(&bound.levels)
         .zip(&model.brokers);
-    let limits = goals.map(|((goals, level), broker)| Limits {
+    let limits = goals.map(|((goals, level), broker)| UtilizationLimits {
         is_employed: broker.utilization().cpu > idle,
         least: if *level < idle { 0 } else { level / 2 },
         most: Resources::from_fn(|it| percent_of(goals.transfers[it].max(idle), GOAL_PERCENT)),
@@ -118,7 +118,7 @@ impl Counts {
         (count << 32) / self.weights[node as usize]
     }
 
-    fn even_out(&mut self, model: &mut Model<'_>, limits: &[Limits]) {
+    fn even_out(&mut self, model: &mut Model<'_>, limits: &[UtilizationLimits]) {
         let sources = model.members().map(|node| {
             let movable = self.shards(model, node).filter(|it| model.is_movable(*it));
             let mut shards: Vec<u32> = movable.collect();
@@ -163,7 +163,7 @@ impl Counts {
     fn shift(
         &self,
         model: &Model<'_>,
-        limits: &[Limits],
+        limits: &[UtilizationLimits],
         (shard, from, to): (u32, u32, u32),
     ) -> Option<Shift> {
         let is_transfer = self.counted == Counted::Leaders && !model.class(shard).is_assignment;

@@ -21,7 +21,7 @@ const PROGRESS_DIVISOR: u64 = 200;
 
 /// The kinds of shift that a pass makes.
 #[derive(Clone, Copy)]
-struct Pass {
+struct SheddingPass {
     /// Replica moves, or else the changes that copy nothing.
     copies: bool,
     /// Whether a target may end up above its goal, to pass the load on later.
@@ -29,20 +29,20 @@ struct Pass {
 }
 
 /// From the cheapest to the most expensive. A pass runs only when the cheaper ones achieve nothing.
-const PASSES: [Pass; 4] = [
-    Pass {
+const PASSES: [SheddingPass; 4] = [
+    SheddingPass {
         copies: false,
         overshoots: false,
     },
-    Pass {
+    SheddingPass {
         copies: false,
         overshoots: true,
     },
-    Pass {
+    SheddingPass {
         copies: true,
         overshoots: false,
     },
-    Pass {
+    SheddingPass {
         copies: true,
         overshoots: true,
     },
@@ -100,7 +100,7 @@ pub(super) fn shed(model: &mut Model<'_>, bound: &Bound, idle: u64, steps_max: u
 
 impl Shedder<'_, '_> {
     /// Relieves every overloaded broker once, the worst first. Returns whether anything changed.
-    fn run(&mut self, pass: Pass) -> bool {
+    fn run(&mut self, pass: SheddingPass) -> bool {
         let members = self.model.members();
         let overloads =
             members.flat_map(|node| Resource::ALL.map(|resource| Overload { node, resource }));
@@ -114,7 +114,7 @@ impl Shedder<'_, '_> {
         self.model.steps.len() > steps
     }
 
-    fn goal(&self, node: u32, pass: Pass) -> Resources {
+    fn goal(&self, node: u32, pass: SheddingPass) -> Resources {
         let Goals { copies, transfers } = self.goals[node as usize];
         if pass.copies { copies } else { transfers }
     }
@@ -123,7 +123,7 @@ impl Shedder<'_, '_> {
         self.model.broker(node).utilization()[resource]
     }
 
-    fn excess(&self, overload: Overload, pass: Pass) -> u64 {
+    fn excess(&self, overload: Overload, pass: SheddingPass) -> u64 {
         let goal = self.goal(overload.node, pass)[overload.resource];
         let threshold = if pass.copies && self.underused.is_empty() {
             self.harmless
@@ -134,7 +134,7 @@ impl Shedder<'_, '_> {
             .saturating_sub(goal.max(threshold))
     }
 
-    fn relieve(&mut self, overload: Overload, pass: Pass) {
+    fn relieve(&mut self, overload: Overload, pass: SheddingPass) {
         let mut failures = 0;
         for shard in self.candidates(overload, pass) {
             let excess = self.excess(overload, pass);
@@ -165,7 +165,7 @@ impl Shedder<'_, '_> {
     }
 
     /// The shards whose shift would relieve the broker, best first.
-    fn candidates(&self, overload: Overload, pass: Pass) -> Vec<u32> {
+    fn candidates(&self, overload: Overload, pass: SheddingPass) -> Vec<u32> {
         let (model, Overload { node, resource }) = (&*self.model, overload);
         if self.excess(overload, pass) == 0 {
             return Vec::new();
@@ -198,7 +198,7 @@ impl Shedder<'_, '_> {
         rated.into_iter().map(|(_, shard)| shard).collect()
     }
 
-    fn best_transfer(&self, shard: u32, overload: Overload, pass: Pass) -> Option<Shift> {
+    fn best_transfer(&self, shard: u32, overload: Overload, pass: SheddingPass) -> Option<Shift> {
         let replicas = self.model.shards[shard as usize].replicas.iter();
         let shifts = replicas.map(|to| Shift {
             shard,
@@ -213,7 +213,7 @@ impl Shedder<'_, '_> {
             .map(|(_, shift)| shift)
     }
 
-    fn best_move(&mut self, shard: u32, overload: Overload, pass: Pass) -> Option<Shift> {
+    fn best_move(&mut self, shard: u32, overload: Overload, pass: SheddingPass) -> Option<Shift> {
         let count = self.model.brokers.len() as u32;
         let shifts = (self.cursor..count).chain(0..self.cursor).map(|to| Shift {
             shard,
@@ -231,7 +231,7 @@ impl Shedder<'_, '_> {
     }
 
     /// The highest utilization that the shift raises; `None` if the pass does not accept the shift.
-    fn rate(&self, shift: Shift, overload: Overload, pass: Pass) -> Option<u64> {
+    fn rate(&self, shift: Shift, overload: Overload, pass: SheddingPass) -> Option<u64> {
         let goal = self.goal(overload.node, pass)[overload.resource];
         let relieved = self.utilization(overload);
         let ceiling = relieved.saturating_sub(goal / PROGRESS_DIVISOR + 1);

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::count_table::CountTable;
-use super::problem::{Hold, Node, Problem, Racks};
+use super::problem::{Hold, NodeInput, Problem, Racks};
 use super::racks::RackLimits;
 
 /// No node.
@@ -16,8 +16,8 @@ pub(super) struct Assignment<'a> {
     pub(super) problem: &'a Problem,
     pub(super) limits: RackLimits,
     /// One per shard, plus a sentinel that ends the last shard's slots.
-    rows: Vec<Row>,
-    slots: Vec<Slot>,
+    rows: Vec<ShardRow>,
+    slots: Vec<ReplicaRow>,
     /// Node -> slots on it.
     hosted: Vec<Vec<u32>>,
     /// Node -> shards it leads.
@@ -30,7 +30,7 @@ pub(super) struct Assignment<'a> {
 
 /// A shard.
 #[derive(Clone, Copy)]
-struct Row {
+struct ShardRow {
     /// Its first slot.
     start: u32,
     group: u32,
@@ -43,7 +43,7 @@ struct Row {
 
 /// One replica of one shard, or room for a missing one.
 #[derive(Clone, Copy)]
-struct Slot {
+struct ReplicaRow {
     node: u32,
     shard: u32,
     /// Its index in `hosted`.
@@ -71,7 +71,7 @@ impl<'a> Assignment<'a> {
         for shard in 0..shards {
             assignment.add(shard);
         }
-        assignment.rows.push(Row {
+        assignment.rows.push(ShardRow {
             start: assignment.slots.len() as u32,
             group: 0,
             leader: NONE,
@@ -99,7 +99,7 @@ impl<'a> Assignment<'a> {
                 self.spread
                     .add(row.group as usize, replica.node as usize, true);
             }
-            self.slots.push(Slot {
+            self.slots.push(ReplicaRow {
                 node: replica.map_or(NONE, |replica| replica.node),
                 shard: shard as u32,
                 position,
@@ -117,7 +117,7 @@ impl<'a> Assignment<'a> {
         let replicas = row.replicas.iter();
         let has_source = replicas.filter(|it| it.in_sync).any(|it| source(it.node));
         let stuck = !has_source && !row.replicas.is_empty();
-        self.rows.push(Row {
+        self.rows.push(ShardRow {
             start,
             group: row.group,
             leader,
@@ -126,7 +126,7 @@ impl<'a> Assignment<'a> {
         });
     }
 
-    pub(super) fn node(&self, node: u32) -> &Node {
+    pub(super) fn node(&self, node: u32) -> &NodeInput {
         &self.problem.nodes[node as usize]
     }
 

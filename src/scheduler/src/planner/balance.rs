@@ -3,14 +3,14 @@
 
 use super::chain::Search;
 use super::eligibility::TargetQuery;
-use super::pass::Pass;
 use super::problem::Hold;
-use super::run::{Run, mix};
+use super::run::{Planning, mix};
+use super::sweep::Sweep;
 
 /// Replicas compared per move. More candidates spread groups better but take longer.
 const CANDIDATES: usize = 16;
 
-impl Run<'_> {
+impl Planning<'_> {
     /// Brings each node within one replica of its share, as far as limits and racks allow.
     pub(super) fn balance(&mut self) {
         self.compute_targets(false);
@@ -19,11 +19,11 @@ impl Run<'_> {
             return;
         }
         loop {
-            for pass in Pass::ALL {
+            for pass in Sweep::ALL {
                 while self.round(pass) {}
             }
-            if !self.balance_by_chain(Pass::OverToRoom)
-                && !self.balance_by_chain(Pass::SpareToUnder)
+            if !self.balance_by_chain(Sweep::OverToRoom)
+                && !self.balance_by_chain(Sweep::SpareToUnder)
             {
                 return;
             }
@@ -37,18 +37,18 @@ impl Run<'_> {
         nodes.any(|node| self.targets[node].is_off(self.assignment.load(node), tolerance))
     }
 
-    fn is_source(&self, pass: Pass, node: usize) -> bool {
+    fn is_source(&self, pass: Sweep, node: usize) -> bool {
         let balances = self.assignment.problem.nodes[node].balances();
         balances && pass.is_source(&self.targets[node], self.assignment.load(node))
     }
 
-    fn is_receiver(&self, pass: Pass, node: usize) -> bool {
+    fn is_receiver(&self, pass: Sweep, node: usize) -> bool {
         let is_receiver = self.assignment.problem.nodes[node].takes_replicas();
         is_receiver && pass.is_receiver(&self.targets[node], self.assignment.load(node))
     }
 
     /// Moves one replica off each source node, fullest first. Returns whether anything moved.
-    fn round(&mut self, pass: Pass) -> bool {
+    fn round(&mut self, pass: Sweep) -> bool {
         let nodes = 0..self.targets.len();
         let mut sources: Vec<usize> = nodes
             .clone()
@@ -115,7 +115,7 @@ impl Run<'_> {
     }
 
     /// Rebalances through a chain of moves when no direct move is left.
-    fn balance_by_chain(&mut self, pass: Pass) -> bool {
+    fn balance_by_chain(&mut self, pass: Sweep) -> bool {
         let nodes = 0..self.targets.len();
         let starts: Vec<u32> = nodes
             .clone()

@@ -7,7 +7,7 @@ use std::fmt;
 use super::assignment::NONE;
 use super::eligibility::{RejectReason, TargetQuery};
 use super::problem::Hold;
-use super::run::Run;
+use super::run::Planning;
 
 /// A constraint and the shards that it blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl fmt::Display for Shortage {
 }
 
 /// Collects the shards that still need repair after planning.
-pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
+pub(super) fn blocked(run: &Planning<'_>) -> Vec<Blocked> {
     let mut found: BTreeMap<Shortage, Blocked> = BTreeMap::new();
     for shard in run.to_repair.iter().copied() {
         let Some(constraint) = constraint(run, shard) else {
@@ -91,7 +91,7 @@ pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
     found.into_values().collect()
 }
 
-fn constraint(run: &Run<'_>, shard: usize) -> Option<Shortage> {
+fn constraint(run: &Planning<'_>, shard: usize) -> Option<Shortage> {
     let assignment = &run.assignment;
     let leader = assignment.leader(shard);
     let unled = leader == NONE || !assignment.node(leader).live;

@@ -4,7 +4,7 @@
 use super::assignment::NONE;
 use super::eligibility::TargetQuery;
 use super::motive::Motive;
-use super::run::Run;
+use super::run::Planning;
 
 /// The parameters of a search.
 pub(super) struct Search<'s> {
@@ -18,7 +18,7 @@ pub(super) struct Search<'s> {
 
 /// How a node was reached.
 #[derive(Clone, Copy)]
-struct Step {
+struct ChainLink {
     from: u32,
     slot: u32,
 }
@@ -26,7 +26,7 @@ struct Step {
 /// The moves of a chain in execution order, as slot and target node.
 pub(super) type Chain = Vec<(usize, u32)>;
 
-impl Run<'_> {
+impl Planning<'_> {
     /// The shortest chain from a start to a goal, with its start node.
     pub(super) fn chain(&self, search: &Search<'_>) -> Option<(u32, Chain)> {
         let nodes = self.assignment.problem.nodes.len();
@@ -43,7 +43,7 @@ impl Run<'_> {
             head += 1;
             let seen = queue.len();
             self.expand(from, search.balance, &mut unseen, |to, slot| {
-                steps[to as usize] = Some(Step { from, slot });
+                steps[to as usize] = Some(ChainLink { from, slot });
                 queue.push(to);
             });
             let goal = queue[seen..].iter().find(|to| search.goals[**to as usize]);
@@ -122,7 +122,7 @@ impl Run<'_> {
 }
 
 /// Traces the steps back from a goal. The last hop comes first, because it makes room for the one before it.
-fn trace(steps: &[Option<Step>], goal: u32) -> (u32, Chain) {
+fn trace(steps: &[Option<ChainLink>], goal: u32) -> (u32, Chain) {
     let mut chain = Chain::new();
     let mut at = goal;
     while let Some(step) = steps[at as usize] {

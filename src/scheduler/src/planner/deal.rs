@@ -4,15 +4,15 @@
 
 use std::ops::Range;
 
-use super::place::{Candidate, NewGroup};
+use super::place::{GroupToPlace, NodeForGroup};
 use super::run::mix;
 
 /// Returns `replicas` nodes per shard, concatenated. No quota may exceed the number of shards, and the quotas must add
 /// up to the total number of replicas. A rack gets at most `most` replicas of a shard where the quotas allow it.
 pub(super) fn deal(
-    candidates: &[Candidate],
+    candidates: &[NodeForGroup],
     quotas: &[u32],
-    group: NewGroup,
+    group: GroupToPlace,
     most: u32,
 ) -> Vec<u32> {
     let (shards, replicas) = (group.shards as usize, group.replicas as usize);
@@ -41,7 +41,7 @@ pub(super) fn deal(
 }
 
 struct Deal<'s> {
-    candidates: &'s [Candidate],
+    candidates: &'s [NodeForGroup],
     shards: usize,
     replicas: usize,
     most: usize,

@@ -2,7 +2,7 @@
 
 use super::failover_load::{FailoverLoad, FailoverSimulator};
 use super::plan::Solution;
-use super::problem::{Invalid, Node, Problem};
+use super::problem::{Invalid, NodeInput, Problem};
 
 /// A hypothetical event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub enum Event {
     /// All nodes of a rack are lost permanently.
     LoseRack(u32),
     /// A node is added under the next index.
-    AddNode(Node),
+    AddNode(NodeInput),
     /// The weight of a node changes.
     Weigh {
         /// The node.
@@ -24,7 +24,7 @@ pub enum Event {
 
 /// The load of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Load {
+pub struct NodeCounts {
     /// Replicas hosted.
     pub replicas: u32,
     /// Shards led.
@@ -37,7 +37,7 @@ pub struct Forecast {
     /// The plan that responds to the events.
     pub plan: Solution,
     /// The load of each node after the plan.
-    pub loads: Vec<Load>,
+    pub loads: Vec<NodeCounts>,
     /// The effect of losing one more node after the plan.
     pub failover_load: FailoverLoad,
 }
@@ -48,7 +48,7 @@ impl Problem {
     /// # Errors
     /// When it names an unknown node or rack. Other invalid input is left to [`Problem::check`].
     pub fn happen(&mut self, event: Event) -> Result<(), Invalid> {
-        let lose = |node: &mut Node| {
+        let lose = |node: &mut NodeInput| {
             node.live = false;
             node.leaves = true;
         };
@@ -66,15 +66,15 @@ impl Problem {
         Ok(())
     }
 
-    fn node_mut(&mut self, node: u32) -> Result<&mut Node, Invalid> {
+    fn node_mut(&mut self, node: u32) -> Result<&mut NodeInput, Invalid> {
         let known = self.nodes.get_mut(node as usize);
         known.ok_or(Invalid::NoNode { node })
     }
 }
 
 /// The load of each node. The problem must be valid.
-pub fn loads(problem: &Problem) -> Vec<Load> {
-    let mut loads = vec![Load::default(); problem.nodes.len()];
+pub fn loads(problem: &Problem) -> Vec<NodeCounts> {
+    let mut loads = vec![NodeCounts::default(); problem.nodes.len()];
     for shard in problem.shards.iter() {
         for replica in shard.replicas {
             loads[replica.node as usize].replicas += 1;

@@ -7,7 +7,7 @@ use super::assignment::NONE;
 use super::count_table::CountTable;
 use super::motive::Motive;
 use super::problem::Hold;
-use super::run::Run;
+use super::run::Planning;
 
 /// A leadership transfer that would improve its group's spread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,7 +37,7 @@ impl Transfer {
     }
 }
 
-impl Run<'_> {
+impl Planning<'_> {
     /// Swaps leaderships as long as that improves some group and worsens none.
     pub(super) fn spread_groups(&mut self) {
         let problem = self.assignment.problem;

@@ -1,13 +1,13 @@
 //! Chooses the leaders of a new group's shards, as evenly as the replica placement allows.
 
-use super::place::{Candidate, NewGroup};
+use super::place::{GroupToPlace, NodeForGroup};
 use super::run::mix;
 
 /// Balancing stops after this many consecutive nodes that cannot shed a leadership. Each attempt scans all shards.
 const FAILED_MAX: usize = 8;
 
 /// Moves the chosen leader of each shard to the front.
-pub(super) fn choose_leaders(candidates: &[Candidate], group: NewGroup, placed: &mut [u32]) {
+pub(super) fn choose_leaders(candidates: &[NodeForGroup], group: GroupToPlace, placed: &mut [u32]) {
     let mut leads = Leads {
         candidates,
         replicas: group.replicas as usize,
@@ -19,7 +19,7 @@ pub(super) fn choose_leaders(candidates: &[Candidate], group: NewGroup, placed: 
 }
 
 struct Leads<'s> {
-    candidates: &'s [Candidate],
+    candidates: &'s [NodeForGroup],
     replicas: usize,
     /// The nodes of each shard, the leader first.
     placed: &'s mut [u32],
@@ -29,7 +29,7 @@ struct Leads<'s> {
 
 impl Leads<'_> {
     /// Greedy pass: picks the node that leads the fewest shards of this group, then the fewest overall.
-    fn choose(&mut self, group: NewGroup) {
+    fn choose(&mut self, group: GroupToPlace) {
         for (shard, nodes) in (0_u64..).zip(self.placed.chunks_mut(self.replicas)) {
             let best = (0..nodes.len()).min_by_key(|position| {
                 let at = nodes[*position] as usize;
@@ -120,6 +120,6 @@ impl Leads<'_> {
 }
 
 /// A leader count relative to the node's weight.
-fn weighted_load(candidate: &Candidate, leads: u32) -> u64 {
+fn weighted_load(candidate: &NodeForGroup, leads: u32) -> u64 {
     u64::from(leads) * 1_000_000 / u64::from(candidate.node.weight)
 }

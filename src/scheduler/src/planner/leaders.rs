@@ -2,11 +2,11 @@
 
 use super::assignment::NONE;
 use super::motive::{Imbalance, Motive};
-use super::pass::Pass;
 use super::problem::Hold;
-use super::run::Run;
+use super::run::Planning;
+use super::sweep::Sweep;
 
-impl Run<'_> {
+impl Planning<'_> {
     /// Brings each node within one leader of its share, as far as its replicas allow.
     pub(super) fn balance_leaders(&mut self) {
         self.compute_leader_targets(false);
@@ -15,28 +15,28 @@ impl Run<'_> {
         if !targets.any(|(target, leads)| target.is_off(*leads, tolerance)) {
             return;
         }
-        for pass in Pass::ALL {
+        for pass in Sweep::ALL {
             self.transfer_directly(pass);
         }
-        for pass in [Pass::OverToRoom, Pass::SpareToUnder] {
+        for pass in [Sweep::OverToRoom, Sweep::SpareToUnder] {
             while self.transfer_by_chain(pass) {}
         }
     }
 
-    fn has_surplus(&self, pass: Pass, node: u32) -> bool {
+    fn has_surplus(&self, pass: Sweep, node: u32) -> bool {
         let at = node as usize;
         self.assignment.node(node).may_lead()
             && pass.is_source(&self.leader_targets[at], self.assignment.leads[at])
     }
 
-    fn wants_more(&self, pass: Pass, node: u32) -> bool {
+    fn wants_more(&self, pass: Sweep, node: u32) -> bool {
         let at = node as usize;
         self.assignment.node(node).may_lead()
             && pass.is_receiver(&self.leader_targets[at], self.assignment.leads[at])
     }
 
     /// Transfers leaderships directly from nodes above their share to nodes below it.
-    fn transfer_directly(&mut self, pass: Pass) {
+    fn transfer_directly(&mut self, pass: Sweep) {
         for to in 0..self.assignment.problem.nodes.len() as u32 {
             let mut at = 0;
             while self.wants_more(pass, to)
@@ -78,7 +78,7 @@ impl Run<'_> {
 
     /// Moves one leadership along a chain of nodes, from one with too many to one with too few. Returns whether there
     /// was such a chain.
-    fn transfer_by_chain(&mut self, pass: Pass) -> bool {
+    fn transfer_by_chain(&mut self, pass: Sweep) -> bool {
         let nodes = self.assignment.problem.nodes.len() as u32;
         let starts: Vec<u32> = (0..nodes)
             .filter(|node| self.has_surplus(pass, *node))
@@ -96,7 +96,7 @@ impl Run<'_> {
 
     /// Finds the shortest path from a start to a node that needs more leaderships. Returns the shard through which each
     /// node was reached, and the last node.
-    fn shortest_path(&self, pass: Pass, starts: Vec<u32>) -> Option<(Vec<Option<usize>>, u32)> {
+    fn shortest_path(&self, pass: Sweep, starts: Vec<u32>) -> Option<(Vec<Option<usize>>, u32)> {
         let nodes = self.assignment.problem.nodes.len();
         let mut seen = vec![false; nodes];
         for node in &starts {

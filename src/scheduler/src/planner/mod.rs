@@ -28,7 +28,6 @@ mod leaders;
 mod lookup;
 mod motive;
 mod ownership;
-mod pass;
 mod place;
 mod plan;
 mod problem;
@@ -36,20 +35,21 @@ mod racks;
 mod repair;
 mod run;
 mod score;
+mod sweep;
 mod targets;
 #[cfg(test)]
 mod tests;
 
 pub use blocked::{Blocked, Shortage};
 pub use failover_load::{FailoverLoad, FailoverSimulator};
-pub use forecast::{Event, Forecast, Load, failover_load, loads};
+pub use forecast::{Event, Forecast, NodeCounts, failover_load, loads};
 pub use lookup::shard_of;
 pub use motive::{Imbalance, Motive};
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
-pub use place::{Candidate, NewGroup, Unplaceable, place};
+pub use place::{GroupToPlace, NodeForGroup, Unplaceable, place};
 pub use plan::{Change, PlannedMove, Solution, Stale, plan, score_of};
 pub use problem::{
-    Group, Hold, Invalid, NODES_MAX, Node, Problem, REPLICAS_MAX, Racks, Replica, Shard, Shards,
-    Tuning, UNLIMITED, WEIGHT_MAX,
+    GroupInput, Hold, Invalid, NODES_MAX, NodeInput, Problem, REPLICAS_MAX, Racks, Replica,
+    ShardInput, Shards, Tuning, UNLIMITED, WEIGHT_MAX,
 };
 pub use score::{Evenness, Score};

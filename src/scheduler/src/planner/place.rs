@@ -5,15 +5,15 @@ use thiserror::Error;
 
 use super::deal::deal;
 use super::initial_leaders::choose_leaders;
-use super::problem::{Invalid, Node, Racks, check_nodes, check_replicas};
+use super::problem::{Invalid, NodeInput, Racks, check_nodes, check_replicas};
 use super::racks::RackLimits;
 use super::targets::{NodeCapacity, Target, limit, water_fill_racks};
 
 /// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Candidate {
+pub struct NodeForGroup {
     /// The node.
-    pub node: Node,
+    pub node: NodeInput,
     /// Replicas hosted.
     pub replicas: u32,
     /// Shards led.
@@ -22,7 +22,7 @@ pub struct Candidate {
 
 /// A group to be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NewGroup {
+pub struct GroupToPlace {
     /// Number of shards.
     pub shards: u32,
     /// Replicas per shard, `1..=REPLICAS_MAX`.
@@ -63,8 +63,8 @@ pub enum Unplaceable {
 ///
 /// # Errors
 /// When the request is invalid or the nodes cannot hold the group.
-pub fn place(candidates: &[Candidate], group: NewGroup) -> Result<Vec<u32>, Unplaceable> {
-    let nodes: Vec<Node> = candidates.iter().map(|candidate| candidate.node).collect();
+pub fn place(candidates: &[NodeForGroup], group: GroupToPlace) -> Result<Vec<u32>, Unplaceable> {
+    let nodes: Vec<NodeInput> = candidates.iter().map(|candidate| candidate.node).collect();
     check_nodes(&nodes)?;
     check_replicas(0, group.replicas)?;
     let (quotas, most) = quotas(candidates, nodes, group)?;
@@ -75,9 +75,9 @@ pub fn place(candidates: &[Candidate], group: NewGroup) -> Result<Vec<u32>, Unpl
 
 /// Each node's quota of the group's replicas, and the per-rack limit for one shard.
 fn quotas(
-    candidates: &[Candidate],
-    mut nodes: Vec<Node>,
-    group: NewGroup,
+    candidates: &[NodeForGroup],
+    mut nodes: Vec<NodeInput>,
+    group: GroupToPlace,
 ) -> Result<(Vec<u32>, u32), Unplaceable> {
     for (node, candidate) in nodes.iter_mut().zip(candidates) {
         // Treat a node that takes no replicas as having no room.
@@ -115,9 +115,9 @@ fn quotas(
 
 /// The quotas being computed.
 struct Shares<'s> {
-    candidates: &'s [Candidate],
+    candidates: &'s [NodeForGroup],
     /// The nodes, with their remaining room as the cap.
-    nodes: &'s [Node],
+    nodes: &'s [NodeInput],
     shards: u64,
     /// Node -> replicas.
     quotas: Vec<u32>,
@@ -127,7 +127,7 @@ impl Shares<'_> {
     /// Distributes `wanted` more replicas: shares are rounded down, and the remainder goes to the least loaded nodes
     /// with a fractional share. `room` is each rack's capacity. Returns how many did not fit.
     fn add(&mut self, wanted: u64, mut room: Vec<u64>) -> u64 {
-        let cap = |(node, row): (usize, &Node)| NodeCapacity {
+        let cap = |(node, row): (usize, &NodeInput)| NodeCapacity {
             node,
             weight: row.weight,
             max: limit(row.replicas_max, self.shards).saturating_sub(self.quotas[node]),

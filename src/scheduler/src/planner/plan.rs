@@ -5,8 +5,8 @@ use thiserror::Error;
 
 use super::blocked::{Blocked, blocked};
 use super::motive::Motive;
-use super::problem::{Invalid, Problem, Replica, Shard, Shards};
-use super::run::Run;
+use super::problem::{Invalid, Problem, Replica, ShardInput, Shards};
+use super::run::Planning;
 use super::score::{Score, lower_bound, score};
 
 /// One step of a plan. Each is valid once all earlier ones are done and makes nothing worse, so a plan can be stopped
@@ -74,7 +74,7 @@ pub struct Stale {
 /// When the problem is invalid.
 pub fn plan(problem: &Problem) -> Result<Solution, Invalid> {
     problem.check()?;
-    let mut run = Run::new(problem);
+    let mut run = Planning::new(problem);
     let before = score(&run);
     let lower_bound = lower_bound(&run);
     // A later phase can unblock an earlier one, so iterate to a fixed point. That also makes a second plan empty.
@@ -108,7 +108,7 @@ pub fn plan(problem: &Problem) -> Result<Solution, Invalid> {
 
 /// Scores a valid problem without planning.
 pub fn score_of(problem: &Problem) -> Score {
-    score(&Run::new(problem))
+    score(&Planning::new(problem))
 }
 
 impl Solution {
@@ -143,7 +143,7 @@ impl Solution {
         }
         let mut shards = Shards::with_capacity(rows.len(), rows.len() * 3);
         for (before, (replicas, leader)) in problem.shards.iter().zip(&rows) {
-            shards.push(Shard {
+            shards.push(ShardInput {
                 replicas,
                 leader: *leader,
                 ..before

@@ -14,7 +14,7 @@ pub const UNLIMITED: u32 = u32::MAX;
 
 /// A node that may hold replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Node {
+pub struct NodeInput {
     /// Share relative to other nodes, `1..=WEIGHT_MAX`.
     pub weight: u32,
     /// Its rack, zone or other failure domain. Any number below the number of nodes.
@@ -31,10 +31,10 @@ pub struct Node {
     pub live: bool,
 }
 
-impl Node {
+impl NodeInput {
     /// A healthy node without caps.
-    pub const fn new(weight: u32, rack: u32) -> Node {
-        Node {
+    pub const fn new(weight: u32, rack: u32) -> NodeInput {
+        NodeInput {
             weight,
             rack,
             replicas_max: UNLIMITED,
@@ -73,7 +73,7 @@ pub enum Racks {
 
 /// The policy shared by the shards of one topic, queue or namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Group {
+pub struct GroupInput {
     /// Replicas per shard, `1..=REPLICAS_MAX`.
     pub replicas: u32,
     /// Whether the rack spread is required.
@@ -103,7 +103,7 @@ pub enum Hold {
 
 /// One shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shard<'a> {
+pub struct ShardInput<'a> {
     /// Distinct nodes, in order of preference.
     pub replicas: &'a [Replica],
     /// The node that leads, one of the replicas.
@@ -142,7 +142,7 @@ impl Shards {
     ///
     /// # Panics
     /// With more than four billion replicas.
-    pub fn push(&mut self, shard: Shard<'_>) {
+    pub fn push(&mut self, shard: ShardInput<'_>) {
         self.replicas.extend_from_slice(shard.replicas);
         let end = u32::try_from(self.replicas.len()).expect("fewer replicas than four billion");
         self.rows.push(Row {
@@ -164,12 +164,12 @@ impl Shards {
     }
 
     /// The shard at an index below [`len`](Shards::len).
-    pub fn get(&self, shard: usize) -> Shard<'_> {
+    pub fn get(&self, shard: usize) -> ShardInput<'_> {
         let row = self.rows[shard];
         let start = shard
             .checked_sub(1)
             .map_or(0, |before| self.rows[before].end);
-        Shard {
+        ShardInput {
             replicas: &self.replicas[start as usize..row.end as usize],
             leader: row.leader,
             group: row.group,
@@ -178,7 +178,7 @@ impl Shards {
     }
 
     /// Iterates in index order.
-    pub fn iter(&self) -> impl Iterator<Item = Shard<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = ShardInput<'_>> {
         (0..self.len()).map(|shard| self.get(shard))
     }
 }
@@ -206,9 +206,9 @@ impl Default for Tuning {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problem {
     /// The nodes, which replicas refer to by index.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<NodeInput>,
     /// The groups, which shards refer to by index.
-    pub groups: Vec<Group>,
+    pub groups: Vec<GroupInput>,
     /// The shards.
     pub shards: Shards,
     /// Rebalancing settings.
@@ -313,7 +313,7 @@ impl Problem {
         Ok(())
     }
 
-    fn check_shard(&self, shard: usize, row: &Shard<'_>) -> Result<(), Invalid> {
+    fn check_shard(&self, shard: usize, row: &ShardInput<'_>) -> Result<(), Invalid> {
         let group = row.group;
         if group as usize >= self.groups.len() {
             return Err(Invalid::UnknownGroup { shard, group });
@@ -339,7 +339,7 @@ impl Problem {
     }
 }
 
-pub(super) fn check_nodes(nodes: &[Node]) -> Result<(), Invalid> {
+pub(super) fn check_nodes(nodes: &[NodeInput]) -> Result<(), Invalid> {
     if nodes.len() > NODES_MAX {
         return Err(Invalid::Nodes(nodes.len()));
     }

@@ -4,9 +4,9 @@ use super::assignment::NONE;
 use super::eligibility::TargetQuery;
 use super::motive::Motive;
 use super::problem::Hold;
-use super::run::Run;
+use super::run::Planning;
 
-impl Run<'_> {
+impl Planning<'_> {
     /// Moves leaderships off nodes that are down or draining, to the least loaded in-sync replica.
     pub(super) fn elect(&mut self) {
         for shard in self.to_repair.clone() {

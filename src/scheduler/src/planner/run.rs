@@ -8,7 +8,7 @@ use super::plan::{Change, PlannedMove};
 use super::problem::{Hold, Problem, REPLICAS_MAX};
 use super::targets::{NodeCapacity, Target, limit, water_fill, water_fill_racks};
 
-pub(super) struct Run<'a> {
+pub(super) struct Planning<'a> {
     pub(super) assignment: Assignment<'a>,
     pub(super) moves: Vec<PlannedMove>,
     /// Node -> replicas it should hold.
@@ -25,13 +25,13 @@ pub(super) struct Run<'a> {
     wants: Vec<u64>,
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn new(problem: &'a Problem) -> Run<'a> {
+impl<'a> Planning<'a> {
+    pub(super) fn new(problem: &'a Problem) -> Planning<'a> {
         let mut wants = vec![0; REPLICAS_MAX as usize + 1];
         for shard in problem.shards.iter() {
             wants[problem.groups[shard.group as usize].replicas as usize] += 1;
         }
-        let mut run = Run {
+        let mut run = Planning {
             assignment: Assignment::new(problem),
             moves: Vec::new(),
             targets: Vec::new(),

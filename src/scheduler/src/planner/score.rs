@@ -1,7 +1,7 @@
 //! Scores an assignment for administrators, and computes the lower bound on replica copies.
 
 use super::assignment::{Assignment, NONE};
-use super::run::Run;
+use super::run::Planning;
 use super::targets::Target;
 
 /// The quality of an assignment. All counts should be zero.
@@ -35,13 +35,13 @@ pub struct Evenness {
 }
 
 /// Scores the current assignment of a run.
-pub(super) fn score(run: &Run<'_>) -> Score {
+pub(super) fn score(run: &Planning<'_>) -> Score {
     let assignment = &run.assignment;
     let mut score = Score::default();
     for shard in run.to_repair.iter().copied() {
         let leader = assignment.leader(shard);
         score.leaderless += u64::from(leader == NONE || !assignment.node(leader).live);
-        let need = Need::of(assignment, shard);
+        let need = Deficit::of(assignment, shard);
         score.missing += need.missing;
         score.crowded += need.crowded;
         score.leaving += need.leaving;
@@ -75,15 +75,15 @@ fn evenness<'t>(loads: impl Iterator<Item = (&'t Target, u32)>) -> Evenness {
 }
 
 /// The replicas of one shard that must be added, moved or removed.
-struct Need {
+struct Deficit {
     missing: u64,
     crowded: u64,
     leaving: u64,
     extra: u64,
 }
 
-impl Need {
-    fn of(assignment: &Assignment<'_>, shard: usize) -> Need {
+impl Deficit {
+    fn of(assignment: &Assignment<'_>, shard: usize) -> Deficit {
         let wanted = u64::from(assignment.wanted(shard));
         let (mut held, mut lost, mut leaving) = (0, 0, 0);
         for holder in assignment.holders(shard) {
@@ -92,7 +92,7 @@ impl Need {
             lost += u64::from(node.leaves && !node.live);
             leaving += u64::from(node.leaves && node.live);
         }
-        Need {
+        Deficit {
             // Surplus replicas offset lost ones.
             missing: wanted.saturating_sub(held - lost),
             crowded: u64::from(assignment.crowded(shard)),
@@ -104,11 +104,11 @@ impl Need {
 
 /// The minimum number of replica copies that any plan needs: every underloaded node must receive what it lacks, and
 /// every missing, misplaced or above-share replica must be created somewhere. Caps can make more necessary.
-pub(super) fn lower_bound(run: &Run<'_>) -> u64 {
+pub(super) fn lower_bound(run: &Planning<'_>) -> u64 {
     let assignment = &run.assignment;
     let (mut needed, mut absent, mut extra) = (0, 0, 0);
     for shard in run.to_repair.iter().copied() {
-        let need = Need::of(assignment, shard);
+        let need = Deficit::of(assignment, shard);
         let misplaced = need.missing + need.crowded + need.leaving;
         needed += misplaced.saturating_sub(need.extra);
         absent += u64::from(assignment.wanted(shard))

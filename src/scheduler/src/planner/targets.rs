@@ -1,7 +1,7 @@
 //! Computes each node's share by water-filling: nodes fill in proportion to their weights up to their node and rack
 //! caps, and the overflow goes to the others. Integer arithmetic only, so every machine gets the same shares.
 
-use super::problem::{Node, UNLIMITED};
+use super::problem::{NodeInput, UNLIMITED};
 
 /// A node's share. Exact shares are fractional; rounding either way counts as balanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,7 +106,7 @@ pub(super) fn water_fill(total: u64, caps: &[NodeCapacity], targets: &mut [Targe
 pub(super) fn water_fill_racks(
     total: u64,
     caps: &[NodeCapacity],
-    racks: (&[Node], &[u64]),
+    racks: (&[NodeInput], &[u64]),
     targets: &mut [Target],
 ) -> u64 {
     let (nodes, capacity) = racks;

@@ -3,17 +3,17 @@
 
 use crate::constraints::{Candidate, Duty};
 use crate::entity::{GroupOptions, Node};
-use crate::planner::{self, Change, Load, Motive, PlannedMove, Problem};
+use crate::planner::{self, Change, Motive, NodeCounts, PlannedMove, Problem};
 use smallvec::SmallVec;
 
 struct Replay<'a> {
     brokers: &'a [Node],
-    counts: Vec<Load>,
-    shards: Vec<Row<'a>>,
+    counts: Vec<NodeCounts>,
+    shards: Vec<SimulatedShard<'a>>,
     moves: Vec<PlannedMove>,
 }
 
-struct Row<'a> {
+struct SimulatedShard<'a> {
     options: &'a GroupOptions,
     leader: Option<u32>,
     isr: SmallVec<[u32; 4]>,
@@ -28,7 +28,7 @@ pub(super) fn as_applied(
 ) -> Vec<PlannedMove> {
     let shards = problem.shards.iter().map(|shard| {
         let in_sync = shard.replicas.iter().filter(|replica| replica.in_sync);
-        Row {
+        SimulatedShard {
             options: &options[shard.group as usize],
             leader: shard.leader,
             isr: in_sync.map(|replica| replica.node).collect(),
@@ -188,7 +188,12 @@ impl Replay<'_> {
         self.recount(from, to, |counts| &mut counts.leaders);
     }
 
-    fn recount(&mut self, from: Option<u32>, to: Option<u32>, count: fn(&mut Load) -> &mut u32) {
+    fn recount(
+        &mut self,
+        from: Option<u32>,
+        to: Option<u32>,
+        count: fn(&mut NodeCounts) -> &mut u32,
+    ) {
         if let Some(from) = from {
             *count(&mut self.counts[from as usize]) -= 1;
         }

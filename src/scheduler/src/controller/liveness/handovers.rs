@@ -12,7 +12,7 @@ const LEASES_TO_STEP_DOWN: u64 = 2;
 
 /// Pending handovers, by the session of the deposed leader.
 #[derive(Debug, Default)]
-pub(super) struct Handovers(BTreeMap<(NodeKey, NodeEpoch), PendingHandover>);
+pub(super) struct PendingHandovers(BTreeMap<(NodeKey, NodeEpoch), PendingHandover>);
 
 #[derive(Clone, Copy, Debug)]
 struct PendingHandover {
@@ -22,7 +22,7 @@ struct PendingHandover {
     since: u64,
 }
 
-impl Handovers {
+impl PendingHandovers {
     /// Replaces the pending handovers with those of a snapshot, keeping the start time of unchanged ones.
     pub(super) fn update(&mut self, deposed: Vec<(Session, u64)>, now: u64) {
         let old = std::mem::take(&mut self.0);

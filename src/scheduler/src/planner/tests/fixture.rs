@@ -4,20 +4,20 @@ use crate::planner::*;
 
 /// A healthy cluster with nodes of weight 1, all shards placed by the planner.
 pub fn cluster(racks: u32, per_rack: u32, shards: u32, replicas: u32) -> Problem {
-    let nodes = (0..racks * per_rack).map(|node| Node::new(1, node % racks));
+    let nodes = (0..racks * per_rack).map(|node| NodeInput::new(1, node % racks));
     filled(nodes.collect(), shards, replicas)
 }
 
 /// Nodes with one group placed on them.
-pub fn filled(nodes: Vec<Node>, shards: u32, replicas: u32) -> Problem {
-    let candidate = |node: &Node| Candidate {
+pub fn filled(nodes: Vec<NodeInput>, shards: u32, replicas: u32) -> Problem {
+    let candidate = |node: &NodeInput| NodeForGroup {
         node: *node,
         replicas: 0,
         leaders: 0,
     };
-    let candidates: Vec<Candidate> = nodes.iter().map(candidate).collect();
+    let candidates: Vec<NodeForGroup> = nodes.iter().map(candidate).collect();
     let racks = Racks::Strict;
-    let group = NewGroup {
+    let group = GroupToPlace {
         shards,
         replicas,
         racks,
@@ -26,7 +26,7 @@ pub fn filled(nodes: Vec<Node>, shards: u32, replicas: u32) -> Problem {
     let placed = place(&candidates, group).unwrap();
     let mut problem = Problem {
         nodes,
-        groups: vec![Group { replicas, racks }],
+        groups: vec![GroupInput { replicas, racks }],
         ..Problem::default()
     };
     for nodes in placed.chunks(replicas as usize) {
@@ -42,7 +42,7 @@ pub fn push(problem: &mut Problem, nodes: &[u32], leader: Option<u32>) {
         in_sync: true,
     };
     let replicas: Vec<Replica> = nodes.iter().map(replica).collect();
-    problem.shards.push(Shard {
+    problem.shards.push(ShardInput {
         replicas: &replicas,
         leader,
         group: 0,

@@ -59,7 +59,7 @@ fn invalid_problems_are_rejected() {
 fn empty_problem_gives_empty_plan() {
     assert_eq!(plan(&Problem::default()), Ok(Solution::default()));
     let idle = Problem {
-        nodes: vec![Node::new(1, 0)],
+        nodes: vec![NodeInput::new(1, 0)],
         ..Problem::default()
     };
     assert_eq!(plan(&idle).unwrap().moves, []);
@@ -120,7 +120,6 @@ fn a_plan_for_another_state_does_not_apply() {
     assert!(!plan.moves.is_empty());
     assert!(plan.apply(&after).is_err());
     assert!(plan.apply(&Problem::default()).is_err());
-    assert!(plan.explain(&after, plan.moves.len() - 1).is_err());
 }
 
 #[test]
@@ -133,7 +132,7 @@ fn invalid_events_are_rejected() {
     assert_eq!(refused(weigh(7, 1)), Invalid::NoNode { node: 7 });
     assert_eq!(refused(weigh(0, 0)), Invalid::Weight { node: 0, weight: 0 });
     assert_eq!(
-        refused(Event::AddNode(Node::new(1, 9))),
+        refused(Event::AddNode(NodeInput::new(1, 9))),
         Invalid::Rack { node: 3, rack: 9 }
     );
 }

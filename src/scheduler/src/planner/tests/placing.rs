@@ -3,8 +3,8 @@
 use super::fixture::*;
 use crate::planner::*;
 
-fn candidates(nodes: &[Node], replicas: u32) -> Vec<Candidate> {
-    let candidate = |node: &Node| Candidate {
+fn candidates(nodes: &[NodeInput], replicas: u32) -> Vec<NodeForGroup> {
+    let candidate = |node: &NodeInput| NodeForGroup {
         node: *node,
         replicas,
         leaders: 0,
@@ -12,7 +12,7 @@ fn candidates(nodes: &[Node], replicas: u32) -> Vec<Candidate> {
     nodes.iter().map(candidate).collect()
 }
 
-const GROUP: NewGroup = NewGroup {
+const GROUP: GroupToPlace = GroupToPlace {
     shards: 12,
     replicas: 3,
     racks: Racks::Strict,
@@ -37,7 +37,9 @@ fn a_new_group_needs_no_move() {
 
 #[test]
 fn weights_are_respected() {
-    let nodes: Vec<Node> = (0..12).map(|it| Node::new(1 + it % 2, it / 4)).collect();
+    let nodes: Vec<NodeInput> = (0..12)
+        .map(|it| NodeInput::new(1 + it % 2, it / 4))
+        .collect();
     let loads = loads(&filled(nodes, 1800, 3));
     let replicas: Vec<u32> = loads.iter().map(|load| load.replicas).collect();
     assert_eq!(replicas, [300, 600].repeat(6));
@@ -45,8 +47,8 @@ fn weights_are_respected() {
 
 #[test]
 fn failed_node_shares_shards_with_many_others() {
-    let nodes: Vec<Node> = (0..30).map(|it| Node::new(1, it % 10)).collect();
-    let group = NewGroup {
+    let nodes: Vec<NodeInput> = (0..30).map(|it| NodeInput::new(1, it % 10)).collect();
+    let group = GroupToPlace {
         shards: 3000,
         ..GROUP
     };
@@ -65,7 +67,7 @@ fn failed_node_shares_shards_with_many_others() {
 
 #[test]
 fn a_new_node_does_not_get_a_whole_group() {
-    let nodes: Vec<Node> = (0..6).map(|node| Node::new(1, node % 3)).collect();
+    let nodes: Vec<NodeInput> = (0..6).map(|node| NodeInput::new(1, node % 3)).collect();
     let mut candidates = candidates(&nodes, 1000);
     candidates[0].replicas = 0;
     let placed = place(&candidates, GROUP).unwrap();
@@ -74,21 +76,21 @@ fn a_new_node_does_not_get_a_whole_group() {
 
 #[test]
 fn a_single_shard_goes_to_the_emptiest_nodes() {
-    let nodes: Vec<Node> = (0..6).map(|node| Node::new(1, node % 3)).collect();
+    let nodes: Vec<NodeInput> = (0..6).map(|node| NodeInput::new(1, node % 3)).collect();
     let mut candidates = candidates(&nodes, 10);
     for node in [1, 3, 5] {
         candidates[node].replicas = 9;
     }
-    let mut placed = place(&candidates, NewGroup { shards: 1, ..GROUP }).unwrap();
+    let mut placed = place(&candidates, GroupToPlace { shards: 1, ..GROUP }).unwrap();
     placed.sort_unstable();
     assert_eq!(placed, [1, 3, 5]);
 }
 
 #[test]
 fn unplaceable_group_is_rejected_with_the_reason() {
-    let mut nodes: Vec<Node> = (0..4).map(|node| Node::new(1, node % 2)).collect();
-    let refused = |nodes: &[Node], group| place(&candidates(nodes, 0), group).unwrap_err();
-    let too_many = NewGroup {
+    let mut nodes: Vec<NodeInput> = (0..4).map(|node| NodeInput::new(1, node % 2)).collect();
+    let refused = |nodes: &[NodeInput], group| place(&candidates(nodes, 0), group).unwrap_err();
+    let too_many = GroupToPlace {
         replicas: 5,
         ..GROUP
     };
@@ -106,7 +108,7 @@ fn unplaceable_group_is_rejected_with_the_reason() {
             nodes: 0
         }
     );
-    let none = NewGroup {
+    let none = GroupToPlace {
         replicas: 0,
         ..GROUP
     };
@@ -115,7 +117,7 @@ fn unplaceable_group_is_rejected_with_the_reason() {
         Unplaceable::Invalid(Invalid::Replicas { .. })
     ));
     nodes[3].accepts = false;
-    let four = NewGroup {
+    let four = GroupToPlace {
         replicas: 4,
         ..GROUP
     };
@@ -139,11 +141,11 @@ fn unplaceable_group_is_rejected_with_the_reason() {
         refused(&nodes, GROUP),
         Unplaceable::Invalid(Invalid::Weight { .. })
     ));
-    let empty = NewGroup { shards: 0, ..GROUP };
+    let empty = GroupToPlace { shards: 0, ..GROUP };
     assert_eq!(
         place(
             &candidates(&nodes[1..3], 0),
-            NewGroup {
+            GroupToPlace {
                 replicas: 2,
                 ..empty
             }
@@ -156,8 +158,8 @@ fn unplaceable_group_is_rejected_with_the_reason() {
 fn leaders_of_a_new_group_are_balanced() {
     for (nodes, shards, seed) in (0..400).map(|case| (4 + case % 9, 1 + case % 40, u64::from(case)))
     {
-        let nodes: Vec<Node> = (0..nodes).map(|node| Node::new(1, node % 3)).collect();
-        let group = NewGroup {
+        let nodes: Vec<NodeInput> = (0..nodes).map(|node| NodeInput::new(1, node % 3)).collect();
+        let group = GroupToPlace {
             shards,
             seed,
             ..GROUP

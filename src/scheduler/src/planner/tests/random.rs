@@ -7,20 +7,20 @@ use super::fixture::settled;
 use crate::planner::assignment::Assignment;
 use crate::planner::eligibility::TargetQuery;
 use crate::planner::racks::RackLimits;
-use crate::planner::run::Run;
+use crate::planner::run::Planning;
 use crate::planner::score::score;
 use crate::planner::*;
 
-fn nodes() -> impl Strategy<Value = Vec<Node>> {
+fn nodes() -> impl Strategy<Value = Vec<NodeInput>> {
     let node = (1_u32..5, 0_u32..5, 0_u32..20, 0_u32..60);
     vec(node, 1..14).prop_map(|rows| {
         let racks = rows.len() as u32;
-        let node = |(weight, rack, state, max): &(u32, u32, u32, u32)| Node {
+        let node = |(weight, rack, state, max): &(u32, u32, u32, u32)| NodeInput {
             accepts: *state != 0,
             leaves: matches!(state, 1 | 2),
             live: !matches!(state, 2 | 3),
             replicas_max: if *max < 30 { *max } else { UNLIMITED },
-            ..Node::new(*weight, rack % racks)
+            ..NodeInput::new(*weight, rack % racks)
         };
         rows.iter().map(node).collect()
     })
@@ -28,7 +28,7 @@ fn nodes() -> impl Strategy<Value = Vec<Node>> {
 
 /// An arbitrary cluster with arbitrary replica placement.
 fn problem() -> impl Strategy<Value = Problem> {
-    let group = (1_u32..5, any::<bool>()).prop_map(|(replicas, strict)| Group {
+    let group = (1_u32..5, any::<bool>()).prop_map(|(replicas, strict)| GroupInput {
         replicas,
         racks: if strict {
             Racks::Strict
@@ -59,7 +59,7 @@ fn problem() -> impl Strategy<Value = Problem> {
                 }
             }
             let leader = replicas.first().filter(|_| led).map(|it| it.node);
-            problem.shards.push(Shard {
+            problem.shards.push(ShardInput {
                 replicas: &replicas,
                 leader,
                 group: group % problem.groups.len() as u32,
@@ -85,7 +85,7 @@ fn repairs(score: &Score) -> [u64; 4] {
 
 /// A potential function that every move decreases, most significant component first.
 fn potential(problem: &Problem) -> [u64; 5] {
-    let mut run = Run::new(problem);
+    let mut run = Planning::new(problem);
     run.compute_targets(false);
     let score = score(&run);
     let unbalanced = score.replicas.over + score.replicas.under;
@@ -188,16 +188,16 @@ proptest! {
         loads in vec(0_u32..20, 14),
         (shards, replicas, strict, seed) in (0_u32..40, 1_u32..6, any::<bool>(), any::<u64>())
     ) {
-        let candidate = |(node, replicas): (&Node, u32)| Candidate { node: *node, replicas, leaders: 0 };
-        let candidates: Vec<Candidate> = nodes.iter().zip(loads).map(candidate).collect();
+        let candidate = |(node, replicas): (&NodeInput, u32)| NodeForGroup { node: *node, replicas, leaders: 0 };
+        let candidates: Vec<NodeForGroup> = nodes.iter().zip(loads).map(candidate).collect();
         let racks = if strict { Racks::Strict } else { Racks::Preferred };
-        let group = NewGroup { shards, replicas, racks, seed };
-        let room = |candidate: &Candidate| match candidate.node.takes_replicas() {
+        let group = GroupToPlace { shards, replicas, racks, seed };
+        let room = |candidate: &NodeForGroup| match candidate.node.takes_replicas() {
             true => candidate.node.replicas_max.saturating_sub(candidate.replicas),
             false => 0,
         };
-        let open = candidates.iter().map(|candidate| Node { replicas_max: room(candidate), ..candidate.node });
-        let open: Vec<Node> = open.collect();
+        let open = candidates.iter().map(|candidate| NodeInput { replicas_max: room(candidate), ..candidate.node });
+        let open: Vec<NodeInput> = open.collect();
         let most = RackLimits::new(&open, |_| true).most(replicas);
         // A node takes one replica of each shard at most, and under a strict spread a rack takes `most`.
         let rack_room = |rack: u32| {
@@ -239,7 +239,7 @@ proptest! {
     ) {
         let mut problem = super::fixture::cluster(racks, per_rack, shards, 3);
         problem.tuning.tolerance = 0;
-        problem.nodes.extend((0..added).map(|node| Node::new(1, node % racks)));
+        problem.nodes.extend((0..added).map(|node| NodeInput::new(1, node % racks)));
         let (plan, _) = settled(&problem);
         prop_assert!(plan.copies() >= plan.lower_bound);
         prop_assert_eq!((plan.after.crowded, plan.after.missing), (0, 0));
