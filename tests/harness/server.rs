@@ -83,6 +83,19 @@ impl Server {
         Self::start(Kind::Center, Options::default())
     }
 
+    /// Like [`Server::center`], but in the data format that an upgrade from the first release leaves.
+    pub fn in_format_1() -> Result<Self> {
+        // The releases would reject the key in their file, but ignore the variable.
+        let environment = vec![("PLACEMENT_CENTER_STORAGE_INITIAL_FORMAT", "1".to_owned())];
+        Self::start(
+            Kind::Center,
+            Options {
+                environment,
+                ..Options::default()
+            },
+        )
+    }
+
     /// Starts the server under test; see [`Kind::subject`].
     pub fn subject() -> Result<Self> {
         Self::start(Kind::subject(), Options::default())

@@ -1,9 +1,10 @@
-//! The data format of directories and backups rises with the first record that needs it, and no sooner.
+//! A new cluster takes the newest data format. In any other, it rises with the first record that needs it.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use storage::FORMAT_MAX;
 
 use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
@@ -16,7 +17,7 @@ use crate::requests::{ctl, http, put, read_at};
 
 /// The time in which an idle server acts on a cause to raise the format.
 pub const RAISE_TIME: Duration = Duration::from_secs(1);
-/// The same after a refusal, which it repeats at intervals.
+/// The time in which a server repeats an attempt that was refused.
 pub const RETRY_TIME: Duration = Duration::from_secs(8);
 
 /// The number in the FORMAT file, which is all that an older release looks at.
@@ -53,9 +54,61 @@ fn refusal(result: Result<Value>) -> String {
     result.expect_err("it is refused").to_string()
 }
 
+pub fn three_in_format_1() -> Result<Cluster> {
+    Cluster::start(Plan {
+        config: "[storage]\ninitial_format = 1".to_owned(),
+        ..Plan::default()
+    })
+}
+
+fn ensure_silent_on_formats(cluster: &Cluster) -> Result<()> {
+    for id in cluster.ids() {
+        let logged = cluster.member(id)?.everything_logged();
+        ensure!(!logged.contains("format"), "{logged}");
+    }
+    Ok(())
+}
+
+fn wait_until_settled(cluster: &Cluster) -> Result<()> {
+    for id in cluster.ids() {
+        let mark = cluster.member(id)?.data().join("NEW");
+        wait::until("a settled format", DEADLINE, || {
+            (!mark.exists()).then_some(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn new_cluster_silently_takes_the_newest_format() -> Result<()> {
+    let cluster = Cluster::three()?;
+    wait_until_settled(&cluster)?;
+    assert_eq!(formats(&cluster)?, [FORMAT_MAX; 3]);
+    ensure_silent_on_formats(&cluster)?;
+    assert_eq!(raise(cluster.member(1)?, 2)?["format"], FORMAT_MAX);
+    Ok(())
+}
+
+#[test]
+fn lowest_initial_format_applies_and_only_once() -> Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        size: 2,
+        config: "[storage]\ninitial_format = {id}".to_owned(),
+        ..Plan::default()
+    })?;
+    wait_until_settled(&cluster)?;
+    cluster.join(3, 1)?;
+    wait_until_settled(&cluster)?;
+    // The others ask for later formats.
+    cluster.remove(1, 2, DEADLINE)?;
+    cluster.stop(2)?;
+    cluster.restart(2)?;
+    keeps_format(&cluster.member(2)?.data(), 1, RAISE_TIME)
+}
+
 #[test]
 fn format_is_raised_on_all_members_or_on_none() -> Result<()> {
-    let mut cluster = Cluster::three()?;
+    let mut cluster = three_in_format_1()?;
     let leader = cluster.leader(DEADLINE)?;
     let [follower, absent] = cluster.others(leader)[..] else {
         anyhow::bail!("expected three members");
@@ -103,7 +156,7 @@ pub fn short_log() -> Plan {
 
 /// Raises the format of member 1, and writes until only a snapshot can tell a new member.
 pub fn raise_and_truncate(cluster: &Cluster) -> Result<()> {
-    raise(cluster.member(1)?, 2)?;
+    raise(cluster.member(1)?, FORMAT_MAX)?;
     let raised_at = cluster.raft_status(1)?.applied;
     let value = "v".repeat(100_000);
     wait::until("log truncation", DEADLINE, || {
@@ -117,13 +170,14 @@ fn snapshot_raises_the_format_of_a_new_member() -> Result<()> {
     let mut cluster = Cluster::start(short_log())?;
     raise_and_truncate(&cluster)?;
     cluster.join(2, 1)?;
-    assert_eq!(formats(&cluster)?, [2, 2]);
+    assert_eq!(formats(&cluster)?, [FORMAT_MAX; 2]);
+    ensure_silent_on_formats(&cluster)?;
     Ok(())
 }
 
 #[test]
 fn backups_and_restored_directories_have_the_format_of_the_state() -> Result<()> {
-    let server = Server::center()?;
+    let server = Server::in_format_1()?;
     put(&server, "k", "v")?;
     for format in [1, 2, 3] {
         raise(&server, format)?;
@@ -143,7 +197,7 @@ fn backups_and_restored_directories_have_the_format_of_the_state() -> Result<()>
 
 #[test]
 fn lowered_format_file_is_corrected_at_the_next_start() -> Result<()> {
-    let mut server = Server::center()?;
+    let mut server = Server::in_format_1()?;
     raise(&server, 2)?;
     server.stop()?;
     let file = server.data().join("FORMAT");
@@ -155,7 +209,7 @@ fn lowered_format_file_is_corrected_at_the_next_start() -> Result<()> {
 
 #[test]
 fn slow_stop_from_before_the_start_of_a_member_raises_no_format() -> Result<()> {
-    let mut cluster = Cluster::three()?;
+    let mut cluster = three_in_format_1()?;
     let leader = cluster.leader(DEADLINE)?;
     let absent = cluster.others(leader)[0];
     let server = cluster.member(leader)?;

@@ -9,7 +9,9 @@ use harness::random::Random;
 use harness::{Cluster, Server, client, wait};
 use protocol::etcdserverpb::CompactionRequest;
 
-use crate::format::{RETRY_TIME, directory_format, keeps_format, raise, short_log};
+use crate::format::{
+    RETRY_TIME, directory_format, keeps_format, raise, short_log, three_in_format_1,
+};
 use crate::pinned::DEADLINE;
 use crate::requests::{put, read_at};
 
@@ -17,10 +19,10 @@ use crate::requests::{put, read_at};
 fn large_value_raises_the_format_unless_that_is_turned_off() -> Result<()> {
     let pinned = Cluster::start(Plan {
         size: 1,
-        config: "[storage]\nlarge_values_raise_format = false".to_owned(),
+        config: "[storage]\ninitial_format = 1\nlarge_values_raise_format = false".to_owned(),
         ..Plan::default()
     })?;
-    let (pinned, mut server) = (pinned.member(1)?, Server::center()?);
+    let (pinned, mut server) = (pinned.member(1)?, Server::in_format_1()?);
     let [small, inline, separate] = [0, 1, 2].map(|more| "v".repeat(LARGE_VALUE_BYTES - 1 + more));
     let mut revisions = vec![put(&server, "k", &small)?];
     put(pinned, "k", &inline)?;
@@ -44,7 +46,7 @@ fn large_value_raises_the_format_unless_that_is_turned_off() -> Result<()> {
 
 #[test]
 fn large_values_from_before_the_start_of_a_member_raise_no_format() -> Result<()> {
-    let mut cluster = Cluster::three()?;
+    let mut cluster = three_in_format_1()?;
     let leader = cluster.leader(DEADLINE)?;
     let absent = cluster.others(leader)[0];
     let data = cluster.member(leader)?.data();
@@ -64,7 +66,7 @@ fn large_values_from_before_the_start_of_a_member_raise_no_format() -> Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_frees_the_space_of_large_values() -> Result<()> {
     let mut cluster = Cluster::start(short_log())?;
-    raise(cluster.member(1)?, 2)?;
+    raise(cluster.member(1)?, storage::FORMAT_MAX)?;
     let state = cluster.member(1)?.data().join("state");
     let table_bytes = || -> Option<u64> {
         let files = fs::read_dir(&state).ok()?.flatten();

@@ -28,7 +28,6 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
         return running
 
     async def test_shard_moves_only_after_its_task_has_ended(self) -> None:
-        self.center.ctl("data-format raise 2 --yes")
         shards: dict[int, Shard] = {}
         proceed = asyncio.Event()
         self.addCleanup(proceed.set)

@@ -72,7 +72,6 @@ class Callbacks(unittest.TestCase):
 
     def test_shard_moves_only_after_its_stop_has_returned(self) -> None:
         center, raised = Center(self, 1, LONG_LEASE), []
-        center.ctl("data-format raise 2 --yes")
 
         def start(shard: Shard) -> None:
             if shard.number == 2:

@@ -140,7 +140,7 @@ async fn reported_load_reaches_the_center_and_follows_changes() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cpu_and_memory_reach_the_center_and_raise_its_format() -> Result<()> {
-    let server = Server::center()?;
+    let server = Server::in_format_1()?;
     let format = || std::fs::read_to_string(server.data().join("FORMAT"));
     let client = client([server.url()])?;
     let worker = Worker::start(&client, 1).await?;

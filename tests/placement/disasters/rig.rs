@@ -20,9 +20,22 @@ pub struct Rig {
 impl Rig {
     /// Brokers 1 to `brokers` in three racks. A freeze of repairs lasts for the whole test.
     pub fn start(members: u64, brokers: u32, shards: u32, flags: &[&str]) -> Result<Rig> {
+        Rig::with_config("", members, brokers, shards, flags)
+    }
+
+    /// `config` has further tables for the members.
+    pub fn with_config(
+        config: &str,
+        members: u64,
+        brokers: u32,
+        shards: u32,
+        flags: &[&str],
+    ) -> Result<Rig> {
         let center = Cluster::start(Plan {
             size: members,
-            config: "[placement]\nfence_window_ms = 3600000\nunclean_wait_ms = 8000".to_owned(),
+            config: format!(
+                "[placement]\nfence_window_ms = 3600000\nunclean_wait_ms = 8000\n{config}"
+            ),
             ..Plan::default()
         })?;
         let mut rig = Rig {

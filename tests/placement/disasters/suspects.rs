@@ -107,7 +107,7 @@ fn a_broker_that_keeps_losing_its_lease_gets_a_growing_probation() -> Result<()>
 
 #[test]
 fn a_suspect_raises_no_data_format_while_a_member_is_down() -> Result<()> {
-    let mut rig = Rig::start(3, 3, 3, &[])?;
+    let mut rig = Rig::with_config("[storage]\ninitial_format = 1", 3, 3, 3, &[])?;
     rig.center.kill(3)?;
     for _ in 0..3 {
         rig.brokers.kill(3)?;

@@ -8,7 +8,7 @@ use harness::{Cluster, Server, cluster, wait};
 use serde_json::json;
 
 use super::{old_server, old_server_reads_format_2, wait_until_restart_is_safe};
-use crate::format::{RETRY_TIME, keeps_format, raise, raise_and_truncate, short_log};
+use crate::format::{RAISE_TIME, RETRY_TIME, keeps_format, raise, raise_and_truncate, short_log};
 use crate::pinned::DEADLINE;
 use crate::requests::{put, read_at};
 
@@ -71,7 +71,11 @@ fn format_1_member_that_cannot_read_the_snapshot_stays_a_learner() -> Result<()>
     // Longer than a learner must keep up to be promoted.
     wait::until("five refused snapshots", DEADLINE, || {
         let logged = cluster.member(1).ok()?.everything_logged();
-        (logged.matches("it has version 2").count() >= 5).then_some(())
+        (logged
+            .matches(&format!("it has version {}", storage::FORMAT_MAX))
+            .count()
+            >= 5)
+            .then_some(())
     })?;
     assert_eq!(cluster.get_json(1, "/v1/status")?["learners"], json!([2]));
     put(cluster.member(1)?, "k", "still writable")?;
@@ -152,5 +156,18 @@ fn release_reads_the_blob_files_of_this_build() -> Result<()> {
             );
         }
     }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a released server: make upgrade-test"]
+fn release_opens_a_new_directory_with_an_initial_format() -> Result<()> {
+    let mut server = Server::in_format_1()?;
+    let revision = put(&server, "k", "v")?;
+    keeps_format(&server.data(), 1, RAISE_TIME)?;
+    server.stop()?;
+    server.set_program(Some(old_server()?));
+    server.restart()?;
+    assert_eq!(read_at(&server, revision)?, "v");
     Ok(())
 }

@@ -59,7 +59,7 @@ features! {
     SCHEDULING: Capability("scheduling", State::has_scheduling_records), ALWAYS;
     /// Storing a value of 32 KiB or more separately. Without it: The value costs more disk writes.
     LARGE_VALUES: Format(2), LARGE_VALUES_RAISE;
-    /// A separate address for a shard. Without it: The broker's report is refused.
+    /// A separate address for a shard. Without it: The shard shows as `starting`.
     SHARD_ADDRESSES: Format(2), ALWAYS;
     /// Moving a broker's other shards while it takes longer than a lease to stop one. Without it: They wait.
     SINGLE_HANDOVERS: Format(2), ALWAYS;
