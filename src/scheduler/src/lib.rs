@@ -42,7 +42,7 @@ pub use edit::{BrokerEdit, LimitsChange, PartialUpdate};
 pub use explain::{Explanation, Reason};
 pub use freeze::Freeze;
 pub use intents::{Intent, IntentKind, IntentState};
-#[cfg(any(test, feature = "mutants"))]
+#[cfg(test)]
 pub use mutation::{Mutation, plant};
 pub use proposal::{PlannerInput, omitted_moves};
 pub use record::{Counters, Key, Record};

@@ -1,7 +1,31 @@
 //! Mutants for mutation testing, each of which disables one guard. Compiled only for tests; in production `mutant!` is
 //! `false`. The active mutant is thread-local.
 
-#[cfg(any(test, feature = "mutants"))]
+#[cfg(test)]
+pub use plant::{Mutation, plant};
+
+#[cfg(test)]
+pub(crate) use plant::is_active_mutant;
+
+/// Whether the mutant is active.
+#[cfg(test)]
+macro_rules! mutant {
+    ($name:ident) => {
+        $crate::mutation::is_active_mutant($crate::mutation::Mutation::$name)
+    };
+}
+
+/// Always `false` in production.
+#[cfg(not(test))]
+macro_rules! mutant {
+    ($name:ident) => {
+        false
+    };
+}
+
+pub(crate) use mutant;
+
+#[cfg(test)]
 mod plant {
     use std::cell::Cell;
 
@@ -129,27 +153,3 @@ mod plant {
         ACTIVE.get() == Some(mutation)
     }
 }
-
-#[cfg(any(test, feature = "mutants"))]
-pub use plant::{Mutation, plant};
-
-#[cfg(any(test, feature = "mutants"))]
-pub(crate) use plant::is_active_mutant;
-
-/// Whether the mutant is active.
-#[cfg(any(test, feature = "mutants"))]
-macro_rules! mutant {
-    ($name:ident) => {
-        $crate::mutation::is_active_mutant($crate::mutation::Mutation::$name)
-    };
-}
-
-/// Always `false` in production.
-#[cfg(not(any(test, feature = "mutants")))]
-macro_rules! mutant {
-    ($name:ident) => {
-        false
-    };
-}
-
-pub(crate) use mutant;

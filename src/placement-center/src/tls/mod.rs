@@ -30,7 +30,6 @@ use crate::config::TlsConfig;
 use acceptor::{Clients, Port, TlsState};
 use network::tls::provider;
 use replica::Encryption;
-use rustls::crypto::CryptoProvider;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use waiting::PendingHandshakes;
@@ -38,12 +37,6 @@ use warnings::Warnings;
 
 /// The log target for TLS.
 const LOG_TARGET: &str = "tls";
-
-/// Installs the crypto provider as the process default, for client libraries that need one.
-pub fn install_provider() {
-    // Fails only if a provider was already installed deliberately.
-    let _ = CryptoProvider::install_default((*provider()).clone());
-}
 
 /// TLS counters since startup.
 #[derive(Debug, Default)]

@@ -39,8 +39,6 @@ pub enum Motive {
         /// Shards of the group that the new one led.
         to: u32,
     },
-    /// Reverts an earlier plan.
-    Revert,
     /// The measured load is unbalanced.
     Load,
 }
@@ -74,7 +72,6 @@ impl fmt::Display for Motive {
                     "one rack holds more replicas of the shard than necessary"
                 )
             }
-            Motive::Revert => write!(f, "reverts an earlier plan"),
             Motive::Load => write!(f, "the measured load is unbalanced"),
             Motive::Drain => write!(f, "the broker is being drained"),
             Motive::Room => write!(f, "makes room for a replica that fits nowhere else"),

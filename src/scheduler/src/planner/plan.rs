@@ -1,5 +1,5 @@
 //! The planner's entry point and its result: ordered moves, a lower bound, scores before and after, and what stayed
-//! blocked. Also applies and reverts plans.
+//! blocked. Also applies plans.
 
 use thiserror::Error;
 
@@ -155,30 +155,6 @@ impl Solution {
             tuning: problem.tuning,
             shards,
         })
-    }
-
-    /// The moves that undo the plan, in order. A shard that was leaderless keeps its new leader.
-    pub fn revert(&self) -> Vec<PlannedMove> {
-        let back = self.moves.iter().rev().filter_map(|step| {
-            let change = match step.change {
-                Change::Replica { from, to, leads } => Change::Replica {
-                    from: to,
-                    to: from,
-                    leads,
-                },
-                Change::Leader { from, to } => Change::Leader {
-                    from: Some(to),
-                    to: from?,
-                },
-            };
-            let reason = Motive::Revert;
-            Some(PlannedMove {
-                change,
-                reason,
-                ..*step
-            })
-        });
-        back.collect()
     }
 }
 

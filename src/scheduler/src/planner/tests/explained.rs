@@ -1,20 +1,7 @@
-//! Reverts and forecasts of plans.
+//! Forecasts, the tolerance, and shards that are held.
 
 use super::fixture::*;
 use crate::planner::*;
-
-#[test]
-fn revert_restores_the_problem() {
-    let mut problem = cluster(3, 3, 90, 3);
-    problem.nodes.push(NodeInput::new(1, 0));
-    let (plan, after) = settled(&problem);
-    assert!(plan.copies() > 0 && plan.transfers() > 0);
-    let back = Solution {
-        moves: plan.revert(),
-        ..Solution::default()
-    };
-    assert_eq!(back.apply(&after), Ok(problem));
-}
 
 #[test]
 fn forecast_predicts_moves_and_loads() {
