@@ -78,7 +78,6 @@ fn a_broker_that_keeps_losing_its_lease_gets_a_growing_probation() -> Result<()>
         rig.until("broker list", &["fenced"])?;
         rig.brokers.start(3)?;
         rig.health("its return", |health| health["under_replicated"] == 0)?;
-        // The first suspicion waits for the data format.
         wait::until(
             &format!("a probation of {probation_ms:?}"),
             DEADLINE,

@@ -53,6 +53,32 @@ fn defaults_apply_without_input() {
 }
 
 #[test]
+fn released_name_of_a_key_works_in_every_layer() {
+    for loaded in [
+        load(&["--placement-failover-raises-format=false"], &[], None),
+        load(
+            &[],
+            &[("PLACEMENT_CENTER_PLACEMENT_FAILOVER_RAISES_FORMAT", "false")],
+            None,
+        ),
+        load(
+            &[],
+            &[],
+            Some("[placement]\nfailover_raises_format = false"),
+        ),
+    ] {
+        assert!(
+            !loaded
+                .expect("an alias")
+                .settings
+                .node
+                .placement
+                .auto_raise_format
+        );
+    }
+}
+
+#[test]
 fn flag_beats_environment_beats_file_beats_default() {
     let file = Some("grpc_port = 1001\n[raft]\nelection_ms = 2001\n");
     let variables = [
@@ -110,6 +136,7 @@ fn every_key_can_be_given_by_every_layer() {
                 (format!("{path:?}"), path)
             }
             "tls.peer_name" => ("\"m{id}\"".to_owned(), "m{id}".to_owned()),
+            "storage.initial_format" => ("1".to_owned(), "1".to_owned()),
             _ => other_value(key),
         };
         let section = match key.section() {

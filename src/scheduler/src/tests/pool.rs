@@ -273,3 +273,15 @@ fn a_lower_cap_takes_the_shards_of_the_lowest_priority() {
             .may_restart(CLUSTER, turns, false, &DownNodes::default())
     );
 }
+
+#[test]
+fn places_of_a_suspect_are_no_capacity() {
+    let mut fixture = Fixture::new(0);
+    let [suspect, _] = [(); 2].map(|()| start_worker(&mut fixture, Some(2)));
+    assert_eq!(fixture.state.slots(CLUSTER), Some((0, 4)));
+    fixture.done(Command::SetSuspicion(
+        suspect.node,
+        Some((Symptom::Failing, 30_000)),
+    ));
+    assert_eq!(fixture.state.slots(CLUSTER), Some((0, 2)));
+}
