@@ -11,6 +11,7 @@ ahead=ahead$PLACEMENT_NODE
 case $PLACEMENT_HOOK in
     lead)
         echo "$PLACEMENT_EPOCH $PLACEMENT_MAY_COMMIT" >>leads
+        echo "$PLACEMENT_SESSION $PLACEMENT_SHARD_FENCE" >>fences
         if [[ $PLACEMENT_MAY_COMMIT == true || -e deaf ]]; then touch $ahead; else rm -f $ahead; fi ;;
     follow) rm -f $ahead ;;
     status)
@@ -75,5 +76,25 @@ fn record_that_may_be_acknowledged_keeps_the_leader_and_blames_no_broker() -> Re
     fleet.ctl(&format!("broker drain {leader}"))?;
     outlast(6);
     ensure!(count_stops() <= before + 1, "{}", fleet.logs());
+    Ok(())
+}
+
+#[test]
+fn fence_in_the_environment_holds_until_a_transfer() -> Result<()> {
+    let (fleet, first) = start()?;
+    let fences = fleet.read("fences");
+    let mut put = fleet.ctl_command("kv put offset 100 --fenced")?;
+    assert_eq!(put.output()?.status.code(), Some(2));
+    put.envs(
+        ["PLACEMENT_SESSION", "PLACEMENT_SHARD_FENCE"]
+            .into_iter()
+            .zip(fences.split_whitespace()),
+    );
+    let output = put.output()?;
+    ensure!(output.status.success(), "{output:?}");
+    fleet.ctl(&format!("shard transfer logs/0 --to {}", 3 - first))?;
+    fleet.wait_for_state("logs/0", "ready", "")?;
+    let refusal = String::from_utf8(put.output()?.stderr)?;
+    ensure!(refusal.contains("not applied"), "{refusal}");
     Ok(())
 }

@@ -135,7 +135,7 @@ fn format_is_raised_on_all_members_or_on_none() -> Result<()> {
     let shown: Value = serde_json::from_slice(&shown)?;
     assert_eq!(shown["members"][2]["format"], 2);
     ensure!(refusal(raise(server, 1)).contains("cannot be lowered"));
-    ensure!(refusal(raise(server, 4)).contains("no data format 4"));
+    ensure!(refusal(raise(server, 99)).contains("no data format 99"));
 
     // Once raised, the format needs no member's consent.
     cluster.kill(absent)?;

@@ -73,10 +73,16 @@ impl Slot {
     }
 
     fn values(&self, session: &Session, goal: &Goal) -> Values {
+        let epoch = self.epoch(session);
+        let writer = session
+            .broker
+            .shard_writer(&self.name.group, self.name.number, epoch);
         let mut values = session
             .config
             .values()
-            .with_shard(&self.name, self.epoch(session));
+            .with_shard(&self.name, epoch)
+            .with("session", session.broker.session_fence())
+            .with("shard_fence", writer.shard_fence());
         if let Some(port) = &*self.port.borrow() {
             values = values
                 .with("port", port.number)

@@ -407,6 +407,13 @@ fn request<Q>(message: Q, options: CallOptions, token: &Token, time: Duration) -
 }
 
 pub(crate) fn refused(status: &Status) -> Error {
+    if status
+        .metadata()
+        .get("placement-reason")
+        .is_some_and(|reason| reason == "deposed")
+    {
+        return Error::Deposed;
+    }
     Error::Refused {
         code: status.code(),
         message: status.message().to_owned(),

@@ -45,6 +45,9 @@ pub enum Error {
     /// A lease has ended, and with it the lock, leadership or registration that depended on it.
     #[error("{0}")]
     Lost(String),
+    /// A [fenced write](crate::broker::ShardWriter) had no effect, because the broker has lost the shard.
+    #[error("not applied: the broker does not lead the shard in that epoch")]
+    Deposed,
 }
 
 impl Error {
@@ -76,6 +79,7 @@ impl Error {
     pub fn code(&self) -> Option<Code> {
         match self {
             Error::Refused { code, .. } => Some(*code),
+            Error::Deposed => Some(Code::FailedPrecondition),
             _ => None,
         }
     }

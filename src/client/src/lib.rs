@@ -40,6 +40,7 @@ pub use watch::{Change, Watch, WatchEvent, Watcher};
 /// API.
 #[doc(hidden)]
 pub mod connection {
+    pub use crate::broker::fence::require_shard_fences;
     pub use crate::endpoint::Address;
     pub use crate::login::Login;
     pub use crate::options::{connector, tls_config};

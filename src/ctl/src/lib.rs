@@ -181,7 +181,14 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
     }
 }
 
-async fn dispatch_kv(session: Session, output: &Output, command: &KvCommand) -> Result<(), Error> {
+async fn dispatch_kv(
+    mut session: Session,
+    output: &Output,
+    command: &KvCommand,
+) -> Result<(), Error> {
+    if command.is_fenced() {
+        Box::pin(session.fence()).await?;
+    }
     match command {
         KvCommand::Put(put) => kv::put::run(session, output, put).await,
         KvCommand::Create(new) => kv::put::create(session, output, new).await,

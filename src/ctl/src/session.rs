@@ -17,7 +17,7 @@ use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::watch_client::WatchClient;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use tokio::time::{Instant, timeout};
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
@@ -76,6 +76,8 @@ pub struct Session {
     current: Arc<Mutex<Current>>,
     time: Duration,
     login: Option<Arc<Login>>,
+    /// Sent with every request.
+    fence: MetadataMap,
 }
 
 #[derive(Clone, Debug)]
@@ -139,6 +141,7 @@ impl Session {
             current: Arc::new(Mutex::new(current)),
             time,
             login: login.cloned(),
+            fence: MetadataMap::new(),
         })
     }
 
@@ -183,6 +186,28 @@ impl Session {
         })?;
         login.renew(Some(token));
         Ok(())
+    }
+
+    /// Fences all further writes with the values that the agent gives to a program.
+    pub async fn fence(&mut self) -> Result<(), Error> {
+        let (login, ..) = self.request(()).into_parts();
+        for (name, variable) in [
+            ("placement-session", "PLACEMENT_SESSION"),
+            ("placement-shard", "PLACEMENT_SHARD_FENCE"),
+        ] {
+            let value = std::env::var(variable)
+                .ok()
+                .and_then(|text| text.parse().ok());
+            let missing = || {
+                Error::Center(format!(
+                    "--fenced needs {variable}, as placement-agent sets it"
+                ))
+            };
+            self.fence.insert(name, value.ok_or_else(missing)?);
+        }
+        let asking = connection::require_shard_fences(self.channel(), login);
+        self.wait(Effect::Read, async { asking.await.map(Response::new) })
+            .await
     }
 
     /// The connected endpoint.
@@ -239,7 +264,7 @@ impl Session {
 
     /// Builds a request with the token and no deadline, for streams.
     pub fn streaming_request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
+        let mut request = Request::from_parts(self.fence.clone(), Default::default(), message);
         if let Some(login) = &self.login {
             login.authorize(request.metadata_mut());
         }

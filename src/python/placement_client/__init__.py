@@ -3,7 +3,16 @@
 from ._async_worker import AsyncWorker
 from ._broadcasts import Broadcast
 from ._client import Client
-from ._errors import CompactedError, Error, InvalidError, LostError, OutcomeUnknownError, RefusedError, UnavailableError
+from ._errors import (
+    CompactedError,
+    DeposedError,
+    Error,
+    InvalidError,
+    LostError,
+    OutcomeUnknownError,
+    RefusedError,
+    UnavailableError,
+)
 from ._keys import Condition, Item, Listing, Operation, TxnResult
 from ._lease import Lease
 from ._load import Resources
@@ -20,6 +29,7 @@ __all__ = [
     "Client",
     "CompactedError",
     "Condition",
+    "DeposedError",
     "Error",
     "Event",
     "InvalidError",

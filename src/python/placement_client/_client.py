@@ -10,7 +10,7 @@ from typing import Self
 from . import _arguments as check
 from ._arguments import Data
 from ._errors import InvalidError
-from ._keys import Condition, Item, Listing, Operation, TxnResult, item, txn_result
+from ._keys import Condition, Item, Listing, Operation, TxnResult, item, transact
 from ._lease import Lease
 from ._lock import Lock
 from ._login import Login
@@ -79,13 +79,7 @@ class Client:
         self, when: Sequence[Condition] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
     ) -> TxnResult:
         """Atomically runs `then` if all conditions hold, and else `otherwise`."""
-        for parts, kind in (when, Condition), (then, Operation), (otherwise, Operation):
-            if not isinstance(parts, Sequence) or not all(isinstance(it, kind) for it in parts):
-                raise InvalidError("when must be a list of Condition, and then and otherwise lists of Operation")
-        success, failure = [it._message for it in then], [it._message for it in otherwise]
-        request = pb.TxnRequest(compare=[it._message for it in when], success=success, failure=failure)
-        writes = not all(it.HasField("request_range") for it in success + failure)
-        return txn_result(self._transport.call(KV + "Txn", request, pb.TxnResponse, at_most_once=writes))
+        return transact(self._transport, (), when, then, otherwise)
 
     def watch(self, key: Data, *, prefix: bool = False, after: int | None = None) -> Watch:
         """Watches a key or prefix for the changes after a revision; by default, after the current one."""

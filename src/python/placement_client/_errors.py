@@ -28,6 +28,10 @@ class CompactedError(RefusedError):
     """A watch or listing needs history that is gone. List the keys again."""
 
 
+class DeposedError(RefusedError):
+    """A write on a shard came too late: the next owner may have started. Stop working on the shard."""
+
+
 class UnavailableError(Error):
     """The deadline has passed without an effect. It is safe to retry."""
 

@@ -1,6 +1,6 @@
 """Items, listings and the parts of a transaction."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Self
 
@@ -8,6 +8,7 @@ from . import _arguments as check
 from ._arguments import Data
 from ._errors import InvalidError
 from ._lease import Lease
+from ._member import Metadata
 from ._pb.etcd import rpc_pb2 as pb
 from ._pb.etcd.kv_pb2 import KeyValue
 from ._pb.placement.v1 import kv_pb2 as native
@@ -109,6 +110,24 @@ class TxnResult:
 
     def __bool__(self) -> bool:
         return self.succeeded
+
+
+def transact(
+    transport: Transport,
+    fence: Metadata,
+    when: Sequence[Condition],
+    then: Sequence[Operation],
+    otherwise: Sequence[Operation],
+) -> TxnResult:
+    for parts, kind in (when, Condition), (then, Operation), (otherwise, Operation):
+        if not isinstance(parts, Sequence) or not all(isinstance(part, kind) for part in parts):
+            raise InvalidError("when must be a list of Condition, and then and otherwise lists of Operation")
+    success = [operation._message for operation in then]
+    failure = [operation._message for operation in otherwise]
+    request = pb.TxnRequest(compare=[condition._message for condition in when], success=success, failure=failure)
+    writes = not all(operation.HasField("request_range") for operation in success + failure)
+    fence = fence if writes else ()
+    return txn_result(transport.call("/etcdserverpb.KV/Txn", request, pb.TxnResponse, at_most_once=writes, fence=fence))
 
 
 def txn_result(response: pb.TxnResponse) -> TxnResult:

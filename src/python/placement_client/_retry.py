@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import grpc
 
-from ._errors import CompactedError, RefusedError
+from ._errors import CompactedError, DeposedError, RefusedError
 
 LOGIN_REASONS = ("user name is empty", "auth store is old", "invalid auth token")
 # Another member may not have these problems.
@@ -37,11 +37,14 @@ class Decision(enum.Enum):
 class AttemptError(Exception):
     """One attempt on one member has failed."""
 
-    def __init__(self, decision: Decision, message: str, code: str = "UNAVAILABLE") -> None:
+    def __init__(self, decision: Decision, message: str, code: str = "UNAVAILABLE", reason: str = "") -> None:
         super().__init__(message)
         self.decision, self.code = decision, code
+        self.reason = reason
 
     def refusal(self) -> RefusedError:
+        if self.reason == "deposed":
+            return DeposedError("the worker does not own the shard in that epoch", self.code)
         is_compacted = self.code == "OUT_OF_RANGE" and "compacted" in str(self)
         return (CompactedError if is_compacted else RefusedError)(str(self), self.code)
 
@@ -59,7 +62,7 @@ def classify(error: grpc.RpcError) -> AttemptError:
     # Responses have no size limit, so it is the request that was too large.
     elif outcome is None and (code in REFUSALS or (code == "RESOURCE_EXHAUSTED" and "larger than max" in text)):
         decision = Decision.REFUSED
-    return AttemptError(decision, text, code)
+    return AttemptError(decision, text, code, metadata.get("placement-reason", ""))
 
 
 def classify_reason(text: str) -> Decision:

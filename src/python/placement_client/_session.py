@@ -118,6 +118,8 @@ class Session:
         if period is not None:
             for name in assigned.keys() - self._owned.keys():
                 owned = Ownership(name, assigned[name], period, worker.wake, released.get(name))
+                owned.shard._transport = worker.transport
+                owned.shard._session = self._session
                 owned.shard._may_publish = worker.may_publish
                 owned.shard._may_report_load = worker.load_reporter is not None
                 spawn(f"shard {owned.shard}", owned.run, worker.start, worker.stop, self._ended)

@@ -2,19 +2,22 @@
 
 import os
 import threading
-from collections.abc import Callable
-from typing import Any, NoReturn
+from collections.abc import Callable, Sequence
+from typing import Any, NoReturn, cast
+from urllib.parse import quote
 
 from . import _arguments as check
 from . import _gevent
 from ._assignments import Assignment, ShardName
 from ._errors import InvalidError
 from ._fork import check_process
+from ._keys import Condition, Operation, TxnResult, transact
 from ._load import NO_CAPACITY, Resources
 from ._pb.placement.v1 import shards_pb2 as pb
-from ._pb.placement.v1.placement_pb2 import ShardId
+from ._pb.placement.v1.placement_pb2 import Session, ShardId
 from ._runtime import log, now
 from ._shared import Deadline, EndEvent
+from ._transport import Transport
 
 RETRY_S = 1.0
 # Short, so that thousands of failures fit into one report.
@@ -27,6 +30,9 @@ class Shard:
     The event `stopping` is set when the work has to end, even while `start` still runs. `data` is the caller's own.
     `stopping` and `is_held` also work in a forked child.
     """
+
+    _transport: Transport
+    _session: Session
 
     def __init__(self, name: ShardName, epoch: int, is_held: Callable[[], bool], wake: threading.Event) -> None:
         self.group, self.number, self.epoch = name[0], name[1], epoch
@@ -48,6 +54,26 @@ class Shard:
         if _gevent.is_in_use():
             check_process(self._process, "under gevent, is_held")
         return self._is_held()
+
+    def put(self, key: check.Data, value: check.Data) -> int:
+        """Like `Client.put`, but raises `DeposedError` once the next owner may have started."""
+        return self.txn(then=[Operation.put(key, value)]).revision
+
+    def delete(self, key: check.Data, *, prefix: bool = False) -> int:
+        """Like `Client.delete`, but raises `DeposedError` once the next owner may have started."""
+        return cast(int, self.txn(then=[Operation.delete(key, prefix=prefix)]).results[0])
+
+    def txn(
+        self, when: Sequence[Condition] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
+    ) -> TxnResult:
+        """Like `Client.txn`. If it can write, it raises `DeposedError` once the next owner may have started."""
+        cluster = self._session.cluster
+        session = f"{cluster.kind}/{cluster.name}/{self._session.node}/{self._session.epoch}"
+        if not (session.isascii() and session.isprintable()):
+            raise InvalidError("a fenced write needs a cluster whose kind and name are printable ASCII")
+        shard = f"{quote(self.group, safe='')}/{self.number}/{self.epoch}"
+        fence = ("placement-session", session), ("placement-shard", shard)
+        return transact(self._transport, fence, when, then, otherwise)
 
     def publish(self, address: str) -> None:
         """Has lookups return this HOST:PORT for the shard. Until then they return no address."""

@@ -11,6 +11,7 @@ from ._errors import InvalidError, OutcomeUnknownError, UnavailableError
 from ._fork import guard
 from ._login import Login
 from ._member import Member, Metadata
+from ._pb.placement.v1.placement_pb2 import GetApiLevelResponse
 from ._retry import AttemptError, Decision, backoff_s
 from ._runtime import now
 
@@ -18,6 +19,18 @@ R = TypeVar("R", bound=Message)
 # Logins in a row. The second covers a user that was modified during the first.
 LOGINS_MAX = 2
 PROBE_S = 2.0
+GET_API_LEVEL = "/placement.v1.PlacementService/GetApiLevel"
+FENCE_LEVEL = 2
+
+
+def require_fences(member: Member, end: float, token: Metadata) -> None:
+    try:
+        if GetApiLevelResponse.FromString(member.call(GET_API_LEVEL, b"", end, token)).level >= FENCE_LEVEL:
+            return
+    except AttemptError as error:
+        if error.code != "UNIMPLEMENTED":
+            raise
+    raise AttemptError(Decision.REFUSED, "a fenced write needs version 0.5.0 on every member", "FAILED_PRECONDITION")
 
 
 class Transport:
@@ -26,6 +39,8 @@ class Transport:
         self.closed = threading.Event()
         self._login = login
         self._token: Metadata = ()
+        # After a fenced write, the center's data format shuts out the members that would ignore one.
+        self._honors_fences = False
         self._is_for_gevent = _gevent.is_patched()
         guard.track(self)
 
@@ -38,6 +53,7 @@ class Transport:
         at_most_once: bool = False,
         timeout: float | None = None,
         only: Member | None = None,
+        fence: Metadata = (),
     ) -> R:
         """Tries the members in turn until the deadline, or makes one attempt on `only`."""
         end = now() + (self.timeout if timeout is None else timeout)
@@ -52,8 +68,14 @@ class Transport:
                 with guard.writes if at_most_once else contextlib.nullcontext():
                     if at_most_once:
                         member.probe(min(share, now() + PROBE_S))
-                    token, is_sent = self.token(member, share), True
-                    encoded = member.call(method, request.SerializeToString(), end if at_most_once else share, token)
+                    token = self.token(member, share)
+                    if fence and not self._honors_fences:
+                        require_fences(member, share, token)
+                    is_sent = True
+                    metadata = (*token, *fence)
+                    encoded = member.call(method, request.SerializeToString(), end if at_most_once else share, metadata)
+                if fence:
+                    self._honors_fences = True
                 return response.FromString(encoded)
             except AttemptError as error:
                 if self.recover(error, member, token, logins):

@@ -24,7 +24,7 @@ mod generated {
 }
 
 /// The response to `GetApiLevel`. Each release that adds fields to requests raises it.
-pub const API_LEVEL: u32 = 1;
+pub const API_LEVEL: u32 = 2;
 
 /// Encoded `FileDescriptorSet` of the client APIs, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("public_api");

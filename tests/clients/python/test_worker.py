@@ -9,7 +9,7 @@ from subprocess import Popen
 from unittest import mock
 
 from center import DEADLINE_S, LONG_LEASE, ROOT, Center, Link, Running, until
-from placement_client import LostError, Shard
+from placement_client import DeposedError, LostError, Shard
 
 SHARDS = 6
 
@@ -69,6 +69,24 @@ class Callbacks(unittest.TestCase):
     def setUp(self) -> None:
         self.proceed = threading.Event()
         self.addCleanup(self.proceed.set)
+
+    def test_owner_writes_until_it_has_stopped(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+
+        def stop(shard: Shard) -> None:
+            shard.put("offset", "100")
+
+        old = Running(center, 1, stop=stop)
+        center.create_jobs(1, 1)
+        until("the start", lambda: old.shards)
+        deposed = old.shards[0]
+        new = Running(center, 2)
+        center.wait_serving(2)
+        center.ctl("shard transfer jobs/0 --to 2")
+        until("the next owner", lambda: new.shards)
+        self.assertEqual(new.shards[0].delete("offset"), 1)
+        self.assertRaises(DeposedError, deposed.put, "offset", "100")
+        self.assertIsNone(center.client().get("offset"))
 
     def test_shard_moves_only_after_its_stop_has_returned(self) -> None:
         center, raised = Center(self, 1, LONG_LEASE), []

@@ -3,6 +3,7 @@
 mod access;
 mod brokers;
 mod coordination;
+mod fences;
 mod fleet;
 mod health;
 mod keys;

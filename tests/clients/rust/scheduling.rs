@@ -30,7 +30,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    async fn start(client: &Client, node: u32) -> Result<Worker> {
+    pub async fn start(client: &Client, node: u32) -> Result<Worker> {
         Worker::of(client, &registration(node)?).await
     }
 
@@ -47,7 +47,7 @@ impl Worker {
         Ok(Worker { broker, events })
     }
 
-    async fn next(&mut self) -> Result<Assignment> {
+    pub async fn next(&mut self) -> Result<Assignment> {
         timeout(DEADLINE, self.events.recv())
             .await?
             .context("the stream has ended")

@@ -1,11 +1,13 @@
 //! The shards of assignment groups that a broker owns, as a stream of "start" and "stop".
 
+use super::fence::{Origin, ShardWriter};
 use super::heartbeat::Report;
 use super::{Broker, LeadershipLease, ended};
 use crate::Error;
 use crate::cluster::{ClusterView, IsrMember, Layout, ShardId, is_assignment_group};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Deref;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -35,6 +37,8 @@ struct Ownership {
     epoch: u64,
     lease: LeadershipLease,
     is_released: AtomicBool,
+    /// The wrapper keeps [`OwnedShard`] unwind-safe, as it was released. A panic cannot leave a client inconsistent.
+    writer: AssertUnwindSafe<ShardWriter>,
 }
 
 /// A shard that this broker must stop. Drop it once the work has stopped: unless the broker's lease has expired, the
@@ -50,6 +54,7 @@ pub struct Stopping {
 pub struct Assignments {
     member: IsrMember,
     view: ClusterView,
+    origin: Arc<Origin>,
     lease: LeadershipLease,
     report: watch::Sender<Report>,
     end: watch::Receiver<Option<Error>>,
@@ -107,6 +112,11 @@ impl OwnedShard {
         self.0.lease.holds() && !self.is_released()
     }
 
+    /// Writes keys only until the next owner may have started. In an orderly transfer, that includes [`Stopping`].
+    pub fn writer(&self) -> &ShardWriter {
+        &self.0.writer
+    }
+
     fn is_released(&self) -> bool {
         self.0.is_released.load(SeqCst)
     }
@@ -153,6 +163,7 @@ impl Broker {
         Ok(Assignments {
             member: self.member(),
             view: self.follow(),
+            origin: Arc::clone(&self.origin),
             lease: self.lease(),
             report: self.report.clone(),
             end: self.end.clone(),
@@ -227,6 +238,11 @@ impl Assignments {
                 epoch,
                 lease: self.lease.clone(),
                 is_released: AtomicBool::new(false),
+                writer: AssertUnwindSafe(self.origin.writer(
+                    &layout.groups[&id.group].name,
+                    id.number,
+                    epoch,
+                )),
             })))
         }));
         let applied = Some(applied);

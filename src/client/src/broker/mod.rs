@@ -30,6 +30,7 @@
 mod assignments;
 mod commands;
 mod directory;
+pub(crate) mod fence;
 mod heartbeat;
 mod lease;
 mod load;
@@ -42,6 +43,7 @@ mod shutdown;
 pub use assignments::{Assignment, Assignments, OwnedShard, Stopping};
 pub use commands::{BroadcastRequest, FleetCommand, FleetCommands};
 pub use directory::DataDirectory;
+pub use fence::ShardWriter;
 pub use lease::LeadershipLease;
 pub use load::LoadReporter;
 pub use load_report::LoadReport;
@@ -79,6 +81,7 @@ pub struct Broker {
     state: watch::Receiver<NodeState>,
     end: watch::Receiver<Option<Error>>,
     other_epoch: Arc<OnceLock<u64>>,
+    origin: Arc<fence::Origin>,
     _held: oneshot::Sender<()>,
     /// Keeps the directory locked.
     _directory: Option<DataDirectory>,
@@ -212,6 +215,7 @@ impl Client {
         });
         Broker {
             client: self.clone(),
+            origin: fence::Origin::new(self.clone(), &session),
             session,
             cluster_uuid,
             lease,
@@ -296,8 +300,8 @@ impl Broker {
         ended(self.end.clone()).await
     }
 
-    /// Whether the registration has [ended](Broker::ended) because the center was restored from an older backup. No other
-    /// process has the id then, and the broker may register again.
+    /// Whether the registration has [ended](Broker::ended) because the center was restored from an older backup. No
+    /// other process has the id then, and the broker may register again.
     pub fn is_lost_in_restore(&self) -> bool {
         self.other_epoch
             .get()

@@ -1,6 +1,7 @@
 //! A broker's reports about its shards.
 
 use super::Broker;
+use super::fence::metadata_value;
 use crate::Error;
 use crate::client::CallOptions;
 use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
@@ -10,7 +11,6 @@ use protocol::placement::v1::{
     ReportIsrRequest, ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest,
     ReportStrayReplicasRequest, SetRequest,
 };
-use tonic::metadata::{Ascii, MetadataValue};
 
 /// Maximum logs per request.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
@@ -141,8 +141,8 @@ impl Broker {
         Ok(removed)
     }
 
-    /// Writes a key only while this registration is valid, so a broker that was fenced without knowing it cannot
-    /// overwrite its successor's data. Returns the revision.
+    /// Writes a key only while this registration is valid, and returns the revision. The registration outlasts a
+    /// transfer, so write a shard's data with [`Broker::shard_writer`].
     ///
     /// # Errors
     /// [`Error::Refused`] with [`Code::FailedPrecondition`](crate::Code::FailedPrecondition) after it was fenced,
@@ -153,7 +153,7 @@ impl Broker {
             value: value.into(),
             expected_mod_revision: None,
         };
-        let fence = self.fence()?;
+        let fence = metadata_value(self.session_fence())?;
         let pending = self.client.call(
             CallOptions::AT_MOST_ONCE,
             message,
@@ -167,15 +167,5 @@ impl Broker {
         let revision = pending.await?.revision;
         self.client.saw(revision);
         Ok(revision)
-    }
-
-    fn fence(&self) -> Result<MetadataValue<Ascii>, Error> {
-        let (cluster, session) = (self.cluster(), &self.session);
-        let text = format!(
-            "{}/{}/{}/{}",
-            cluster.kind, cluster.name, session.node, session.epoch
-        );
-        text.parse()
-            .map_err(|_| Error::Invalid(format!("{text:?} is not a valid metadata value")))
     }
 }

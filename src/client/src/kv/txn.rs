@@ -1,6 +1,7 @@
 //! Transactions: conditions with a success and a failure branch, applied atomically.
 
 use super::{Item, kv, range};
+use crate::broker::ShardWriter;
 use crate::client::{CallOptions, Client};
 use crate::{Error, Lease};
 use bytes::Bytes;
@@ -56,7 +57,7 @@ impl Txn {
     }
 
     /// Whether the transaction is read-only, and so safe to retry.
-    fn only_reads(&self) -> bool {
+    pub(crate) fn only_reads(&self) -> bool {
         let reads =
             |operation: &RequestOp| matches!(operation.request, Some(Request::RequestRange(_)));
         self.0.success.iter().chain(&self.0.failure).all(reads)
@@ -208,11 +209,24 @@ impl Client {
     /// # Errors
     /// As [`Client::put`].
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult, Error> {
+        self.fenced_txn(txn, None).await
+    }
+
+    pub(crate) async fn fenced_txn(
+        &self,
+        txn: Txn,
+        writer: Option<&ShardWriter>,
+    ) -> Result<TxnResult, Error> {
         let options = match txn.only_reads() {
             true => CallOptions::IDEMPOTENT,
             false => CallOptions::AT_MOST_ONCE,
         };
-        let call = |channel, request| async move { kv(channel).txn(request).await };
+        let call = |channel, mut request: tonic::Request<TxnRequest>| async move {
+            if let Some(writer) = writer {
+                writer.fence(&channel, request.metadata_mut()).await?;
+            }
+            kv(channel).txn(request).await
+        };
         let response = self.call(options, txn.0, call).await?;
         let answers = response.responses.into_iter().map(read);
         Ok(TxnResult {

@@ -7,6 +7,9 @@ use clap::{Args, Subcommand};
 use crate::arguments::key;
 use crate::lease;
 
+const FENCED_HELP: &str =
+    "Write only while the broker of $PLACEMENT_SESSION leads the shard of $PLACEMENT_SHARD_FENCE";
+
 const PUT_EXAMPLES: &str = "\
 Examples:
   placement-ctl kv put color blue
@@ -57,6 +60,17 @@ pub enum KvCommand {
     Watch(WatchKeys),
 }
 
+impl KvCommand {
+    pub fn is_fenced(&self) -> bool {
+        match self {
+            KvCommand::Put(put) => put.fenced,
+            KvCommand::Create(new) => new.fenced,
+            KvCommand::Del(del) => del.fenced,
+            KvCommand::Get(_) | KvCommand::List(_) | KvCommand::Watch(_) => false,
+        }
+    }
+}
+
 /// `kv put`
 #[derive(Debug, Args)]
 pub struct Put {
@@ -72,6 +86,8 @@ pub struct Put {
     /// Attach the key to this lease, as printed by `lease grant`
     #[arg(long, value_name = "ID", value_parser = lease::id)]
     pub lease: Option<i64>,
+    #[arg(long, help = FENCED_HELP)]
+    pub fenced: bool,
 }
 
 /// `kv create`
@@ -83,6 +99,8 @@ pub struct NewKey {
     /// Value; - reads it from standard input
     #[arg(allow_negative_numbers = true)]
     pub value: OsString,
+    #[arg(long, help = FENCED_HELP)]
+    pub fenced: bool,
 }
 
 /// `kv get`
@@ -108,6 +126,8 @@ pub struct Del {
     /// Delete every key in the store; takes no KEY
     #[arg(long, conflicts_with_all = ["key", "prefix"])]
     pub all: bool,
+    #[arg(long, help = FENCED_HELP)]
+    pub fenced: bool,
 }
 
 /// `kv list`

@@ -5,7 +5,9 @@ use super::password::Password;
 use super::service::AuthService;
 use crate::audit::audit_result;
 use crate::error::ServiceError;
+use crate::members::features::Feature;
 use crate::raft::Deadline;
+use crate::raft::fence;
 use crate::raft::not_applied;
 use crate::raft::{Caller, Client};
 use crate::server::Authenticator;
@@ -35,7 +37,27 @@ impl Authenticator for AuthService {
         headers: &'a HeaderMap,
         client: &'a Client,
     ) -> BoxFuture<'a, Result<Arc<Caller>, ServiceError>> {
-        Box::pin(self.admit(rule, what, headers, client))
+        Box::pin(async move {
+            let caller = self.admit(rule, what, headers, client).await?;
+            if caller
+                .fence
+                .as_ref()
+                .is_some_and(|fence| fence.shard.is_some())
+            {
+                // Not all of these requests are proposed by this member.
+                if matches!(
+                    rule,
+                    Rule::Root | Rule::Cluster(ClusterAccess::Admin | ClusterAccess::Broker)
+                ) {
+                    return Err(fence::NOT_FOR_ADMINISTRATION);
+                }
+                if !self.gate.is_enabled(Feature::SHARD_FENCES) {
+                    let deadline = Deadline::of_headers(headers, self.raft.limits.request_timeout);
+                    Box::pin(self.gate.require(Feature::SHARD_FENCES, deadline)).await?;
+                }
+            }
+            Ok(caller)
+        })
     }
 }
 
@@ -49,6 +71,9 @@ impl AuthService {
     ) -> Result<Arc<Caller>, ServiceError> {
         let mut caller =
             Caller::anonymous(Arc::clone(&self.raft.published.auth), rule, client.clone());
+        if rule != Rule::Public {
+            caller.fence = fence::fence(headers)?;
+        }
         if rule == Rule::Public || !self.raft.auth().is_enforced() {
             return Ok(Arc::new(caller));
         }

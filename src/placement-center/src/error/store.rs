@@ -57,6 +57,12 @@ pub(super) fn refused(refusal: kv::Rejection) -> ErrorInfo {
             "fenced",
             "stop leading, and register again",
         ),
+        Deposed => (
+            Code::FailedPrecondition,
+            StatusCode::CONFLICT,
+            "deposed",
+            "stop working on the shard in this epoch",
+        ),
         ResponseTooLarge => (
             Code::ResourceExhausted,
             StatusCode::PAYLOAD_TOO_LARGE,

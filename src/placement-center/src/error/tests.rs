@@ -39,6 +39,7 @@ fn table() -> Vec<Expected> {
         refused(Rejection::LeaseExists, FailedPrecondition, "etcdserver: lease already exists", 409, "lease_exists"),
         refused(Rejection::LeaseTtlTooLarge, OutOfRange, "etcdserver: too large lease TTL", 400, "ttl_too_large"),
         refused(Rejection::Fenced, FailedPrecondition, "etcdserver: the broker was fenced", 409, "fenced"),
+        refused(Rejection::Deposed, FailedPrecondition, "etcdserver: not applied: the broker does not lead the shard in that epoch", 409, "deposed"),
         refused(Rejection::ResponseTooLarge, ResourceExhausted, "etcdserver: the response to the write is too large: read the keys beforehand, with a limit or as a stream", 413, "answer_too_long"),
         refused(Rejection::TooManyKeys, InvalidArgument, "etcdserver: too many keys to delete at once: delete them in parts", 400, "too_many_operations"),
         (scheduler::Rejection::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
@@ -135,6 +136,7 @@ fn kind(failure: &ServiceError) -> &'static str {
             Rejection::LeaseExists => "refused: lease exists",
             Rejection::LeaseTtlTooLarge => "refused: lease ttl too large",
             Rejection::Fenced => "refused: fenced",
+            Rejection::Deposed => "refused: deposed",
             Rejection::ResponseTooLarge => "refused: answer too long",
             Rejection::TooManyKeys => "refused: too many keys",
         },
@@ -202,7 +204,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 82;
+const KINDS: usize = 83;
 
 #[test]
 fn every_error_matches_the_table() {

@@ -1,10 +1,10 @@
 //! Fuzz targets for client headers and for messages between members.
 
 use crate::config::ClusterToken;
-use crate::kv::fence;
 use crate::lease::controller;
 use crate::placement::controller::{BrokerRequest, BrokerResponse};
 use crate::raft::Deadline;
+use crate::raft::fence;
 use crate::raft::session;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};

@@ -2,7 +2,6 @@
 
 mod admission;
 pub(crate) mod compaction;
-pub mod fence;
 pub mod grpc;
 pub(crate) mod http;
 pub(crate) mod metrics;

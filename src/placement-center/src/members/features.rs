@@ -13,6 +13,7 @@ use crate::error::admin::AdminError;
 use crate::raft::{Deadline, Raft, not_applied};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 use storage::FORMAT_MIN;
 use table::Needs;
@@ -46,6 +47,8 @@ pub(crate) struct Gate {
     raft: Arc<Raft>,
     admin: Arc<dyn Admin>,
     config: Config,
+    /// The highest format that was read, which spares frequent requests a read of the store.
+    known_format: AtomicU8,
     /// When the last attempt to enable each feature began. Locked during one.
     attempts: Mutex<BTreeMap<&'static str, Instant>>,
 }
@@ -56,19 +59,25 @@ impl Gate {
             raft,
             admin,
             config: config.clone(),
+            known_format: FORMAT_MIN.into(),
             attempts: Mutex::default(),
         }
     }
 
     /// The data format of this member's state.
     pub(crate) fn format(&self) -> Result<u8> {
-        self.raft.state.format().map_err(ServiceError::internal)
+        let format = self.raft.state.format().map_err(ServiceError::internal)?;
+        self.known_format.fetch_max(format, Relaxed);
+        Ok(format)
     }
 
     /// Whether the state already shuts out the versions that lack a feature.
     pub(crate) fn is_enabled(&self, feature: Feature) -> bool {
         match feature.needs {
-            Needs::Format(needed) => self.format().is_ok_and(|format| format >= needed),
+            Needs::Format(needed) => {
+                self.known_format.load(Relaxed) >= needed
+                    || self.format().is_ok_and(|format| format >= needed)
+            }
             Needs::Capability(_, is_in_use) => self.raft.published.placement.read(is_in_use),
         }
     }

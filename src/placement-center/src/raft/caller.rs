@@ -6,6 +6,7 @@
 use crate::error::ServiceError;
 use crate::tls::ClientName;
 use parking_lot::Mutex;
+use protocol::placement::internal::v1::Fence;
 use state::auth::{AuthReader, Author, ClusterAccess, Rejection, Rule, access_name};
 use std::fmt;
 use std::net::SocketAddr;
@@ -29,6 +30,8 @@ pub struct Caller {
     pub rule: Rule,
     /// Where the request came from.
     pub client: Client,
+    /// What its writes are conditional on.
+    pub(crate) fence: Option<Fence>,
     auth: Arc<AuthReader>,
     /// The cluster that the request was admitted to. A stream ends when its user loses access to it.
     pub(super) cluster: Mutex<Option<String>>,
@@ -43,6 +46,7 @@ impl Caller {
     pub(crate) fn anonymous(auth: Arc<AuthReader>, rule: Rule, client: Client) -> Caller {
         Caller {
             author: None,
+            fence: None,
             rule,
             client,
             auth,

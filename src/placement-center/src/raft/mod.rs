@@ -4,6 +4,7 @@
 pub(crate) mod access;
 mod caller;
 mod deadline;
+pub(crate) mod fence;
 mod integrity;
 pub(crate) mod last_known;
 pub(crate) mod peers;

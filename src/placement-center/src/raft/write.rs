@@ -59,7 +59,7 @@ impl Raft {
     }
 
     /// Submits a command without waiting. The commands of one task enter the log in order while the leader stays the
-    /// same.
+    /// same. Unlike [`Raft::write`], it leaves the caller's fence to [`fence::on_keys`](super::fence::on_keys).
     ///
     /// # Errors
     /// As for [`consensus::Handle::submit`]; the command was not applied.
@@ -93,6 +93,7 @@ impl Raft {
         command: Bytes,
         deadline: Deadline,
     ) -> Result<Reply, ServiceError> {
+        let command = self.fenced(command, deadline).await?;
         self.check_size(&command)?;
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
@@ -150,9 +151,10 @@ impl Raft {
     }
 }
 
-/// Turns an authorization failure in a reply into an error.
+/// Turns a failed authorization or fence in a reply into an error.
 pub(crate) fn permitted(reply: Reply) -> Result<Reply, ServiceError> {
     match reply {
+        Reply::Fenced(refusal) => Err(refusal.into()),
         Reply::Denied(refusal) => Err(refusal.into()),
         reply => Ok(reply),
     }

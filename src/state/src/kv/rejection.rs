@@ -44,6 +44,9 @@ pub enum Rejection {
     /// The registration under which the broker writes is no longer in service.
     #[error("the broker was fenced")]
     Fenced,
+    /// The broker does not lead the shard on which its write is conditional.
+    #[error("not applied: the broker does not lead the shard in that epoch")]
+    Deposed,
     /// The response to a write would exceed the size limit.
     #[error(
         "the response to the write is too large: read the keys beforehand, with a limit or as a stream"

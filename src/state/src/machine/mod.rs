@@ -3,6 +3,7 @@
 mod access;
 mod bump;
 mod clusters;
+pub mod fence;
 mod format;
 mod leases;
 mod priority;
@@ -17,7 +18,7 @@ pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
 use crate::watch::{RevisionBuffer, Tuning};
 use crate::{auth, kv, lease, members, placement, registry};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use consensus::{ApplyContext, MachineError, Membership, StateMachine};
 use prost::Message;
 use protocol::etcdserverpb::*;
@@ -178,9 +179,13 @@ impl StateMachine for Machine {
         {
             return Ok(Reply::Denied(refusal));
         }
-        let is_fenced = fence.is_some_and(|fence| !self.placement.serves(&fence));
-        if let Some(refused) = is_fenced.then(|| fenced(&command)).flatten() {
-            return Ok(refused);
+        if let Some(fence) = fence
+            && let Err(refusal) = self
+                .published
+                .placement
+                .read(|state| fence::check(state, &fence))
+        {
+            return Ok(fence::reply(&command, refusal));
         }
         let leases = &mut self.leases;
         Ok(match command {
@@ -334,6 +339,8 @@ pub enum Reply {
     Done,
     /// The command was not permitted, or its change of users and roles is invalid.
     Denied(auth::Rejection),
+    /// The fence of a command has not held. A put, delete or transaction has that in its own reply.
+    Fenced(kv::Rejection),
 }
 
 /// Encodes a put for the log.
@@ -406,29 +413,6 @@ fn encode_whole(command: &Command) -> Bytes {
 
 fn with_first_byte(first: u8, command: &[u8]) -> Bytes {
     [&[first], &command[1..]].concat().into()
-}
-
-/// Makes an encoded put, delete or transaction conditional on a broker still serving under its registration.
-pub fn fence(command: &Bytes, fence: Fence) -> Bytes {
-    let fence = Command {
-        fence: Some(fence),
-        ..Command::default()
-    };
-    // Concatenated protobuf messages decode as one merged message.
-    let mut out = BytesMut::with_capacity(command.len() + fence.encoded_len());
-    out.put_slice(command);
-    fence.encode_raw(&mut out);
-    out.freeze()
-}
-
-/// The reply to a write from a fenced broker. Other commands cannot be fenced.
-fn fenced(command: &command::Command) -> Option<Reply> {
-    match command {
-        command::Command::Put(_) => Some(Reply::Put(Err(kv::Rejection::Fenced))),
-        command::Command::DeleteRange(_) => Some(Reply::DeleteRange(Err(kv::Rejection::Fenced))),
-        command::Command::Txn(_) => Some(Reply::Txn(Err(kv::Rejection::Fenced))),
-        _ => None,
-    }
 }
 
 /// The fields that accompany a command.

@@ -28,7 +28,7 @@ pub fn is_trusted_unsigned(command: &[u8]) -> bool {
 }
 
 /// The number of the first field, which is the command kind, and of the first field nested in it.
-fn kind(command: &[u8]) -> Option<(u32, Option<u32>)> {
+pub(super) fn kind(command: &[u8]) -> Option<(u32, Option<u32>)> {
     let mut body = command.get(1..)?;
     let (kind, wire) = decode_key(&mut body).ok()?;
     if wire != WireType::LengthDelimited {

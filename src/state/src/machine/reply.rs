@@ -20,9 +20,11 @@ const TXN: u32 = 3;
 const COMPACT: u32 = 4;
 const LEASE_GRANT: u32 = 6;
 const LEASE_REVOKE: u32 = 7;
+/// Stands for any other command whose fence has not held.
+const FENCED: u32 = 100;
 
 /// Each rejection with its wire number. Numbers are never reused.
-const REFUSALS: [(kv::Rejection, u32); 15] = [
+const REFUSALS: [(kv::Rejection, u32); 16] = [
     (kv::Rejection::EmptyKey, 1),
     (kv::Rejection::KeyNotFound, 2),
     (kv::Rejection::ValueProvided, 3),
@@ -38,6 +40,7 @@ const REFUSALS: [(kv::Rejection, u32); 15] = [
     (kv::Rejection::Fenced, 13),
     (kv::Rejection::ResponseTooLarge, 14),
     (kv::Rejection::TooManyKeys, 15),
+    (kv::Rejection::Deposed, 16),
 ];
 
 /// Encodes the outcome of a forwarded command.
@@ -53,6 +56,7 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::LeaseRevoke(reply)) => wire(LEASE_REVOKE, reply, Wire::LeaseRevoke),
         Ok(Reply::PlacementReply(placed)) => Wire::Placement(placement::encode_placed(&placed)),
         Ok(Reply::RegistryReply(answered)) => Wire::Registry(registry::encode_result(&answered)),
+        Ok(Reply::Fenced(refusal)) => wire(FENCED, Err(refusal), std::convert::identity),
         Ok(Reply::Done) => Wire::Auth(0),
         Ok(Reply::Denied(refusal)) => Wire::Auth(refusal.number()),
         // Only the leader proposes these, so a forwarder gets no details.
@@ -128,6 +132,7 @@ fn refusal_of(refused: Refused) -> Result<Reply, NotUnderstood> {
         DELETE_RANGE => Ok(Reply::DeleteRange(Err(refusal))),
         TXN => Ok(Reply::Txn(Err(refusal))),
         COMPACT => Ok(Reply::Compact(Err(refusal))),
+        FENCED => Ok(Reply::Fenced(refusal)),
         LEASE_GRANT => Ok(Reply::LeaseGrant(Err(refusal))),
         LEASE_REVOKE => Ok(Reply::LeaseRevoke(Err(refusal))),
         _ => Err(NotUnderstood),
@@ -239,6 +244,7 @@ mod tests {
                 Reply::Compact(Err(refusal)),
                 Reply::LeaseGrant(Err(refusal)),
                 Reply::LeaseRevoke(Err(refusal)),
+                Reply::Fenced(refusal),
             ] {
                 let decoded = round_trip(Ok(reply.clone())).expect("a reply");
                 assert_eq!(format!("{decoded:?}"), format!("{reply:?}"));

@@ -264,9 +264,10 @@ fn fenced_broker_write_is_rejected() {
         cluster: "main".to_owned(),
         node: 4,
         epoch,
+        shard: None,
     };
     let mut is_written = |epoch| {
-        let put = fence(&encode_put(put("k", "v")), session(epoch));
+        let put = fence::attach(&encode_put(put("k", "v")), &session(epoch));
         match node.apply(put).expect("applied") {
             Reply::Put(Ok(_)) => true,
             Reply::Put(Err(kv::Rejection::Fenced)) => false,
@@ -277,7 +278,7 @@ fn fenced_broker_write_is_rejected() {
     node.apply(encode_placement(&Command::ServeNode(broker)))
         .expect("applied");
     let mut is_written = |epoch| {
-        let put = fence(&encode_put(put("k", "v")), session(epoch));
+        let put = fence::attach(&encode_put(put("k", "v")), &session(epoch));
         matches!(node.apply(put), Ok(Reply::Put(Ok(_))))
     };
     assert!(is_written(epoch));
@@ -285,7 +286,7 @@ fn fenced_broker_write_is_rejected() {
     assert!(!is_written(epoch + 1), "no run at all");
     node.apply(encode_placement(&Command::FenceNode(broker)))
         .expect("applied");
-    let put = fence(&encode_put(put("k", "v")), session(epoch));
+    let put = fence::attach(&encode_put(put("k", "v")), &session(epoch));
     let refused = node.apply(put).expect("applied");
     assert!(
         matches!(refused, Reply::Put(Err(kv::Rejection::Fenced))),

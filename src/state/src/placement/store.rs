@@ -4,9 +4,8 @@ use super::codec::decode_command;
 use super::rows::{self, load};
 use super::{PlacementReader, PlacementReply};
 use consensus::{ApplyContext, MachineError};
-use protocol::placement::internal::v1::Fence;
 use scheduler::Key;
-use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey};
+use scheduler::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
 
@@ -25,13 +24,13 @@ pub struct Store {
 /// Whether a broker is serving, and under which epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerStatus {
-    /// See [`Node::epoch`].
+    /// See [`scheduler::entity::Node::epoch`].
     pub epoch: NodeEpoch,
     /// Whether it is serving.
     pub serves: bool,
     /// Whether it is an observer that never serves; see [`scheduler::entity::Run::hidden`].
     pub hidden: bool,
-    /// See [`Node::is_ephemeral`].
+    /// See [`scheduler::entity::Node::is_ephemeral`].
     pub is_ephemeral: bool,
 }
 
@@ -100,21 +99,6 @@ impl Store {
     /// The cluster that was deleted since the last call.
     pub fn take_deleted(&mut self) -> Option<ClusterId> {
         self.deleted.take()
-    }
-
-    /// Whether the broker is serving under exactly this epoch.
-    pub fn serves(&self, fence: &Fence) -> bool {
-        self.published.read(|state| {
-            let cluster = state.cluster_named(&fence.kind, &fence.cluster);
-            let node = cluster.and_then(|cluster| {
-                state.node(NodeKey {
-                    cluster: cluster.id,
-                    node: NodeId(fence.node),
-                })
-            });
-            let is_current = |node: &Node| node.epoch == fence.epoch;
-            node.is_some_and(|node| is_current(node) && node.liveness == Liveness::Serving)
-        })
     }
 
     /// Notifies readers after the batch is committed.

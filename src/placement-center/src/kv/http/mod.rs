@@ -2,11 +2,11 @@
 
 pub(crate) mod json;
 
-use super::fence;
 use super::service::KvService;
 use crate::error::Outcome;
 use crate::lease::http as leases;
 use crate::raft::Deadline;
+use crate::raft::fence;
 use crate::raft::session;
 use crate::server::http::Http;
 use crate::server::http::condition::{self, IF_MATCH, IF_NONE_MATCH, condition, condition_failed};
@@ -54,6 +54,12 @@ const SESSION: Parameter = Parameter::new(
     "Fences the write: it applies only while this broker registration is serving. Format: `kind/cluster/node/epoch`.",
 );
 
+const SHARD: Parameter = Parameter::new(
+    fence::SHARD_METADATA,
+    Values::Pattern("^[^/]+/[0-9]{1,9}/[0-9]{1,18}$"),
+    "With `placement-session`: the broker must also lead this shard. Format: `group/number/leader_epoch`.",
+);
+
 const TTL: Parameter = Parameter::new(
     "ttl",
     Values::Number(1, state::lease::TTL_MAX.cast_unsigned()),
@@ -94,7 +100,7 @@ pub(crate) fn routes() -> Api<Shared> {
             delete_prefix,
             about("delete_keys", "Deletes all keys with a prefix, atomically. An empty prefix is refused; `all` deletes every key.")
                 .needs_one_of(&[PREFIX, ALL])
-                .headers(&[SESSION])
+                .headers(&[SESSION, SHARD])
                 .returns::<DeletedKeys>(200),
         )
         .get(
@@ -112,7 +118,7 @@ pub(crate) fn routes() -> Api<Shared> {
             put,
             about("put_key", "Writes a key. The body is the value. Without `ttl` or `lease`, the key no longer expires.")
                 .query(&[TTL, LEASE])
-                .headers(&[IF_MATCH, IF_NONE_MATCH, SESSION])
+                .headers(&[IF_MATCH, IF_NONE_MATCH, SESSION, SHARD])
                 .takes_bytes("The raw value.")
                 .returns::<WrittenKey>(200)
                 .fails(&[507]),
@@ -121,7 +127,7 @@ pub(crate) fn routes() -> Api<Shared> {
             path,
             delete,
             about("delete_key", "Deletes a key. Returns 404 if it does not exist; a client that retries a delete should treat that as success.")
-                .headers(&[IF_MATCH, SESSION])
+                .headers(&[IF_MATCH, SESSION, SHARD])
                 .returns::<Changed>(200),
         )
 }
@@ -191,7 +197,6 @@ async fn put(
         value,
         expected_mod_revision,
     };
-    let fence = fence::fence(&headers)?;
     let (service, deadline) = (&shared.service, shared.deadline());
     let granted = match ttl {
         Some(ttl) => Some(
@@ -203,9 +208,7 @@ async fn put(
     };
     let lease = granted.or(lease);
     let store = &shared.service;
-    let set = store
-        .set_key(request, lease.unwrap_or(0), fence, deadline)
-        .await;
+    let set = store.set_key(request, lease.unwrap_or(0), deadline).await;
     let is_unused = match &set {
         Ok(set) => !set.written,
         Err(failure) => failure.info().outcome == Outcome::NotApplied,
@@ -241,7 +244,6 @@ fn expiry(query: &Query) -> Result<(Option<u64>, Option<i64>), ApiError> {
 
 async fn delete_prefix(
     State(shared): State<Shared>,
-    headers: HeaderMap,
     uri: Uri,
 ) -> Result<Json<DeletedKeys>, ApiError> {
     let query = Query::parse(&uri, &[PREFIX, ALL])?;
@@ -254,9 +256,9 @@ async fn delete_prefix(
         let hint = "give a ?prefix= that is not empty, or ?all=true to delete every key";
         return Err(ApiError::bad_request(message, hint));
     }
-    let (store, fence) = (&shared.service, fence::fence(&headers)?);
-    let response = store
-        .delete_prefix(prefix.into(), fence, shared.deadline())
+    let response = shared
+        .service
+        .delete_prefix(prefix.into(), shared.deadline())
         .await?;
     let revision = response.header.map_or(0, |header| header.revision);
     Ok(Json(DeletedKeys {
@@ -284,10 +286,9 @@ async fn delete(
         key,
         expected_mod_revision,
     };
-    let fence = fence::fence(&headers)?;
     let deleted = shared
         .service
-        .delete_key(request, fence, shared.deadline())
+        .delete_key(request, shared.deadline())
         .await?;
     match expected_mod_revision {
         _ if deleted.deleted => Ok(Changed::at(deleted.revision.cast_unsigned())),

@@ -3,7 +3,6 @@
 use super::pipeline::Pipeline;
 use super::translate;
 use crate::error::ServiceError;
-use crate::kv::fence;
 use crate::kv::service::KvService;
 use crate::raft::Deadline;
 use crate::server::grpc::Grpc;
@@ -13,7 +12,6 @@ use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request::RequestDeleteRange;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
-use protocol::placement::internal::v1::Fence;
 use state::auth::AccessRequest;
 use state::{kv, machine};
 use std::sync::Arc;
@@ -52,22 +50,20 @@ impl KvService {
         &self,
         request: SetRequest,
         lease: i64,
-        fence: Option<Fence>,
         deadline: Deadline,
     ) -> Result<SetResponse, ServiceError> {
         self.raft.check_quota()?;
         self.check_lease_room(lease, &request.key)?;
-        let command = fenced(translate::encode_leased_set(request, lease)?, fence);
+        let command = translate::encode_leased_set(request, lease)?;
         self.raft.propose(command, deadline).await
     }
 
     pub(crate) async fn delete_key(
         &self,
         request: DeleteRequest,
-        fence: Option<Fence>,
         deadline: Deadline,
     ) -> Result<DeleteResponse, ServiceError> {
-        let command = fenced(translate::encode_delete(request)?, fence);
+        let command = translate::encode_delete(request)?;
         self.raft.propose(command, deadline).await
     }
 
@@ -75,7 +71,6 @@ impl KvService {
     pub(crate) async fn delete_prefix(
         &self,
         prefix: Bytes,
-        fence: Option<Fence>,
         deadline: Deadline,
     ) -> Result<DeleteRangeResponse, ServiceError> {
         let (key, range_end) = translate::prefix_range(prefix);
@@ -86,7 +81,7 @@ impl KvService {
         };
         kv::check_delete_range(&request)?;
         let touched = kv::Touched::default().with(&RequestDeleteRange(request.clone()));
-        let command = fenced(machine::encode_delete_range(request), fence);
+        let command = machine::encode_delete_range(request);
         self.write(command, touched, deadline).await
     }
 
@@ -110,28 +105,13 @@ impl KvService {
     }
 }
 
-fn fenced(command: Bytes, fence: Option<Fence>) -> Bytes {
-    match fence {
-        Some(fence) => machine::fence(&command, fence),
-        None => command,
-    }
-}
-
 #[tonic::async_trait]
 impl Service for Grpc<KvService> {
     type PipelineStream = Streamed<PipelineResponse>;
 
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
-        let fence = fence::fence(request.metadata().as_ref());
         let (call, request) = Call::native(&self.frontend, Rpc::Set, request)?;
-        let written = match fence {
-            Ok(fence) => {
-                self.service
-                    .set_key(request, 0, fence, call.deadline())
-                    .await
-            }
-            Err(failure) => Err(failure),
-        };
+        let written = self.service.set_key(request, 0, call.deadline()).await;
         call.finish_native(written)
     }
 
@@ -145,16 +125,8 @@ impl Service for Grpc<KvService> {
         &self,
         request: Request<DeleteRequest>,
     ) -> Result<Response<DeleteResponse>, Status> {
-        let fence = fence::fence(request.metadata().as_ref());
         let (call, request) = Call::native(&self.frontend, Rpc::Delete, request)?;
-        let deleted = match fence {
-            Ok(fence) => {
-                self.service
-                    .delete_key(request, fence, call.deadline())
-                    .await
-            }
-            Err(failure) => Err(failure),
-        };
+        let deleted = self.service.delete_key(request, call.deadline()).await;
         call.finish_native(deleted)
     }
 

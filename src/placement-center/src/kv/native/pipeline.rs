@@ -11,6 +11,7 @@ mod timer;
 
 use crate::error::{Outcome, ServiceError};
 use crate::raft::Raft;
+use crate::raft::fence;
 use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use futures::Stream;
@@ -186,7 +187,9 @@ impl Pipeline {
     }
 
     fn admit_command(&mut self, command: Result<Bytes, ServiceError>, kind: WriteKind) {
-        let checked = command.and_then(|command| self.raft.check_size(&command).map(|()| command));
+        let checked = command
+            .map(fence::on_keys)
+            .and_then(|command| self.raft.check_size(&command).map(|()| command));
         match checked {
             Ok(command) => self.submit(command, kind),
             Err(failure) => self.reject(failure),

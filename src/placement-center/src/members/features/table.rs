@@ -90,6 +90,9 @@ features! {
     /// Changing a group's rules together with its policy, its shard count or a precondition. Without it: The request is
     /// refused. Change the rules separately.
     COMBINED_GROUP_CHANGES: Format(3), ALWAYS;
+    /// Fencing a write with `placement-shard`. Without it: The write is refused. Also, `placement-session` is checked
+    /// just before a change of a lease or the registry, and not atomically with it.
+    SHARD_FENCES: Format(4), ALWAYS;
 }
 
 impl Feature {

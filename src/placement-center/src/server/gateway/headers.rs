@@ -1,10 +1,13 @@
 //! Maps HTTP request headers to gRPC metadata.
 
+use crate::raft::fence;
 use crate::raft::session::MIN_REVISION_METADATA;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 /// Headers that are forwarded unchanged.
-const FORWARDED: [HeaderName; 4] = [
+const FORWARDED: [HeaderName; 6] = [
+    HeaderName::from_static(fence::SESSION_METADATA),
+    HeaderName::from_static(fence::SHARD_METADATA),
     HeaderName::from_static("grpc-timeout"),
     MIN_REVISION_METADATA,
     HeaderName::from_static("token"),

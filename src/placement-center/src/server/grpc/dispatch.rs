@@ -20,6 +20,7 @@ use crate::memory::{Account, Delivery, RequestBody, Responding, ResponseBody};
 use crate::raft::Client;
 use crate::raft::Deadline;
 use crate::raft::Raft;
+use crate::raft::fence;
 use crate::raft::session;
 use crate::server::Frontend;
 use crate::server::gateway::Gateway;
@@ -75,14 +76,14 @@ where
     S: Clone + Send + Sync + 'static,
 {
     fn call(&self, dispatch: &Dispatch, request: Request<Body>) -> BoxedResponse {
-        match dispatch.frontend.raft.auth().is_enforced() {
-            false => Box::pin(call_service(
-                Arc::clone(&dispatch.frontend),
-                self.clone(),
-                request,
-            )),
-            true => dispatch.authenticated(self.clone(), request),
+        if dispatch.frontend.raft.auth().is_enforced() || fence::is_requested(request.headers()) {
+            return dispatch.authenticated(self.clone(), request);
         }
+        Box::pin(call_service(
+            Arc::clone(&dispatch.frontend),
+            self.clone(),
+            request,
+        ))
     }
 }
 

@@ -1,0 +1,150 @@
+//! Writes that apply only while the broker leads a shard.
+
+use super::Broker;
+use crate::{Client, Error, Operation, OperationResult, Txn, TxnResult};
+use bytes::Bytes;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+use wire::GetApiLevelRequest;
+use wire::placement_service_client::PlacementServiceClient;
+
+/// A member of a lower API level would ignore the fence.
+const FENCE_LEVEL: u32 = 2;
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// Writes keys on behalf of one shard in one leader epoch, such as its offsets. Once a successor may have started,
+/// every write fails with [`Error::Deposed`]. Other errors are those of [`Client::put`]. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct ShardWriter {
+    origin: Arc<Origin>,
+    shard: Arc<str>,
+}
+
+/// What the writers of one registration share.
+#[derive(Debug)]
+pub(super) struct Origin {
+    client: Client,
+    session: String,
+    /// A fenced write has succeeded, so the center's data format shuts out the members that would ignore one.
+    is_supported: AtomicBool,
+}
+
+impl Origin {
+    pub(super) fn new(client: Client, session: &wire::Session) -> Arc<Origin> {
+        let cluster = session.cluster.clone().unwrap_or_default();
+        let session = format!(
+            "{}/{}/{}/{}",
+            cluster.kind, cluster.name, session.node, session.epoch
+        );
+        Arc::new(Origin {
+            client,
+            session,
+            is_supported: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn writer(
+        self: &Arc<Self>,
+        group: &str,
+        number: u32,
+        leader_epoch: u64,
+    ) -> ShardWriter {
+        let group = utf8_percent_encode(group, ESCAPED);
+        ShardWriter {
+            origin: Arc::clone(self),
+            shard: format!("{group}/{number}/{leader_epoch}").into(),
+        }
+    }
+}
+
+impl Broker {
+    /// The value of the metadata `placement-session`, for writes through another client.
+    pub fn session_fence(&self) -> &str {
+        &self.origin.session
+    }
+
+    /// A writer for a shard that this broker leads. Take a new one whenever the shard's leader epoch changes.
+    pub fn shard_writer(&self, group: &str, number: u32, leader_epoch: u64) -> ShardWriter {
+        self.origin.writer(group, number, leader_epoch)
+    }
+}
+
+impl ShardWriter {
+    /// The value of the metadata `placement-shard`, for writes through another client.
+    pub fn shard_fence(&self) -> &str {
+        &self.shard
+    }
+
+    /// Writes a key, and returns the revision.
+    pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<i64, Error> {
+        Ok(self
+            .txn(Txn::new().then(Operation::put(key, value)))
+            .await?
+            .revision)
+    }
+
+    /// Deletes a key, and returns whether it existed.
+    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<bool, Error> {
+        let result = self.txn(Txn::new().then(Operation::delete(key))).await?;
+        Ok(matches!(
+            result.answers[..],
+            [OperationResult::Deleted(1..)]
+        ))
+    }
+
+    /// Executes a transaction. One that only reads is not fenced.
+    pub async fn txn(&self, txn: Txn) -> Result<TxnResult, Error> {
+        let writes = !txn.only_reads();
+        let result = self
+            .origin
+            .client
+            .fenced_txn(txn, writes.then_some(self))
+            .await?;
+        self.origin.is_supported.fetch_or(writes, Relaxed);
+        Ok(result)
+    }
+
+    /// Adds the fence to a request for the member behind `channel`.
+    pub(crate) async fn fence(
+        &self,
+        channel: &Channel,
+        metadata: &mut MetadataMap,
+    ) -> Result<(), Status> {
+        if !self.origin.is_supported.load(Relaxed) {
+            Box::pin(require_shard_fences(channel.clone(), metadata.clone())).await?;
+        }
+        for (name, text) in [
+            ("placement-session", &*self.origin.session),
+            ("placement-shard", &*self.shard),
+        ] {
+            let value = metadata_value(text)
+                .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            metadata.insert(name, value);
+        }
+        Ok(())
+    }
+}
+
+/// Fails unless the member behind `channel` honors `placement-shard`. `metadata` has the login.
+pub async fn require_shard_fences(channel: Channel, metadata: MetadataMap) -> Result<(), Status> {
+    let question = Request::from_parts(metadata, Default::default(), GetApiLevelRequest {});
+    match PlacementServiceClient::new(channel)
+        .get_api_level(question)
+        .await
+    {
+        Ok(response) if response.get_ref().level >= FENCE_LEVEL => Ok(()),
+        Err(status) if status.code() != Code::Unimplemented => Err(status),
+        _ => Err(Status::failed_precondition(
+            "not applied: a fenced write needs version 0.5.0 on every member",
+        )),
+    }
+}
+
+pub(super) fn metadata_value(text: &str) -> Result<AsciiMetadataValue, Error> {
+    text.parse()
+        .map_err(|_| Error::Invalid(format!("{text:?} is not a valid metadata value")))
+}

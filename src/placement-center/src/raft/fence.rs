@@ -1,0 +1,143 @@
+//! Fenced writes, with which a broker that was deposed without noticing cannot overwrite its successor's data. The
+//! fence belongs to the [`Caller`], so it covers every path by which a request can write.
+
+use super::{Caller, Deadline, Raft};
+use crate::error::ServiceError;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName};
+use percent_encoding::percent_decode_str;
+use protocol::placement::internal::v1::{Fence, ShardFence};
+use state::machine::fence::{FORMAT, Subject, attach, check};
+
+/// Metadata key and HTTP header for a broker session: `kind/cluster/node/epoch`.
+pub const SESSION_METADATA: &str = "placement-session";
+/// Metadata key and HTTP header for a shard that the session leads: `group/number/leader_epoch`.
+pub const SHARD_METADATA: &str = "placement-shard";
+static SESSION: HeaderName = HeaderName::from_static(SESSION_METADATA);
+static SHARD: HeaderName = HeaderName::from_static(SHARD_METADATA);
+
+/// The error for a request that cannot honor a fence on a shard.
+pub const NOT_FOR_ADMINISTRATION: ServiceError = ServiceError::Invalid(
+    "placement-shard fences only writes of keys, leases and registry entries",
+);
+
+/// Whether a request has a header of a fence, valid or not.
+pub fn is_requested(headers: &HeaderMap) -> bool {
+    headers.contains_key(&SESSION) || headers.contains_key(&SHARD)
+}
+
+/// Returns what a request's writes are conditional on, if anything.
+///
+/// # Errors
+/// [`ServiceError::Invalid`] if a header is malformed or repeated with another value.
+pub fn fence(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
+    if !is_requested(headers) {
+        return Ok(None);
+    }
+    let text = |name: &HeaderName| {
+        let mut values = headers.get_all(name).iter();
+        let first = values.next()?;
+        std::str::from_utf8(first.as_bytes())
+            .ok()
+            .filter(|_| values.all(|other| other == first))
+    };
+    let mut fence = text(&SESSION).and_then(parse).ok_or(ServiceError::Invalid(
+        "placement-session must be kind/cluster/node/epoch",
+    ))?;
+    if headers.contains_key(&SHARD) {
+        let wanted = ServiceError::Invalid("placement-shard must be group/number/leader_epoch");
+        fence.shard = Some(text(&SHARD).and_then(parse_shard).ok_or(wanted)?);
+    }
+    Ok(Some(fence))
+}
+
+/// Attaches the caller's fence, if it has one, to a put, delete or transaction.
+pub(crate) fn on_keys(command: Bytes) -> Bytes {
+    Caller::current()
+        .and_then(|caller| Some(attach(&command, caller.fence.as_ref()?)))
+        .unwrap_or(command)
+}
+
+impl Raft {
+    /// Subjects any command to the caller's fence.
+    pub(super) async fn fenced(
+        &self,
+        command: Bytes,
+        deadline: Deadline,
+    ) -> Result<Bytes, ServiceError> {
+        let caller = Caller::current();
+        let Some(fence) = caller.as_ref().and_then(|caller| caller.fence.as_ref()) else {
+            return Ok(command);
+        };
+        match Subject::of(&command) {
+            Subject::Administration if fence.shard.is_some() => Err(NOT_FOR_ADMINISTRATION),
+            // A broker that sends its session with every call must be able to register again.
+            Subject::Administration | Subject::NewLease => Ok(command),
+            // Older members cannot check this at apply, and the request worked with them.
+            Subject::OtherData
+                if fence.shard.is_none() && self.state.format().ok() < Some(FORMAT) =>
+            {
+                Box::pin(self.read_barrier(deadline)).await?;
+                self.published.placement.read(|state| check(state, fence))?;
+                Ok(command)
+            }
+            Subject::Keys | Subject::OtherData => Ok(attach(&command, fence)),
+        }
+    }
+}
+
+fn parse_shard(text: &str) -> Option<ShardFence> {
+    let (rest, leader_epoch) = text.rsplit_once('/')?;
+    let (group, number) = rest.rsplit_once('/')?;
+    Some(ShardFence {
+        group: percent_decode_str(group).decode_utf8().ok()?.into_owned(),
+        number: number.parse().ok()?,
+        leader_epoch: leader_epoch.parse().ok()?,
+    })
+}
+
+/// Parses from both ends, because a cluster name may contain slashes.
+fn parse(text: &str) -> Option<Fence> {
+    let (kind, rest) = text.split_once('/')?;
+    let (rest, epoch) = rest.rsplit_once('/')?;
+    let (name, node) = rest.rsplit_once('/')?;
+    Some(Fence {
+        kind: kind.to_owned(),
+        cluster: name.to_owned(),
+        node: node.parse().ok()?,
+        epoch: epoch.parse().ok()?,
+        shard: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::HeaderValue;
+
+    fn parse_header(value: &str) -> Result<Option<Fence>, ServiceError> {
+        let mut headers = HeaderMap::new();
+        let value = HeaderValue::try_from(value).expect("a header");
+        headers.insert(SESSION_METADATA, value);
+        fence(&headers)
+    }
+
+    #[test]
+    fn session_header_has_four_parts() {
+        assert_eq!(fence(&HeaderMap::new()), Ok(None));
+        let found = parse_header("mqtt/eu/west/7/42")
+            .expect("valid")
+            .expect("given");
+        assert_eq!(
+            (found.kind.as_str(), found.cluster.as_str()),
+            ("mqtt", "eu/west")
+        );
+        assert_eq!((found.node, found.epoch), (7, 42));
+        for wrong in ["", "mqtt", "mqtt/eu/7", "mqtt/eu/7/x", "mqtt/eu/-7/42"] {
+            assert!(
+                matches!(parse_header(wrong), Err(ServiceError::Invalid(_))),
+                "{wrong:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! A deposed owner cannot overwrite what its successor has stored, by any path.
+
+use anyhow::{Context, Result, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use harness::{Cluster, Server, client as raw};
+use placement_client::broker::{Assignment, OwnedShard};
+use placement_client::cluster::Rules;
+use placement_client::{Client, Error};
+use protocol::etcdserverpb::lease_client::LeaseClient;
+use protocol::etcdserverpb::request_op::Request::RequestPut;
+use protocol::etcdserverpb::{
+    DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestOp, TxnRequest,
+};
+use protocol::placement::v1::kv_service_client::KvServiceClient;
+use protocol::placement::v1::{
+    DeleteRequest, Operation, PipelineRequest, SetRequest, operation, operation_result,
+};
+use serde_json::json;
+use tonic::Request;
+use tonic::metadata::MetadataMap;
+
+use super::brokers::name;
+use super::scheduling::Worker;
+use super::{DEADLINE, client};
+
+const KEY: &str = "offset";
+const GROUP: &str = "jobs%41";
+
+#[derive(Clone, Copy, Debug)]
+enum Path {
+    Set,
+    Delete,
+    Pipeline,
+    Put,
+    Txn,
+    DeleteRange,
+    Revoke,
+    Rest,
+    Gateway,
+}
+
+const PATHS: [Path; 9] = {
+    use Path::*;
+    [
+        Set,
+        Delete,
+        Pipeline,
+        Put,
+        Txn,
+        DeleteRange,
+        Revoke,
+        Rest,
+        Gateway,
+    ]
+};
+
+type Headers<'a> = [(&'static str, &'a str)];
+
+fn request<T>(headers: &Headers<'_>, message: T) -> Request<T> {
+    let mut metadata = MetadataMap::new();
+    for (name, value) in headers {
+        metadata.append(*name, value.parse().expect("ASCII"));
+    }
+    Request::from_parts(metadata, Default::default(), message)
+}
+
+fn send_http(
+    mut request: ureq::RequestBuilder<ureq::typestate::WithBody>,
+    headers: &Headers<'_>,
+    body: String,
+) -> Result<()> {
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let mut response = request
+        .config()
+        .http_status_as_error(false)
+        .build()
+        .send(body)?;
+    let text = response.body_mut().read_to_string()?;
+    ensure!(response.status().is_success(), "{text}");
+    Ok(())
+}
+
+/// Changes or deletes [`KEY`], which has `lease`.
+async fn write(server: &Server, path: Path, headers: &Headers<'_>, lease: i64) -> Result<()> {
+    let channel = raw::connect(&server.url()).await?;
+    let mut native = KvServiceClient::new(channel.clone());
+    let mut etcd = raw::over(channel.clone());
+    let put = raw::put(KEY, "100");
+    let set = SetRequest {
+        key: KEY.into(),
+        value: "100".into(),
+        ..Default::default()
+    };
+    match path {
+        Path::Set => drop(native.set(request(headers, set)).await?),
+        Path::Put => drop(etcd.put(request(headers, put)).await?),
+        Path::Delete => {
+            let delete = DeleteRequest {
+                key: KEY.into(),
+                ..Default::default()
+            };
+            native.delete(request(headers, delete)).await?;
+        }
+        Path::DeleteRange => {
+            let delete = DeleteRangeRequest {
+                key: KEY.into(),
+                ..Default::default()
+            };
+            etcd.delete_range(request(headers, delete)).await?;
+        }
+        Path::Txn => {
+            let txn = TxnRequest {
+                success: vec![RequestOp {
+                    request: Some(RequestPut(put)),
+                }],
+                ..Default::default()
+            };
+            etcd.txn(request(headers, txn)).await?;
+        }
+        Path::Revoke => {
+            LeaseClient::new(channel)
+                .lease_revoke(request(headers, LeaseRevokeRequest { id: lease }))
+                .await?;
+        }
+        Path::Pipeline => {
+            let operations = vec![Operation {
+                operation: Some(operation::Operation::Set(set)),
+            }];
+            let messages = tokio_stream::once(PipelineRequest { operations });
+            let mut responses = native
+                .pipeline(request(headers, messages))
+                .await?
+                .into_inner();
+            let response = responses.message().await?.context("a response")?;
+            if let Some(operation_result::Result::Error(error)) = &response.results[0].result {
+                bail!("{error:?}");
+            }
+        }
+        Path::Rest => send_http(
+            ureq::put(format!("{}/v1/kv/{KEY}", server.http_url())),
+            headers,
+            "100".to_owned(),
+        )?,
+        Path::Gateway => {
+            let body = json!({ "key": BASE64_STANDARD.encode(KEY) }).to_string();
+            send_http(
+                ureq::post(format!("{}/v3/kv/put", server.url())),
+                headers,
+                body,
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that every path is applied, or else that it is refused with this text and changes nothing.
+async fn check_paths(server: &Server, headers: &Headers<'_>, refusal: Option<&str>) -> Result<()> {
+    let channel = raw::connect(&server.url()).await?;
+    let mut etcd = raw::over(channel.clone());
+    for path in PATHS {
+        let granted = LeaseClient::new(channel.clone())
+            .lease_grant(LeaseGrantRequest { ttl: 600, id: 0 })
+            .await?;
+        let lease = granted.get_ref().id;
+        etcd.put(PutRequest {
+            lease,
+            ..raw::put(KEY, "200")
+        })
+        .await?;
+        let outcome = format!("{:?}", write(server, path, headers, lease).await);
+        let stored = etcd.range(raw::get(KEY)).await?.into_inner().kvs;
+        let is_kept = stored.iter().any(|item| item.value == "200");
+        ensure!(
+            is_kept == refusal.is_some() && outcome.contains(refusal.unwrap_or("Ok(")),
+            "{path:?} with {headers:?}: {outcome}"
+        );
+    }
+    Ok(())
+}
+
+fn fence<'a>(worker: &'a Worker, shard: &'a OwnedShard) -> [(&'static str, &'a str); 2] {
+    [
+        ("placement-session", worker.broker.session_fence()),
+        ("placement-shard", shard.writer().shard_fence()),
+    ]
+}
+
+async fn first_owner(client: &Client) -> Result<(Worker, OwnedShard)> {
+    let mut worker = Worker::start(client, 1).await?;
+    client
+        .create_assignment_group(&name(), GROUP, 1, Rules::default())
+        .await?;
+    let shard = worker.started().await?;
+    Ok((worker, shard))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_shard_fence_stops_a_deposed_owner() -> Result<()> {
+    let config = "[placement]\nlease_ms = 60000".to_owned();
+    let cluster = Cluster::start(harness::cluster::Plan {
+        config,
+        ..Default::default()
+    })?;
+    let client = client(cluster.urls())?;
+    let (mut old, mut lost) = first_owner(&client).await?;
+    let mut new = Worker::start(&client, 2).await?;
+    let first = lost.clone();
+    for id in cluster.ids() {
+        let rules = Rules {
+            require: vec![format!("rack=r{}", new.broker.member().node)],
+            ..Rules::default()
+        };
+        client.set_rules(&name(), GROUP, rules).await?;
+        let Assignment::Stop(stopping) = old.next().await? else {
+            bail!("the shard starts twice");
+        };
+        stopping.writer().put(KEY, "its last offset").await?;
+        drop(stopping);
+        let held = new.started().await?;
+        // In the second round, the same registration owns the shard again.
+        assert_eq!(first.writer().put(KEY, "100").await, Err(Error::Deposed));
+        ensure!(held.writer().delete(KEY).await?);
+
+        let server = cluster.member(id)?;
+        check_paths(server, &fence(&new, &held), None).await?;
+        check_paths(server, &fence(&old, &lost), Some("not applied")).await?;
+        check_paths(server, &fence(&old, &held), Some("not applied")).await?;
+        check_paths(server, &fence(&old, &lost)[..1], None).await?;
+        std::mem::swap(&mut old, &mut new);
+        lost = held;
+    }
+    cluster.converged(&cluster.ids(), DEADLINE).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_path_ignores_a_stale_or_malformed_fence() -> Result<()> {
+    let stale = ("placement-session", "test/one/1/1");
+    for server in [Server::center()?, Server::in_format_1()?] {
+        check_paths(&server, &[stale], Some("was fenced")).await?;
+        for malformed in [
+            &[("placement-session", "garbage")][..],
+            &[("placement-shard", "jobs/0/1")],
+            &[stale, ("placement-shard", "jobs/0")],
+            &[stale, ("placement-session", "test/one/2/2")],
+        ] {
+            check_paths(&server, malformed, Some("must be")).await?;
+        }
+    }
+    Ok(())
+}
