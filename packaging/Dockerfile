@@ -28,6 +28,7 @@ COPY LICENSE /usr/local/share/doc/placement-center/LICENSE
 ENV PLACEMENT_CENTER_ADDR=0.0.0.0
 ENV PLACEMENT_CENTER_METRICS_PORT=8973
 ENV PLACEMENT_CENTER_DATA_PATH=/var/lib/placement-center/data
+ENV PLACEMENT_CENTER_STORAGE_COMPACT_BEFORE_QUOTA=true
 ENV PLACEMENT_CENTER_LOG_PATH=/var/lib/placement-center/logs
 ENV PLACEMENT_CENTER_LOG_CONFIG=/etc/placement-center/log4rs.yaml
 # Numeric, so that Kubernetes can verify runAsNonRoot.

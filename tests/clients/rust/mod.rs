@@ -9,6 +9,7 @@ mod health;
 mod keys;
 mod locks;
 mod pool;
+mod quota;
 mod scheduling;
 mod watches;
 

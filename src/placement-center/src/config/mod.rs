@@ -166,6 +166,8 @@ pub struct StorageConfig {
     pub large_values_raise_format: bool,
     /// Logical bytes of all retained versions above which writes that grow the store are refused.
     pub quota_bytes: u64,
+    /// Whether history is compacted, whatever its retention, before the quota would refuse a write.
+    pub compact_before_quota: bool,
     /// Revisions that auto-compaction retains; 0 retains all.
     pub auto_compaction_revisions: u64,
     /// How long auto-compaction retains history; zero retains it forever.
@@ -294,6 +296,7 @@ impl Default for StorageConfig {
             write_buffer_bytes: 32 * MIB,
             initial_format: storage::FORMAT_MAX,
             large_values_raise_format: true,
+            compact_before_quota: false,
             quota_bytes: 8192 * MIB as u64,
             auto_compaction_revisions: 0,
             auto_compaction_period: Duration::ZERO,

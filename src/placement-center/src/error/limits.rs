@@ -1,6 +1,6 @@
 //! Error mapping for exceeded quotas and size limits.
 
-use super::{ErrorInfo, Outcome, row};
+use super::{ErrorInfo, HINT_RETRY, Outcome, row};
 use http::StatusCode;
 use tonic::Code;
 
@@ -94,5 +94,15 @@ pub(super) fn disk_full() -> ErrorInfo {
         StatusCode::INSUFFICIENT_STORAGE,
         "no_space",
         "free some space on the disk, and defragment again",
+    )
+}
+
+pub(super) fn overloaded() -> ErrorInfo {
+    row(
+        Code::ResourceExhausted,
+        "too many requests",
+        StatusCode::TOO_MANY_REQUESTS,
+        "overloaded",
+        HINT_RETRY,
     )
 }

@@ -1,6 +1,8 @@
 //! Auto-compaction: the leader compacts history beyond the configured retention. Every member samples the current
 //! revision over time, so a leader change does not restart the period.
 
+mod quota;
+
 use crate::config::StorageConfig;
 use consensus::{Handle, Role};
 use state::kv::{KvReader, Rejection};
@@ -15,6 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How often the store is checked, unless a short period needs more frequent checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The check interval with `storage.compact_before_quota`. The room that is left must outlast a few of them.
+const QUOTA_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest check interval.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// History is compacted in steps of 1/`STEPS` of the retention, so each step is small and at most one extra step is
@@ -86,11 +90,11 @@ impl Retention {
         };
         let target = by_revisions.min(by_period);
         let step = (self.revisions / i64::from(STEPS)).max(1);
-        (target > 0 && target - compacted.max(0) >= step).then_some(target)
+        (!self.is_unlimited() && target > 0 && target - compacted.max(0) >= step).then_some(target)
     }
 }
 
-/// Compacts while this member is the leader, until stopped. Idle if retention is unlimited.
+/// Compacts while this member is the leader, until stopped.
 pub(crate) async fn compact(
     config: StorageConfig,
     handle: Handle<Reply>,
@@ -101,15 +105,23 @@ pub(crate) async fn compact(
         revisions: i64::try_from(config.auto_compaction_revisions).unwrap_or(i64::MAX),
         period: config.auto_compaction_period,
     };
-    if retention.is_unlimited() {
+    if retention.is_unlimited() && !config.compact_before_quota {
         let warning = warn_of_growth(config.quota_bytes, &published);
         stop.run_until_cancelled(warning).await;
         return Ok(());
     }
-    let interval = match retention.period.is_zero() {
-        true => CHECK_INTERVAL,
-        false => (retention.period / STEPS).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL),
+    let longest = if config.compact_before_quota {
+        QUOTA_CHECK_INTERVAL
+    } else {
+        CHECK_INTERVAL
     };
+    let interval = if retention.period.is_zero() {
+        longest
+    } else {
+        (retention.period / STEPS).clamp(CHECK_INTERVAL_MIN, longest)
+    };
+    let mut growth = quota::Growth::default();
+    let mut is_announced = false;
     let (started, mut samples) = (Instant::now(), RevisionSamples::default());
     loop {
         tokio::select! {
@@ -123,8 +135,18 @@ pub(crate) async fn compact(
             - published
                 .skipped()
                 .among_newest(newest, retention.revisions);
-        let due = retention.due(&samples, now, counted, published.compacted_revision());
-        if let Some(revision) = due
+        let compacted = published.compacted_revision();
+        let by_quota = growth
+            .check(newest, published.logical_bytes(), config.quota_bytes)
+            .filter(|revision| config.compact_before_quota && *revision > compacted);
+        if by_quota.is_some() && !std::mem::replace(&mut is_announced, true) {
+            log::info!(
+                "the store is near its quota, so storage.compact_before_quota gives up the oldest history"
+            );
+        }
+        if let Some(revision) = retention
+            .due(&samples, now, counted, compacted)
+            .max(by_quota)
             && handle.status().role == Role::Leader
         {
             tokio::select! {

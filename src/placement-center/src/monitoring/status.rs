@@ -125,6 +125,7 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusRes
             over_quota: logical_bytes > quota_bytes,
             auto_compaction: Some(
                 config.storage.auto_compaction_revisions > 0
+                    || config.storage.compact_before_quota
                     || !config.storage.auto_compaction_period.is_zero(),
             ),
         },
