@@ -43,6 +43,8 @@ pub struct Observations {
     pub copying: BTreeSet<ShardId>,
     /// Brokers that do not take a replica of a shard until an administrator acts.
     pub refusals: BTreeSet<(ShardId, NodeId)>,
+    /// Replicas that a serving broker has reported as failing for `replace_after`, as on a broken disk.
+    pub failed_replicas: BTreeSet<(ShardId, NodeId)>,
 }
 
 impl Observations {

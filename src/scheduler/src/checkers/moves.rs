@@ -61,11 +61,12 @@ impl Moves<'_, '_> {
     /// Repairs shards with missing, lost or surplus replicas, smallest ISR first.
     fn repair(&mut self) {
         let state = self.state;
-        let lost = state.node_entries(self.cluster.id).any(|entry| {
-            entry.node_load.replicas > 0
-                && (self.is_lost(entry.node.id) || self.is_given_up(entry.node.id))
-        });
-        // While no broker counts as lost, only a wrong replica count needs repair.
+        let lost = !self.observed.failed_replicas.is_empty()
+            || state.node_entries(self.cluster.id).any(|entry| {
+                entry.node_load.replicas > 0
+                    && (self.is_lost(entry.node.id) || self.is_given_up(entry.node.id))
+            });
+        // While no broker or replica counts as lost, only a wrong replica count needs repair.
         let all = lost.then(|| state.unhealthy_shards());
         let urgent = (!lost).then(|| state.urgent());
         let stuck = state.running().filter(|it| self.holds_up_others(it));
@@ -81,7 +82,7 @@ impl Moves<'_, '_> {
             .filter_map(|id| {
                 let (group, shard) = state.group(id.group).zip(state.shard(id))?;
                 let idle = shard.leader.is_some() && state.operator_of(id).is_none();
-                let (from, adds) = self.needed_repair(group, shard).filter(|_| idle)?;
+                let (from, adds) = self.needed_repair(id, group, shard).filter(|_| idle)?;
                 Some((
                     shard.isr().count(),
                     Reverse(group.policy.priority),
@@ -137,7 +138,12 @@ impl Moves<'_, '_> {
     }
 
     /// Returns the replica to remove, if any, and whether to add one. `None` if the shard needs no repair.
-    fn needed_repair(&self, group: &Group, shard: &Shard) -> Option<(Option<NodeId>, bool)> {
+    fn needed_repair(
+        &self,
+        id: ShardId,
+        group: &Group,
+        shard: &Shard,
+    ) -> Option<(Option<NodeId>, bool)> {
         if group.cluster != self.cluster.id {
             return None;
         }
@@ -150,7 +156,8 @@ impl Moves<'_, '_> {
         let mut behind = shard
             .replicas()
             .filter(|node| shard.isr().all(|member| member != *node));
-        let lost = lost.or_else(|| behind.find(|node| self.is_given_up(*node)));
+        let lost = lost
+            .or_else(|| behind.find(|node| self.is_given_up(*node) || self.has_failed(id, *node)));
         match shard.slots().len() {
             replicas if replicas > wanted => {
                 Some((lost.or_else(|| self.surplus(group, shard)), false))
@@ -173,6 +180,16 @@ impl Moves<'_, '_> {
             symptom >= Symptom::Isolated
                 && self.now.saturating_sub(since) >= self.cluster.limits.replace_after
         })
+    }
+
+    /// Whether a replica has failed for good. A broker in maintenance may be getting a new disk.
+    fn has_failed(&self, id: ShardId, node: NodeId) -> bool {
+        let cluster = self.cluster.id;
+        self.observed.failed_replicas.contains(&(id, node))
+            && self
+                .state
+                .node(NodeKey { cluster, node })
+                .is_some_and(Node::may_lead)
     }
 
     fn is_lost(&self, node: NodeId) -> bool {

@@ -124,6 +124,8 @@ pub(super) struct ShardReports {
     copying: BTreeMap<ShardId, Millis>,
     /// When each broker has last refused a new replica, until an administrator acts.
     pub(super) refusals: BTreeMap<(ShardId, NodeId), Millis>,
+    /// Since when each replica that is outside the ISR of a working leader has been failing.
+    failing_since: BTreeMap<(ShardId, NodeId), Millis>,
 }
 
 #[derive(Debug)]
@@ -272,6 +274,40 @@ impl ShardReports {
             .filter_map(|(id, last)| Some((*id, (*last)?)))
             .collect();
         copying.into_keys().collect()
+    }
+
+    /// The replicas that have been failing for their cluster's `replace_after`, while their shard works elsewhere.
+    pub(super) fn failed_replicas(
+        &mut self,
+        state: &State,
+        now: Millis,
+    ) -> BTreeSet<(ShardId, NodeId)> {
+        let mut failing_since = std::mem::take(&mut self.failing_since);
+        let is_left_behind = |id: ShardId, node: NodeId| {
+            let slot = state.shard(id).and_then(|shard| shard.slot(node));
+            slot.is_some_and(|slot| slot.sync != InSync::Yes)
+        };
+        // A replica that is started again and again keeps its time.
+        failing_since.retain(|(id, node), _| is_left_behind(*id, *node));
+        let mut failed = BTreeSet::new();
+        for (key, reported) in &self.brokers {
+            let Some(cluster) = state.cluster(key.cluster) else {
+                continue;
+            };
+            for id in reported.failing.iter().copied() {
+                let is_own = state
+                    .group(id.group)
+                    .is_some_and(|group| group.cluster == cluster.id);
+                if is_own && is_left_behind(id, key.node) && !self.awaits_leader(state, id) {
+                    let since = *failing_since.entry((id, key.node)).or_insert(now);
+                    if now.saturating_sub(since) >= cluster.limits.replace_after {
+                        failed.insert((id, key.node));
+                    }
+                }
+            }
+        }
+        self.failing_since = failing_since;
+        failed
     }
 
     /// Whether a shard has no leader, or one that reports and is not ready.

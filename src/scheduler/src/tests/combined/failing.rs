@@ -115,3 +115,47 @@ fn report_that_is_not_repeated_is_no_evidence() {
     fleet.run(15);
     assert_eq!(fleet.core.readiness(CLUSTER).unwrap().unready.len(), 12);
 }
+
+#[test]
+fn replicas_on_a_failed_disk_are_replaced_unless_the_shard_fails_everywhere() {
+    let mut fleet = brokers(6);
+    fleet.add_group(GroupOptions::default(), &[requests(10); 24]);
+    fleet.run(120);
+    fleet.apply(Command::SetBalance {
+        cluster: CLUSTER,
+        balance: Balance::Manual,
+    });
+    fleet.change_limits(|limits| limits.replace_after = 60_000);
+    let shard = |fleet: &Fleet, id| fleet.state.shard(id).expect("a shard").clone();
+    let is_hosted = |fleet: &Fleet, id| shard(fleet, id).slot(FIRST).is_some();
+    let follows = |id: &ShardId| is_hosted(&fleet, *id) && !shard(&fleet, *id).is_led_by(FIRST);
+    let broken: Vec<ShardId> = fleet
+        .loads
+        .keys()
+        .copied()
+        .filter(follows)
+        .take(4)
+        .collect();
+    for id in broken.iter().copied() {
+        let current = shard(&fleet, id);
+        let others = current.isr().filter(|node| *node != FIRST);
+        let report = IsrReport {
+            leader: fleet.session(current.leader.expect("a leader").node),
+            shard: id,
+            leader_epoch: current.leader_epoch,
+            shard_epoch: current.shard_epoch,
+            isr: others
+                .map(|node| (node, fleet.broker(node).epoch))
+                .collect(),
+        };
+        fleet.apply(Command::ReportIsr(report));
+        fleet.lagging.insert((id, FIRST));
+    }
+    let state = |id, node| failing_if(id == broken[0] || node == FIRST && broken.contains(&id));
+    run(&mut fleet, 55, state);
+    assert_eq!(fleet.copies(), 0);
+    run(&mut fleet, 60, state);
+    let hosted: Vec<bool> = broken.iter().map(|id| is_hosted(&fleet, *id)).collect();
+    assert_eq!(hosted, [true, false, false, false]);
+    assert_eq!(fleet.copies(), 3);
+}
