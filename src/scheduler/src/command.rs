@@ -231,6 +231,8 @@ pub enum Command {
     EnforceCaps(ClusterId),
     /// Takes an assignment shard from its owner, if it has this shard epoch. It then waits for a broker with room.
     Preempt(ShardId, u64),
+    /// Begins to maintain [`Cluster::plans_valid_from`].
+    KeepPlans(ClusterId),
 }
 
 /// A live replica with every committed record that is to lead, whatever its caps and the group's rules.

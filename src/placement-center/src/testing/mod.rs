@@ -145,6 +145,8 @@ impl Fixture {
             started: tokio::time::Instant::now(),
             watches: std::sync::OnceLock::new(),
             audit_log: Arc::new(FacadeLevel),
+            initial_format: storage::FORMAT_MIN,
+            removed: CancellationToken::new(),
         };
         let stop = CancellationToken::new();
         let mut server = JoinSet::new();
@@ -219,14 +221,14 @@ impl Fixture {
             stop.child_token(),
         );
         server.spawn(async move { registry_controller.await.unwrap() });
-        let balancer = run_load_balancer(brokers.clone(), stop.child_token());
+        let gate = Arc::clone(&services.members.gate);
+        let balancer = run_load_balancer(brokers.clone(), gate, stop.child_token());
         server.spawn(async move { balancer.await.unwrap() });
         let controller = run_controller(Arc::clone(&services.placement), stop.child_token());
         server.spawn(async move { controller.await.unwrap() });
-        let (ending, writing) = (stop.child_token(), stop.child_token());
-        let ending = run_lease_expiry(Arc::clone(&leases), ending);
+        let ending = run_lease_expiry(Arc::clone(&leases), stop.child_token());
         server.spawn(async move { ending.await.unwrap() });
-        let writing = write_checkpoints(Arc::clone(&leases), writing);
+        let writing = write_checkpoints(Arc::clone(&leases), stop.child_token());
         server.spawn(async move { writing.await.unwrap() });
         // Wait for the takeover, because leases granted before it get a new leader's extra time.
         until(|| leases.published().deadlines().term().is_some()).await;

@@ -48,6 +48,7 @@ impl Edit<'_> {
                 limits,
                 layout,
                 enforces_caps: false,
+                plans_valid_from: 0,
             },
         );
         self.touched.push(Key::Cluster(id));

@@ -60,7 +60,7 @@ struct Edit<'a> {
     touched: Vec<Key>,
     /// See [`Outcome::removed_replicas`].
     removed_replicas: Vec<(ShardId, NodeId)>,
-    /// Clusters whose layout changed, which makes earlier plans stale.
+    /// Clusters whose layout changed.
     layout_changed: BTreeSet<ClusterId>,
     /// Clusters in which a broker changed, which cancels their automatic rebalance.
     nodes_changed: BTreeSet<ClusterId>,
@@ -141,6 +141,7 @@ impl Edit<'_> {
             Command::MarkAsynchronous(session) => self.mark_asynchronous(session),
             Command::ChooseLeaders(choices) => self.choose_leaders(&choices),
             Command::EnforceCaps(cluster) => self.enforce_caps(cluster),
+            Command::KeepPlans(cluster) => self.keep_plans(cluster),
             Command::Preempt(shard, expected) => self.preempt(shard, expected),
         }
     }
@@ -156,6 +157,11 @@ impl Edit<'_> {
         for id in std::mem::take(&mut self.nodes_changed) {
             self.layout_changed.insert(id);
             self.cancel_automatic_plan(id);
+            if let Some(cluster) = self.state.clusters.get_mut(&id)
+                && cluster.plans_valid_from > 0
+            {
+                cluster.plans_valid_from = self.revision;
+            }
         }
         for id in self.layout_changed {
             if let Some(cluster) = self.state.clusters.get_mut(&id) {

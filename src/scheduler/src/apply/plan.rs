@@ -2,13 +2,27 @@
 //! most one active plan, so plans cannot conflict.
 
 use super::{ApplyResult, Edit};
-use crate::command::{MOVES_MAX, NewPlan};
+use crate::command::{Command, MOVES_MAX, NewPlan};
 use crate::entity::*;
 use crate::record::Key;
-use crate::reply::{Missing, Rejection, Reply};
+use crate::reply::{Constraint, Missing, Rejection, Reply};
+use crate::state::State;
+use std::collections::BTreeSet;
 
 /// Plans retained, in any state.
 const PLANS_MAX: usize = 64;
+
+impl State {
+    /// The [`Command::KeepPlans`] that should precede `command`, if that stores a plan and the cluster has had none.
+    pub fn plan_preamble(&self, command: &Command) -> Option<Command> {
+        let cluster = match command {
+            Command::StorePlan(plan) | Command::Rebalance(plan) => plan.cluster,
+            Command::StoreLoadPlan(new) => new.plan.cluster,
+            _ => return None,
+        };
+        (self.cluster(cluster)?.plans_valid_from == 0).then_some(Command::KeepPlans(cluster))
+    }
+}
 
 impl Edit<'_> {
     pub(super) fn plan(&self, id: PlanId) -> Result<&Plan, Rejection> {
@@ -43,7 +57,7 @@ impl Edit<'_> {
             moves,
             lower_bound,
         } = plan;
-        self.check_base(cluster, base)?;
+        let moves = self.current_moves(cluster, base, moves)?;
         if moves.is_empty() || moves.len() > MOVES_MAX {
             return Err(Rejection::Invalid(format!(
                 "a plan must have 1 to {MOVES_MAX} moves"
@@ -92,24 +106,65 @@ impl Edit<'_> {
         }
     }
 
-    /// Rejects a plan that was computed on an older layout.
-    fn check_base(&self, cluster: ClusterId, base: u64) -> Result<(), Rejection> {
-        let layout = self.cluster(cluster)?.layout;
-        if base == layout {
-            Ok(())
-        } else {
-            Err(Rejection::StalePlan { base, layout })
+    pub(super) fn keep_plans(&mut self, id: ClusterId) -> ApplyResult {
+        let mut cluster = self.cluster(id)?.clone();
+        if cluster.plans_valid_from == 0 {
+            cluster.plans_valid_from = cluster.layout;
+            self.state.clusters.insert(id, cluster);
+            self.touched.push(Key::Cluster(id));
         }
+        Ok(Reply::Done)
+    }
+
+    /// The moves of a plan without those of deleted groups. Rejects the plan if a broker has changed since its `base`,
+    /// or a shard no longer allows its first move.
+    fn current_moves(
+        &self,
+        cluster: ClusterId,
+        base: u64,
+        mut moves: Vec<Move>,
+    ) -> Result<Vec<Move>, Rejection> {
+        let Cluster {
+            layout,
+            plans_valid_from,
+            ..
+        } = *self.cluster(cluster)?;
+        if base == layout {
+            return Ok(moves);
+        }
+        moves.retain(|step| self.state.shard(step.shard()).is_some());
+        let mut seen = BTreeSet::new();
+        let is_outdated = |step: &Move| match *step {
+            Move::Replica { shard, from, to } if seen.insert(shard) => {
+                let constraint = self.state.replica_constraint(shard, Some(from), to);
+                matches!(
+                    constraint,
+                    Some(Constraint::HasReplica | Constraint::Labels)
+                ) || self
+                    .state
+                    .shard(shard)
+                    .is_some_and(|current| current.slot(from).is_none())
+            }
+            _ => false,
+        };
+        if plans_valid_from == 0
+            || !(plans_valid_from..layout).contains(&base)
+            || moves.is_empty()
+            || moves.iter().any(is_outdated)
+        {
+            return Err(Rejection::StalePlan { base, layout });
+        }
+        Ok(moves)
     }
 
     pub(super) fn approve_plan(&mut self, id: PlanId) -> ApplyResult {
-        let plan = self.plan(id)?.clone();
+        let mut plan = self.plan(id)?.clone();
         match plan.state {
             PlanState::Approved | PlanState::Automatic => return Ok(Reply::Done),
             PlanState::Done | PlanState::Cancelled => return Err(Rejection::Ended),
             PlanState::Proposed => {
                 self.check_no_active_plan(plan.cluster)?;
-                self.check_base(plan.cluster, plan.base)?;
+                plan.moves = self.current_moves(plan.cluster, plan.base, plan.moves)?;
             }
         }
         self.put_plan(Plan {

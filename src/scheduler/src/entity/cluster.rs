@@ -21,6 +21,9 @@ pub struct Cluster {
     /// Whether an assignment shard waits, without a replica, rather than exceed a cap. Otherwise a failover overrides
     /// the caps, as it must in the logs of data formats 1 and 2.
     pub enforces_caps: bool,
+    /// Revision of the last change of a broker, which outdates every earlier plan. While it is 0, every change of the
+    /// layout does that, as it must in the logs of data formats 1 to 3.
+    pub plans_valid_from: u64,
 }
 
 /// Limits on concurrent replica moves in one cluster, and their timeouts.

@@ -11,7 +11,7 @@ pub struct Plan {
     pub id: PlanId,
     /// The cluster.
     pub cluster: ClusterId,
-    /// The [`Cluster::layout`](super::Cluster::layout) that it was computed on. Approval requires the same layout.
+    /// The [`Cluster::layout`](super::Cluster::layout) that it was computed on.
     pub base: u64,
     /// The remaining moves, in order.
     pub moves: Vec<Move>,

@@ -154,7 +154,7 @@ pub(super) fn create_durably(path: &Path, contents: &[u8]) -> Result<()> {
     }
 }
 
-fn sync_dir(path: &Path) -> Result<()> {
+pub(super) fn sync_dir(path: &Path) -> Result<()> {
     File::open(path)
         .and_then(|directory| directory.sync_all())
         .map_err(file_error("sync", path))

@@ -93,6 +93,9 @@ features! {
     /// Fencing a write with `placement-shard`. Without it: The write is refused. Also, `placement-session` is checked
     /// just before a change of a lease or the registry, and not atomically with it.
     SHARD_FENCES: Format(4), ALWAYS;
+    /// Plans that survive changes of other groups; this alone never raises the format. Without it: Each new or deleted
+    /// group outdates a plan that has not started, so steady churn prevents rebalancing.
+    LASTING_PLANS: Format(4), ALWAYS;
 }
 
 impl Feature {

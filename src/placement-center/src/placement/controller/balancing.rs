@@ -2,6 +2,8 @@
 //! planning a million shards takes seconds, and shard leader elections must not wait for it.
 
 use super::Controller;
+use crate::members::features::{Feature, Gate};
+use scheduler::Command;
 use scheduler::controller::Host;
 use scheduler::entity::ClusterId;
 use std::collections::BTreeMap;
@@ -23,12 +25,13 @@ const SAMPLE_PAUSE_FACTOR: u64 = 4;
 /// Balances the counts of replicas and leaders until `stop` is cancelled.
 pub async fn run_balancer(
     controller: Arc<Controller>,
+    gate: Arc<Gate>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
     let running = async {
         loop {
             let started = Instant::now();
-            controller.rebalance_clusters().await;
+            controller.rebalance_clusters(&gate).await;
             sleep(CHECK_INTERVAL.max(started.elapsed() * CHECK_PAUSE_FACTOR)).await;
         }
     };
@@ -39,12 +42,13 @@ pub async fn run_balancer(
 /// Samples and balances the load until `stop` is cancelled.
 pub async fn run_load_balancer(
     controller: Arc<Controller>,
+    gate: Arc<Gate>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
     let running = async {
         let mut due = BTreeMap::new();
         loop {
-            let pause = controller.sample_due_clusters(&mut due).await;
+            let pause = controller.sample_due_clusters(&gate, &mut due).await;
             sleep(Duration::from_millis(pause)).await;
         }
     };
@@ -53,19 +57,31 @@ pub async fn run_load_balancer(
 }
 
 impl Controller {
-    async fn rebalance_clusters(&self) {
+    async fn propose_plans(&self, gate: &Gate, term: u64, mut commands: Vec<Command>) {
+        let preamble = self.core.host.read(|state| {
+            commands
+                .iter()
+                .find_map(|command| state.plan_preamble(command))
+        });
+        if let Some(preamble) = preamble.filter(|_| gate.is_enabled(Feature::LASTING_PLANS)) {
+            commands.insert(0, preamble);
+        }
+        self.propose_batch(term, &commands).await;
+    }
+
+    async fn rebalance_clusters(&self, gate: &Gate) {
         let Some(term) = self.core.term() else { return };
         let clusters: Vec<_> =
             (self.core.host).read(|state| state.clusters().map(|cluster| cluster.id).collect());
         for cluster in clusters {
             if let Some(Some(plan)) = self.blocking(move |core| core.rebalance(cluster)).await {
-                self.propose_batch(term, &[plan]).await;
+                self.propose_plans(gate, term, vec![plan]).await;
             }
         }
     }
 
     /// Samples the clusters that are `due`, and returns the time until the next one is, in milliseconds.
-    async fn sample_due_clusters(&self, due: &mut BTreeMap<ClusterId, u64>) -> u64 {
+    async fn sample_due_clusters(&self, gate: &Gate, due: &mut BTreeMap<ClusterId, u64>) -> u64 {
         let Some(term) = self.core.term() else {
             due.clear();
             return SLEEP_MAX_MS;
@@ -81,7 +97,7 @@ impl Controller {
                 let pause = (now() - started).min(interval) * SAMPLE_PAUSE_FACTOR;
                 *due = started + interval.max(pause);
                 if let Some(Some(commands)) = sampled {
-                    self.propose_batch(term, &commands).await;
+                    self.propose_plans(gate, term, commands).await;
                 }
             }
             next = next.min(*due);

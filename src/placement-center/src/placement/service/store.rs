@@ -114,6 +114,15 @@ impl<'a> Store<'a> {
         self,
         command: Command,
     ) -> Result<Versioned<T>> {
+        if let Some(preamble) = self.local().read(|state| state.plan_preamble(&command))
+            && self.gate.is_enabled(Feature::LASTING_PLANS)
+        {
+            Box::pin(
+                self.raft
+                    .write(machine::encode_placement(&preamble), self.deadline),
+            )
+            .await?;
+        }
         let encoded = machine::encode_placement(&command);
         let feature = Feature::of_format(Machine::data_format(&encoded));
         if !self.gate.is_enabled(feature) {
@@ -145,8 +154,8 @@ impl<'a> Store<'a> {
         }
     }
 
-    /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. If that fails, the
-    /// request goes on, and the next one tries again.
+    /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. If that fails,
+    /// the request goes on, and the next one tries again.
     pub(super) async fn enforce_caps(self, cluster: ClusterId, added: u32) {
         if !self
             .local()

@@ -2,6 +2,7 @@
 //! in three racks, and three replicas.
 
 mod by_load;
+mod churn;
 mod failing;
 mod memory;
 mod status;

@@ -201,6 +201,9 @@ impl Fleet {
     }
 
     pub fn apply(&mut self, command: Command) -> Reply {
+        if let Some(preamble) = self.state.plan_preamble(&command) {
+            self.apply(preamble);
+        }
         let is_step = matches!(command, Command::StepOperator { .. });
         let Member { state, now } = &mut self.core.host;
         let outcome = state.apply(state.revision() + 1, *now, command);

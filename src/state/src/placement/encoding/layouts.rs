@@ -16,7 +16,7 @@ use scheduler::*;
 structs! {
     NodeKey { cluster, node };
     ShardId { group, number };
-    Cluster { id, name, kind, limits, layout } since 3 { 1: enforces_caps };
+    Cluster { id, name, kind, limits, layout } since 3 { 1: enforces_caps } since 4 { 2: plans_valid_from };
     Limits { node_in, node_out, rack_in, cluster, replace_after, operator_timeout };
     ConfigScope { cluster, node };
     Config { version, values };
@@ -173,6 +173,7 @@ enums! {
         54 @ 3 ChooseLeaders(choices),
         55 @ 3 EnforceCaps(cluster),
         56 @ 3 Preempt(shard, expected),
+        57 @ 4 KeepPlans(cluster),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },

@@ -1,0 +1,59 @@
+//! Temporary groups come and go between the making of a plan and its start.
+
+use super::*;
+
+/// A cluster that is balanced by counts, but for a seventh broker, and its temporary group.
+fn grown() -> (Fleet, GroupId) {
+    let mut fleet = brokers(6);
+    fleet.check = crate::tests::invariants::asserting();
+    fleet.change_settings(LoadSettingsChange {
+        enabled: Some(false),
+        ..LoadSettingsChange::default()
+    });
+    fleet.add_group(GroupOptions::default(), &[requests(1); 30]);
+    let temporary = fleet.add_group(GroupOptions::default(), &[requests(1); 6]);
+    fleet.add_broker(CAPACITY, 100);
+    fleet.run(30);
+    (fleet, temporary)
+}
+
+fn replace(fleet: &mut Fleet, group: GroupId) -> GroupId {
+    fleet.apply(Command::DeleteGroup { group });
+    fleet.loads.retain(|id, _| id.group != group);
+    fleet.add_group(GroupOptions::default(), &[requests(1)])
+}
+
+#[test]
+fn new_broker_gets_its_share_during_churn() {
+    let (mut fleet, mut temporary) = grown();
+    for _ in 0..120 {
+        let plan = fleet.core.rebalance(CLUSTER);
+        temporary = replace(&mut fleet, temporary);
+        if let Some(plan) = plan {
+            fleet.apply(plan);
+        }
+        fleet.run(1);
+    }
+    // Its rack has three brokers, and one replica of each shard.
+    assert!(replicas(&fleet)[6] >= 10, "{:?}", replicas(&fleet));
+}
+
+#[test]
+fn manual_plan_survives_churn_but_not_a_move_of_its_shards() {
+    let (mut fleet, temporary) = grown();
+    let Some(Command::Rebalance(new)) = fleet.core.rebalance(CLUSTER) else {
+        panic!("no plan");
+    };
+    let [first, twin] = [new.clone(), new].map(|new| match fleet.apply(Command::StorePlan(new)) {
+        Reply::Plan(plan) => Command::ApprovePlan { plan },
+        other => panic!("{other:?}"),
+    });
+    replace(&mut fleet, temporary);
+    assert_eq!(fleet.apply(first), Reply::Done);
+    fleet.run(120);
+    assert!(fleet.copies() > 0);
+    assert!(matches!(
+        fleet.apply(twin),
+        Reply::Refused(Rejection::StalePlan { .. })
+    ));
+}
