@@ -52,7 +52,8 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
-	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools
+	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
+	python-stubs
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -137,12 +138,15 @@ demo-mqtt-stop: ## stop the MQTT demo
 test-programs: needs-test setup
 	@$(CARGO) build $(TEST_FLAGS) --bins --examples --tests
 
+# Writing them below src/ makes Cargo link the programs again, which must not happen while tests run.
+python-stubs:
+	@bin/python.sh true
+
 # A full run starts the optimized server of `make run`, which needs less CPU. For a selection, the unoptimized one is
 # ready sooner. The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
 # PLACEMENT_SERVER_BIN names another server, such as a packaged one.
 test: ## run the unit and system tests; ARGS=name selects by name
-test: test-programs $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server)
-	@bin/python.sh true
+test: needs-test $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server) python-stubs test-programs
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
 	@skips=$$(tests/privileges.sh) && export skips \
 	    $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,PLACEMENT_SERVER_BIN="$(SERVER)") && \

@@ -9,8 +9,8 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-# The tests mostly wait for elections and leases.
-MODULES_PER_CPU = 3
+# The Rust tests run at the same time, and take longer.
+MODULES_PER_CPU = 1
 
 
 def run(module: Path) -> subprocess.CompletedProcess[str]:

@@ -73,3 +73,21 @@ class Total(unittest.TestCase):
         (directory / "test_passes.py").write_text(source + "pass")
         command = shlex.join([sys.executable, str(ROOT / "tests/harness/parallel.py"), str(directory)])
         self.assertEqual(self.total(command), (1, "total: 1 passed, 1 failed, 0 skipped"))
+
+    def test_the_suites_run_side_by_side(self) -> None:
+        pipe = Path(self.enterContext(tempfile.TemporaryDirectory())) / "pipe"
+        os.mkfifo(pipe)
+        total = self.total(f"timeout 60 cat {pipe}", f"echo 'Ran 1 test in 1s' | timeout 60 tee {pipe} >/dev/null")
+        self.assertEqual(total, (0, "total: 1 passed, 0 failed, 0 skipped"))
+
+    def test_a_terminal_shows_only_failures_and_a_pipe_every_test(self) -> None:
+        failing = "echo '  PASS [ 1s] good'; echo '  FAIL [ 1s] bad'; echo cause; echo ' Summary [ 1s] 1 failed'"
+        command = [sys.executable, str(ROOT / "tests/harness/suites.py"), "a", failing, "b", "echo chatter"]
+        piped = subprocess.run(command, text=True, capture_output=True).stdout
+        self.assertIn("good", piped)
+        self.assertNotIn("\x1b", piped)
+        on_terminal = ["script", "--quiet", "--command", shlex.join(command), "/dev/null"]
+        shown = subprocess.run(on_terminal, input="", text=True, capture_output=True).stdout
+        after_progress = shown.rpartition("\x1b[K")[2].splitlines()
+        self.assertEqual(after_progress, ["  FAIL [ 1s] bad", "cause", "total: 0 passed, 1 failed, 0 skipped"])
+        self.assertNotIn("good", shown)
