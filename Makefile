@@ -161,7 +161,7 @@ test-all: ## run every suite and print a table of the results; ARGS="suite ..." 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture $(or $(ARGS),closed_loop:: outages::)
-	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --lib core::tests::one_leader)
+	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests core::tests::one_leader)
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::

@@ -8,10 +8,11 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 17] = [
+const DIRECTION: [(&str, &[&str]); 18] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
+    ("scheduler-tests", &[]),
     ("network", &[]),
     ("input", &[]),
     ("wire", &["protocol"]),
