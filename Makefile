@@ -41,6 +41,11 @@ NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAG
 UNITTEST = GRPC_VERBOSITY=NONE PLACEMENT_BINARIES="$(TEST_BINARIES)" \
     bin/python.sh python tests/harness/parallel.py tests/clients/python
 quote = '$(subst ','\'',$(1))'
+SUITES = skips=$$(tests/privileges.sh) && export skips \
+    $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,PLACEMENT_SERVER_BIN="$(SERVER)") && python3 tests/harness/suites.py
+# $(call rust_suite,TESTS_PER_CPU,SELECTION) is a command for SUITES.
+rust_suite = $(call quote,$(NEXTEST) --test-threads $$(($(1) * $$(nproc))) --run-ignored all $(2) -- $$skips)
+STRESS_TESTS = test(/$(shell grep -Ex '[^ ]+' .config/stress-tests.txt | paste -sd '|' -)/)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
 SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
@@ -53,7 +58,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
-	python-stubs
+	python-stubs test-tools stress-test
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -145,15 +150,16 @@ python-stubs:
 # A full run starts the optimized server of `make run`, which needs less CPU. For a selection, the unoptimized one is
 # ready sooner. The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
 # PLACEMENT_SERVER_BIN names another server, such as a packaged one.
-test: ## run the unit and system tests; ARGS=name selects by name
-test: needs-test $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server) python-stubs test-programs
+test-tools: needs-test $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server) python-stubs test-programs
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
-	@skips=$$(tests/privileges.sh) && export skips \
-	    $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,PLACEMENT_SERVER_BIN="$(SERVER)") && \
-	python3 tests/harness/suites.py \
-	    documentation $(call quote,$(CARGO_TEST) --doc --quiet $(ARGS)) \
-	    Rust $(call quote,$(NEXTEST) --test-threads $$((4 * $$(nproc))) --run-ignored all $(ARGS) -- $$skips) \
+
+test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
+	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet $(ARGS)) \
+	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not $(STRESS_TESTS)')) \
 	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
+
+stress-test: test-tools ## run the sweeps and the tests of scale and memory pressure, which make test leaves out
+	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(STRESS_TESTS)' $(ARGS))
 
 test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)

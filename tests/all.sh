@@ -5,9 +5,9 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-suites=(check test test-long corruption-test upgrade-test semver-test console-test installation-test api-test
-  compat-test chart-test agent-test redis-test postgres-test lookup-test dns-test workflow-test deny advisories
-  systemd-test manual fuzz)
+suites=(check test stress-test test-long corruption-test upgrade-test semver-test console-test installation-test
+  api-test compat-test chart-test agent-test redis-test postgres-test lookup-test dns-test workflow-test deny
+  advisories systemd-test manual fuzz)
 logs=${1:?usage: tests/all.sh LOG_DIRECTORY [SUITE...]}
 for suite in "${@:2}"; do
   if [[ " ${suites[*]} " != *" $suite "* ]]; then
