@@ -70,8 +70,8 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
         &["--cluster-name", "test", "--bump-revision", "0"],
     ]
     .concat();
-    ensure_success(&server.ctl().command("")?.args(restore).output()?)?;
-    let occupied = server.ctl().command("")?.args(restore).output()?;
+    ensure_success(&server.ctl().command("")?.args(&restore).output()?)?;
+    let occupied = server.ctl().command("")?.args(&restore).output()?;
     ensure!(
         occupied.status.code() == Some(1),
         "a data directory was replaced"

@@ -2,8 +2,8 @@
 
 mod access;
 mod administration;
+mod basics;
 mod brokers;
-mod ctl;
 mod escaping;
 mod leases;
 pub(crate) mod process;

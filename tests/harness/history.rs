@@ -173,4 +173,4 @@ mod tests {
 }
 
 #[cfg(test)]
-mod tests;
+mod server_tests;
