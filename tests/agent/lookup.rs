@@ -247,7 +247,7 @@ fn locate_names_its_limit_on_keys() -> Result<()> {
 #[test]
 fn first_address_waits_for_every_member_and_dns_for_a_quorum() -> Result<()> {
     let [dns] = ports::several()?;
-    let config = dns_settings(dns) + "addr = \"127.0.0.{id}\"\n";
+    let config = dns_settings(dns) + "addr = \"127.0.0.{id}\"\n[storage]\ninitial_format = 1";
     let mut fleet = Fleet::under(Cluster::start(Plan {
         config,
         ..Plan::default()

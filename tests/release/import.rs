@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
-use harness::{Cluster, Kind, Options, Server, wait};
+use harness::{Kind, Options, Server, wait};
 use serde_json::{Value, json};
 
 use crate::pinned::{DEADLINE, run};
@@ -46,7 +46,7 @@ fn source() -> Result<Server> {
 #[test]
 fn every_member_continues_past_the_revision_of_the_source() -> Result<()> {
     let source = source()?;
-    let mut cluster = Cluster::three()?;
+    let mut cluster = crate::format::three_in_format_1()?;
     let leader = cluster.leader(DEADLINE)?;
     let (asked, absent) = (cluster.others(leader)[0], cluster.others(leader)[1]);
     // A member that cannot report its version might not understand the command.

@@ -141,7 +141,7 @@ fn serve(effective: &Effective, pod: Option<Pod>) -> u8 {
     log::info!(
         "placement-center {} starts with\n{}",
         crate::VERSION,
-        effective.to_toml().trim_end()
+        effective.to_log().trim_end()
     );
     log_settings_warnings(effective);
     let limit = memory::cgroup_limit();

@@ -78,7 +78,11 @@ impl Gate {
                 self.known_format.load(Relaxed) >= needed
                     || self.format().is_ok_and(|format| format >= needed)
             }
-            Needs::Capability(_, is_in_use) => self.raft.published.placement.read(is_in_use),
+            // Every version that reads a later format has them all.
+            Needs::Capability(_, is_in_use) => {
+                self.is_enabled(Feature::of_format(FORMAT_MIN + 1))
+                    || self.raft.published.placement.read(is_in_use)
+            }
         }
     }
 

@@ -94,7 +94,9 @@ async fn announced(node: &Node) {
     let admin = node.admin();
     loop {
         let members = admin.members().await.expect("it leads").members;
-        if members.iter().all(|member| !member.instance.is_empty()) {
+        if members.iter().all(|member| !member.instance.is_empty())
+            && !node.cluster.state.is_directory_new()
+        {
             return;
         }
         tokio::task::yield_now().await;
