@@ -19,7 +19,7 @@ use crate::requests::{put, read_at};
 fn large_value_raises_the_format_unless_that_is_turned_off() -> Result<()> {
     let pinned = Cluster::start(Plan {
         size: 1,
-        config: "[storage]\ninitial_format = 1\nlarge_values_raise_format = false".to_owned(),
+        config: "[storage]\nlarge_values_raise_format = false".to_owned(),
         ..Plan::default()
     })?;
     let (pinned, mut server) = (pinned.member(1)?, Server::in_format_1()?);

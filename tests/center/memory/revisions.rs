@@ -126,7 +126,7 @@ async fn transactions_over_large_values_stay_within_the_limit() -> Result<()> {
     const KEYS: usize = 120;
     // In data format 1, a replaced value is copied to the history.
     let member = Member::empty(&format!(
-        "{CONFIG}\n[storage]\ninitial_format = 1\nlarge_values_raise_format = false"
+        "{CONFIG}\n[storage]\nlarge_values_raise_format = false"
     ))?;
     let keys = || (0..KEYS).map(|number| format!("k/{number:03}"));
     let puts = |ignore_value| {

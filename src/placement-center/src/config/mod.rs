@@ -117,6 +117,8 @@ pub struct Config {
     pub dns: DnsConfig,
     /// The member set that this server is part of.
     pub set: SetConfig,
+    /// The number of servers in the set that has started this member, or 0. Not a key.
+    pub set_size: usize,
     /// Scheduled backups.
     pub backup: BackupConfig,
 }
@@ -269,6 +271,7 @@ impl Default for Config {
             placement: PlacementConfig::default(),
             dns: DnsConfig::default(),
             set: SetConfig::default(),
+            set_size: 0,
             backup: BackupConfig::default(),
         }
     }

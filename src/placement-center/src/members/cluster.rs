@@ -56,7 +56,7 @@ pub struct Cluster {
     pub(crate) request_timeout: Duration,
     /// Heartbeat interval, to turn ticks into time.
     pub(crate) heartbeat: Duration,
-    /// The setting `storage.initial_format`.
+    /// The data format that it wants if the cluster is new.
     pub(crate) initial_format: u8,
     /// When the node started.
     pub(crate) started: Instant,

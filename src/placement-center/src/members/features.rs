@@ -29,6 +29,15 @@ const NEW_PREFIX: &str = "initial-format-";
 
 type Result<T> = std::result::Result<T, ServiceError>;
 
+/// The format that a member wants for a new cluster. Whoever forbids the center to raise it wants a way back.
+pub(crate) fn initial_format(config: &Config) -> u8 {
+    let mut switches = Feature::ALL.iter().filter_map(|feature| feature.switch);
+    match config.storage.initial_format {
+        storage::FORMAT_MAX if switches.any(|switch| !(switch.is_on)(config)) => FORMAT_MIN,
+        format => format,
+    }
+}
+
 /// What a member reports in its status. `initial_format` is given while its data directory is new.
 pub(super) fn capabilities(initial_format: Option<u8>) -> Vec<String> {
     let named = Feature::ALL

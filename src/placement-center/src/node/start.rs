@@ -406,7 +406,7 @@ fn cluster(
         heartbeat: config.raft.heartbeat,
         started: tokio::time::Instant::now(),
         watches: OnceLock::new(),
-        initial_format: config.storage.initial_format,
+        initial_format: crate::members::features::initial_format(config),
         removed: CancellationToken::new(),
         audit_log,
     }

@@ -133,6 +133,7 @@ impl SetMember {
             join,
             force_new_cluster: false,
             set: SetConfig::default(),
+            set_size: self.config.set.members.len(),
             ..self.config.clone()
         }
     }

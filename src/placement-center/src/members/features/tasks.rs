@@ -27,6 +27,12 @@ impl Gate {
                 }
                 sleep(POLL_INTERVAL).await;
             }
+            let wanted = self.config.storage.initial_format;
+            if let Some(format) = self.format().ok().filter(|format| *format > wanted) {
+                log::warn!(
+                    "storage.initial_format = {wanted} has no effect: the data format is {format} already"
+                );
+            }
         };
         stop.run_until_cancelled(futures::future::join(starting, self.follow_large_values()))
             .await;
@@ -46,7 +52,8 @@ impl Gate {
         if let Some(format) = lowest.filter(|format| !self.is_enabled(Feature::of_format(*format)))
         {
             if self.raft.handle.status().role != Role::Leader
-                || statuses.iter().any(|(_, status)| status.is_err())
+                // The first server of a set bootstraps alone.
+|| statuses.len() < self.config.set_size || statuses.iter().any(|(_, status)| status.is_err())
             {
                 return Ok(());
             }
