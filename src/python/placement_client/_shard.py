@@ -9,7 +9,7 @@ from urllib.parse import quote
 from . import _arguments as check
 from . import _gevent
 from ._assignments import Assignment, ShardName
-from ._errors import InvalidError
+from ._errors import DeposedError, InvalidError
 from ._fork import check_process
 from ._keys import Condition, Operation, TxnResult, transact
 from ._load import NO_CAPACITY, Resources
@@ -152,6 +152,10 @@ class Ownership:
         try:
             callback(self.shard)
         except BaseException as error:
+            # No retry could succeed, and holding the shard protects nothing any more.
+            if name == "stop" and isinstance(error, DeposedError):
+                log.warning("%s has stopped without its last write: %s", self.shard, error)
+                return True
             log.exception("cannot %s %s", name, self.shard)
             self.shard.fail(f"{name} raised {error!r}")
             return False

@@ -88,6 +88,21 @@ class Callbacks(unittest.TestCase):
         self.assertRaises(DeposedError, deposed.put, "offset", "100")
         self.assertIsNone(center.client().get("offset"))
 
+    def test_stop_is_not_repeated_for_a_refused_last_write(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+        stopped = []
+
+        def stop(shard: Shard) -> None:
+            stopped.append(shard)
+            shard.put("offset", "100")
+
+        running = Running(center, 1, stop=stop)
+        center.create_jobs(1, 1)
+        until("the start", lambda: running.shards)
+        center.ctl("group delete jobs")
+        until("the release", lambda: stopped and not stopped[0].is_held())
+        self.assertEqual(len(stopped), 1)
+
     def test_shard_moves_only_after_its_stop_has_returned(self) -> None:
         center, raised = Center(self, 1, LONG_LEASE), []
 

@@ -53,7 +53,9 @@ impl Authenticator for AuthService {
                 }
                 if !self.gate.is_enabled(Feature::SHARD_FENCES) {
                     let deadline = Deadline::of_headers(headers, self.raft.limits.request_timeout);
-                    Box::pin(self.gate.require(Feature::SHARD_FENCES, deadline)).await?;
+                    Box::pin(self.gate.require(Feature::SHARD_FENCES, deadline))
+                        .await
+                        .map_err(fence::unsupported)?;
                 }
             }
             Ok(caller)

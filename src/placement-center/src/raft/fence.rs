@@ -3,6 +3,7 @@
 
 use super::{Caller, Deadline, Raft};
 use crate::error::ServiceError;
+use crate::error::admin::AdminError;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use percent_encoding::percent_decode_str;
@@ -20,6 +21,17 @@ static SHARD: HeaderName = HeaderName::from_static(SHARD_METADATA);
 pub const NOT_FOR_ADMINISTRATION: ServiceError = ServiceError::Invalid(
     "placement-shard fences only writes of keys, leases and registry entries",
 );
+
+/// Explains why the feature gate has refused a fence on a shard.
+pub fn unsupported(error: ServiceError) -> ServiceError {
+    let ServiceError::Admin(AdminError::Refused(reason)) = error else {
+        return error;
+    };
+    AdminError::Refused(format!(
+        "not applied: a fenced write needs version 0.5.0 on every member, but {reason}"
+    ))
+    .into()
+}
 
 /// Whether a request has a header of a fence, valid or not.
 pub fn is_requested(headers: &HeaderMap) -> bool {
