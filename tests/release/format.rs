@@ -154,9 +154,9 @@ pub fn short_log() -> Plan {
     }
 }
 
-/// Raises the format of member 1, and writes until only a snapshot can tell a new member.
+/// Lets member 1 take the newest format, and writes until only a snapshot can tell a new member.
 pub fn raise_and_truncate(cluster: &Cluster) -> Result<()> {
-    raise(cluster.member(1)?, FORMAT_MAX)?;
+    wait_until_settled(cluster)?;
     let raised_at = cluster.raft_status(1)?.applied;
     let value = "v".repeat(100_000);
     wait::until("log truncation", DEADLINE, || {
@@ -228,14 +228,8 @@ fn slow_stop_from_before_the_start_of_a_member_raises_no_format() -> Result<()> 
         command.current_dir(&directory);
         Process::spawn("agent", command, &directory.join(format!("agent{id}.out")))
     };
-    let endpoint = server.http_endpoint();
-    let administer = |line: &str| {
-        let mut command = Command::new(binary::placement_ctl()?);
-        command
-            .args(["--http-endpoint", &endpoint])
-            .args(line.split(' '));
-        wait::until(line, DEADLINE, || run(&mut command).ok())
-    };
+    let ctl = server.ctl();
+    let administer = |line: &str| ctl.retry(line, DEADLINE);
     let wait_for_file =
         |name: &str| wait::until(name, DEADLINE, || directory.join(name).metadata().ok());
     let _old_owner = start_agent(1)?;
