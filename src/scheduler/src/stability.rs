@@ -128,7 +128,7 @@ impl PlannerInput {
     pub fn rebalance(&self) -> Option<NewPlan> {
         let plan = planner::plan(&self.problem).ok()?;
         // Every leader change disturbs clients, so spreading leaders within groups does not justify a plan by itself.
-        let is_cosmetic = |reason| matches!(reason, Motive::GroupLeaders { .. });
+        let is_cosmetic = |reason| matches!(reason, Motive::GroupLeaders);
         if plan
             .moves
             .iter()

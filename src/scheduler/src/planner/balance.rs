@@ -3,6 +3,7 @@
 
 use super::chain::Search;
 use super::eligibility::TargetQuery;
+use super::motive::Motive;
 use super::problem::Hold;
 use super::run::{Planning, mix};
 use super::sweep::Sweep;
@@ -64,8 +65,7 @@ impl Planning<'_> {
                 .iter()
                 .find_map(|to| Some((self.choose(from, *to)?, *to as u32)));
             if let Some((slot, to)) = choice {
-                let reason = self.compare(from as u32, to);
-                self.relocate(slot, to, reason);
+                self.relocate(slot, to, Motive::Replicas);
                 moved = true;
             }
         }
@@ -131,15 +131,14 @@ impl Planning<'_> {
             goals: &goals,
             balance: true,
         };
-        let Some((from, mut chain)) = self.chain(&search) else {
+        let Some((_, mut chain)) = self.chain(&search) else {
             return false;
         };
         let Some((slot, to)) = chain.pop() else {
             return false;
         };
         self.apply_chain(chain);
-        let reason = self.compare(from, to);
-        self.relocate(slot, to, reason);
+        self.relocate(slot, to, Motive::Replicas);
         true
     }
 }

@@ -152,12 +152,7 @@ impl Planning<'_> {
         let shard = transfer.shard as usize;
         let group = self.assignment.group(shard);
         let (from, to) = (self.assignment.leader(shard), transfer.to());
-        let count = |node: u32| counts.get(group, node as usize).unwrap_or(0);
-        let reason = Motive::GroupLeaders {
-            from: count(from),
-            to: count(to),
-        };
-        self.lead(shard, to, reason);
+        self.lead(shard, to, Motive::GroupLeaders);
         counts.add(group, from as usize, false);
         counts.add(group, to as usize, true);
     }

@@ -1,7 +1,7 @@
 //! Rebalances leaders. A leadership transfer copies no data but disturbs clients, so transfers are minimized too.
 
 use super::assignment::NONE;
-use super::motive::{Imbalance, Motive};
+use super::motive::Motive;
 use super::problem::Hold;
 use super::run::Planning;
 use super::sweep::Sweep;
@@ -46,7 +46,7 @@ impl Planning<'_> {
                 let shard = self.assignment.owner(slot as usize);
                 let from = self.assignment.leader(shard);
                 if from != NONE && self.has_surplus(pass, from) && self.can_lead(shard, to) {
-                    self.transfer(shard, to);
+                    self.lead(shard, to, Motive::Leaders);
                 }
             }
         }
@@ -61,19 +61,6 @@ impl Planning<'_> {
                 .assignment
                 .leader_candidates(shard)
                 .any(|node| node == to)
-    }
-
-    fn transfer(&mut self, shard: usize, to: u32) {
-        let from = self.assignment.leader(shard);
-        let count = |node: u32| self.assignment.leads[node as usize];
-        let share = |node: u32| self.leader_targets[node as usize].high;
-        let reason = Motive::Leaders(Imbalance {
-            from: count(from),
-            from_share: share(from),
-            to: count(to),
-            to_share: share(to),
-        });
-        self.lead(shard, to, reason);
     }
 
     /// Moves one leadership along a chain of nodes, from one with too many to one with too few. Returns whether there
@@ -133,7 +120,7 @@ impl Planning<'_> {
         let mut to = end;
         while let Some(shard) = through[to as usize] {
             let from = self.assignment.leader(shard);
-            self.transfer(shard, to);
+            self.lead(shard, to, Motive::Leaders);
             to = from;
         }
     }

@@ -44,7 +44,7 @@ pub use blocked::{Blocked, Shortage};
 pub use failover_load::{FailoverLoad, FailoverSimulator};
 pub use forecast::{Event, Forecast, NodeCounts, failover_load, loads};
 pub use lookup::shard_of;
-pub use motive::{Imbalance, Motive};
+pub use motive::Motive;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
 pub use place::{GroupToPlace, NodeForGroup, Unplaceable, place};
 pub use plan::{Change, PlannedMove, Solution, Stale, plan, score_of};

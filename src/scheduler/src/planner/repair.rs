@@ -91,8 +91,7 @@ impl Planning<'_> {
                 let Some(slot) = self.crowding_slot(shard) else {
                     break;
                 };
-                let rack = self.assignment.node(self.assignment.at(slot)).rack;
-                if !self.place_replica(slot, Motive::Crowded { rack }) {
+                if !self.place_replica(slot, Motive::Crowded) {
                     break;
                 }
             }
@@ -140,7 +139,7 @@ impl Planning<'_> {
     /// allows it, and never for a move that is meant to restore the spread.
     fn place_replica(&mut self, slot: usize, reason: Motive) -> bool {
         let shard = self.assignment.owner(slot);
-        let parts = matches!(reason, Motive::Crowded { .. });
+        let parts = matches!(reason, Motive::Crowded);
         for any_rack in [false, true] {
             if any_rack && (parts || self.assignment.strict(shard)) {
                 break;

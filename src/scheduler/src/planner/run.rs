@@ -3,7 +3,7 @@
 
 use super::assignment::{Assignment, NONE};
 use super::eligibility::TargetQuery;
-use super::motive::{Imbalance, Motive};
+use super::motive::Motive;
 use super::plan::{Change, PlannedMove};
 use super::problem::{Hold, Problem, REPLICAS_MAX};
 use super::targets::{NodeCapacity, Target, limit, water_fill, water_fill_racks};
@@ -172,16 +172,6 @@ impl<'a> Planning<'a> {
             },
             reason,
         });
-    }
-
-    /// The reason for a rebalancing move between two nodes.
-    pub(super) fn compare(&self, from: u32, to: u32) -> Motive {
-        Motive::Replicas(Imbalance {
-            from: self.assignment.load(from as usize),
-            from_share: self.targets[from as usize].high,
-            to: self.assignment.load(to as usize),
-            to_share: self.targets[to as usize].high,
-        })
     }
 
     /// The least loaded node that can take a replica. Ties are broken by a hash of the shard, so that one node's shards

@@ -172,8 +172,8 @@ proptest! {
             let counts = match step.reason {
                 // The improvement comes with the next move.
                 Motive::Room => continue,
-                Motive::Replicas(_) => !cordoned,
-                Motive::Lost | Motive::Missing | Motive::Drain | Motive::Crowded { .. } => true,
+                Motive::Replicas => !cordoned,
+                Motive::Lost | Motive::Missing | Motive::Drain | Motive::Crowded => true,
                 _ => false,
             };
             prop_assert!(now < best || !counts, "move {}: {:?} after {:?}", at, now, best);
