@@ -250,3 +250,21 @@ async fn no_path_ignores_a_stale_or_malformed_fence() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_fence_that_holds_raises_the_data_format() -> Result<()> {
+    let server = Server::in_format_1()?;
+    let format = || std::fs::read_to_string(server.data().join("FORMAT"));
+    let (worker, shard) = first_owner(&client([server.url()])?).await?;
+    let [session, _] = fence(&worker, &shard);
+    check_paths(
+        &server,
+        &[session, ("placement-shard", "other/0/1")],
+        Some("not applied"),
+    )
+    .await?;
+    ensure!(format()?.ends_with("format 1\n"), "{}", format()?);
+    shard.writer().put(KEY, "100").await?;
+    ensure!(format()?.ends_with("format 4\n"));
+    Ok(())
+}

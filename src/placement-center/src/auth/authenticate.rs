@@ -39,11 +39,7 @@ impl Authenticator for AuthService {
     ) -> BoxFuture<'a, Result<Arc<Caller>, ServiceError>> {
         Box::pin(async move {
             let caller = self.admit(rule, what, headers, client).await?;
-            if caller
-                .fence
-                .as_ref()
-                .is_some_and(|fence| fence.shard.is_some())
-            {
+            if let Some(on_shard) = caller.fence.as_ref().filter(|fence| fence.shard.is_some()) {
                 // Not all of these requests are proposed by this member.
                 if matches!(
                     rule,
@@ -56,6 +52,11 @@ impl Authenticator for AuthService {
                     Box::pin(self.gate.require(Feature::SHARD_FENCES, deadline))
                         .await
                         .map_err(fence::unsupported)?;
+                    // Even a refused write would raise the data format, and so end downgrades.
+                    self.raft
+                        .published
+                        .placement
+                        .read(|placement| state::machine::fence::check(placement, on_shard))?;
                 }
             }
             Ok(caller)
