@@ -18,6 +18,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 
 /// Writes keys on behalf of one shard in one leader epoch, such as its offsets. Once a successor may have started,
 /// every write fails with [`Error::Deposed`]. Other errors are those of [`Client::put`]. Cheap to clone.
+///
+/// Dropping a write's future abandons the reply, not the write.
 #[derive(Clone, Debug)]
 pub struct ShardWriter {
     origin: Arc<Origin>,

@@ -29,7 +29,7 @@ const NEW_PREFIX: &str = "initial-format-";
 
 type Result<T> = std::result::Result<T, ServiceError>;
 
-/// The format that a member wants for a new cluster. Whoever forbids the center to raise it wants a way back.
+/// The format that a member wants for a new cluster. A switch that is off asks to keep downgrades possible.
 pub(crate) fn initial_format(config: &Config) -> u8 {
     let mut switches = Feature::ALL.iter().filter_map(|feature| feature.switch);
     match config.storage.initial_format {
