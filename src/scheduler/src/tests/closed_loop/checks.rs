@@ -155,9 +155,19 @@ pub(super) fn check_settled(fleet: &Fleet, stopped: Millis) -> Result<(), String
             "unfinished: {intent:?}"
         );
         if intent.state == IntentState::Blocked {
-            check_impossible(fleet, &intent)?;
+            check_impossible(fleet, &intent, |_| true)?;
             check_reason(fleet, &intent)?;
         }
+    }
+    for (id, node) in fleet.broken.iter().filter(|(_, node)| fleet.serves(*node)) {
+        let mut repair = Intent::new(
+            IntentKind::Repair,
+            0,
+            format!("replace the failed replica of {id}"),
+            1,
+        );
+        repair.node = Some(*node);
+        check_impossible(fleet, &repair, |shard| shard == *id)?;
     }
     let (peak, reached) = greedy_peaks(fleet);
     // What clients would send is unknown while they are slowed down.
@@ -175,8 +185,12 @@ pub(super) fn check_settled(fleet: &Fleet, stopped: Millis) -> Result<(), String
 }
 
 /// No replica that blocked work has to move could go anywhere.
-fn check_impossible(fleet: &Fleet, intent: &Intent) -> Result<(), String> {
-    for (id, load) in &fleet.loads {
+fn check_impossible(
+    fleet: &Fleet,
+    intent: &Intent,
+    concerns: impl Fn(ShardId) -> bool,
+) -> Result<(), String> {
+    for (id, load) in fleet.loads.iter().filter(|(id, _)| concerns(**id)) {
         let (shard, options) = (fleet.state.shard(*id), fleet.state.options(id.group));
         let (shard, group) = shard.zip(fleet.state.group(id.group)).expect("a shard");
         let is_allowed = |node| options.rules.allows(&fleet.broker(node).labels);

@@ -28,6 +28,10 @@ pub(super) enum Event {
     /// A shard grows by half.
     Grows(ShardId),
     RulesChange(GroupId, Rules),
+    /// One of its disks fails, with up to three replicas that it does not lead.
+    DiskFails(NodeId),
+    /// From now on, temporary groups come and go.
+    ChurnBegins,
 }
 
 pub(super) fn draw_fleet(seed: u64) -> Fleet {
@@ -144,7 +148,7 @@ fn draw_event(fleet: &mut Fleet) -> Event {
     let shard = pick(fleet, &shards);
     let mut machines = fleet.machines.iter();
     let dead = machines.find_map(|(node, it)| (it.process == Process::Dead).then_some(*node));
-    match fleet.random.below(if fleet.has_memory() { 30 } else { 24 }) {
+    match fleet.random.below(if fleet.has_memory() { 33 } else { 27 }) {
         0..=2 => Event::Dies(node),
         3..=4 => Event::Restarts(dead.unwrap_or(node)),
         5..=7 => Event::Drains(node, !fleet.broker(node).draining),
@@ -165,6 +169,8 @@ fn draw_event(fleet: &mut Fleet) -> Event {
         20..=21 => Event::LoadShifts(pick(fleet, &[2, 20, 40, 60])),
         22 => Event::Grows(shard),
         23 => Event::RulesChange(shard.group, draw_rules(fleet)),
+        24 => Event::DiskFails(node),
+        25..=26 => Event::ChurnBegins,
         _ => Event::MemoryFills(node, pick(fleet, &[0, 70, 78, 84, 95])),
     }
 }
@@ -177,6 +183,18 @@ pub(super) fn happen(fleet: &mut Fleet) -> Event {
         Event::Restarts(node) => fleet.machine(node).process = Process::Starting,
         Event::Drains(node, on) => fleet.drain(node, on),
         Event::Joins => add_broker(fleet),
+        Event::ChurnBegins => fleet.churns = true,
+        Event::DiskFails(node) => {
+            let follows = |id: &ShardId| {
+                fleet.state.shard(*id).is_some_and(|shard| {
+                    shard.is_complete_on(node)
+                        && !shard.is_led_by(node)
+                        && shard.isr().filter(|member| fleet.serves(*member)).count() >= 3
+                })
+            };
+            let hit = Vec::from_iter(fleet.loads.keys().copied().filter(follows).take(3));
+            fleet.broken.extend(hit.into_iter().map(|id| (id, node)));
+        }
         Event::CenterElects => fleet.elect_new_center_leader(),
         Event::Reports(node, on) => fleet.machine(node).sends_reports = on,
         Event::AllReport(on) => (fleet.machines.values_mut()).for_each(|it| it.sends_reports = on),

@@ -1,36 +1,12 @@
 //! Shards that their brokers report as failing or starting.
 
 use super::*;
-use crate::controller::readiness::{ShardReport, ShardState, ShardStatus};
+use crate::controller::readiness::ShardState;
 
 /// Runs the fleet, with a report from every broker in each second.
 fn run(fleet: &mut Fleet, seconds: u64, state: impl Fn(ShardId, NodeId) -> ShardState) {
     for _ in 0..seconds {
-        for node in fleet.machines.keys() {
-            let shards = fleet.loads.keys().filter_map(|id| {
-                let shard = fleet
-                    .state
-                    .shard(*id)
-                    .filter(|it| it.slot(*node).is_some())?;
-                let status = ShardStatus {
-                    leader_epoch: shard.leader_epoch,
-                    state: state(*id, *node),
-                    detail: String::new(),
-                    needs_administrator: false,
-                    stopping_ms: 0,
-                };
-                Some((*id, status))
-            });
-            let report = ShardReport {
-                sequence: fleet.now,
-                revision: fleet.state.revision(),
-                shards: Some(shards.collect()),
-            };
-            assert_eq!(
-                fleet.core.record_shards(fleet.session(*node), report),
-                Ok(Ok(true))
-            );
-        }
+        fleet.report_shards(&state);
         fleet.run(1);
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{CLUSTER, Fleet};
 use scheduler::controller::liveness::{Heartbeat, Load};
+use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
 use scheduler::entity::*;
 use scheduler::load::Report;
 use scheduler::*;
@@ -131,8 +132,11 @@ impl Fleet {
             let (mut isr, leader_epoch) = (shard.isr().collect::<Vec<_>>(), shard.leader_epoch);
             for slot in shard.slots().iter().filter(|it| it.sync != InSync::Yes) {
                 let replica = slot.node;
-                let source = leader
-                    .filter(|_| self.serves(replica) && !self.lagging.contains(&(id, replica)));
+                let source = leader.filter(|_| {
+                    self.serves(replica)
+                        && !self.lagging.contains(&(id, replica))
+                        && !self.broken.contains(&(id, replica))
+                });
                 let seconds = before.get(&(id, replica)).copied().unwrap_or(0);
                 let seconds = seconds + u64::from(source.is_some());
                 let is_complete = slot.role != Role::Learner || seconds >= self.copy_seconds;
@@ -159,6 +163,72 @@ impl Fleet {
                     isr: isr.collect(),
                 }));
             }
+        }
+    }
+
+    pub(super) fn report_broken_replicas(&mut self) {
+        self.has_shard_reports |= !self.broken.is_empty();
+        for (id, node) in self.broken.clone() {
+            let shard = self.state.shard(id).expect("a shard").clone();
+            if shard.slot(node).is_none() {
+                self.broken.remove(&(id, node));
+            }
+            let Some(leader) = shard.acting_leader().filter(|leader| {
+                self.serves(leader.node) && shard.isr().any(|member| member == node)
+            }) else {
+                continue;
+            };
+            let others = shard
+                .isr()
+                .filter(|member| *member != node)
+                .map(|member| (member, self.broker(member).epoch));
+            self.apply(Command::ReportIsr(IsrReport {
+                leader: self.session(leader.node),
+                shard: id,
+                leader_epoch: shard.leader_epoch,
+                shard_epoch: shard.shard_epoch,
+                isr: others.collect(),
+            }));
+        }
+        if self.has_shard_reports {
+            self.report_shards(|id, node| {
+                if self.broken.contains(&(id, node)) {
+                    ShardState::Failing
+                } else {
+                    ShardState::Ready
+                }
+            });
+        }
+    }
+
+    /// Every running broker reports the state of its shards.
+    pub fn report_shards(&self, state: impl Fn(ShardId, NodeId) -> ShardState) {
+        for node in self.processes(Process::Running) {
+            let shards = self.loads.keys().filter_map(|id| {
+                let shard = self
+                    .state
+                    .shard(*id)
+                    .filter(|shard| shard.slot(node).is_some())?;
+                Some((
+                    *id,
+                    ShardStatus {
+                        leader_epoch: shard.leader_epoch,
+                        state: state(*id, node),
+                        detail: String::new(),
+                        needs_administrator: false,
+                        stopping_ms: 0,
+                    },
+                ))
+            });
+            let report = ShardReport {
+                sequence: self.now,
+                revision: self.state.revision(),
+                shards: Some(shards.collect()),
+            };
+            assert_eq!(
+                self.core.record_shards(self.session(node), report),
+                Ok(Ok(true))
+            );
         }
     }
 

@@ -74,10 +74,15 @@ pub struct Fleet {
     pub growth_ms: Millis,
     /// Replicas that never catch up.
     pub lagging: BTreeSet<(ShardId, NodeId)>,
+    /// Replicas on a failed disk. They leave the ISR, and once there are any, all brokers report their shards.
+    pub broken: BTreeSet<(ShardId, NodeId)>,
+    /// Whether a temporary group comes and goes while each plan is made.
+    pub churns: bool,
     pub random: Random,
     pub moved: Vec<Moved>,
     /// Runs after every command.
     pub check: Box<dyn FnMut(&State)>,
+    has_shard_reports: bool,
     term: u64,
     /// Seconds since the start.
     seconds: u64,
@@ -109,9 +114,12 @@ impl Fleet {
             copy_seconds: 1,
             growth_ms: 0,
             lagging: BTreeSet::new(),
+            broken: BTreeSet::new(),
+            churns: false,
             random: Random::new(seed),
             moved: Vec::new(),
             check: Box::new(|_| ()),
+            has_shard_reports: false,
             term: 0,
             seconds: 0,
             leaders: BTreeMap::new(),
@@ -244,9 +252,24 @@ impl Fleet {
             let decided = is_due.then(|| self.core.sample(CLUSTER)).flatten();
             let counted = self.balances_counts.then(|| self.core.rebalance(CLUSTER));
             for command in decided.into_iter().flatten().chain(counted.flatten()) {
+                if self.churns {
+                    self.churn();
+                }
                 self.apply(command);
             }
             self.control();
+        }
+    }
+
+    fn churn(&mut self) {
+        if let Ok(group) = self.create_group(
+            Policy::default(),
+            GroupOptions::default(),
+            None,
+            &[ShardLoad::default()],
+        ) {
+            self.apply(Command::DeleteGroup { group });
+            self.loads.retain(|id, _| id.group != group);
         }
     }
 
@@ -254,6 +277,7 @@ impl Fleet {
     fn control(&mut self) {
         self.start_processes();
         self.replicate();
+        self.report_broken_replicas();
         for _ in 0..PASSES {
             self.send_heartbeats();
             let revision = self.state.revision();
