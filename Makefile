@@ -168,6 +168,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture $(or $(ARGS),closed_loop:: outages::)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests core::tests::one_leader)
+	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::

@@ -198,3 +198,15 @@ fn rust_example_obeys_all_commands_and_is_replaced_under_a_new_id() -> Result<()
     })
     .map(drop)
 }
+
+#[test]
+fn program_gets_the_settings_of_its_group_and_their_changes() -> Result<()> {
+    let hook = "hooks.config = ['sh', '-c', 'cp $PLACEMENT_SETTINGS_FILE reloaded']";
+    let script = "echo $PLACEMENT_SETTINGS >given; cp $PLACEMENT_SETTINGS_FILE found; work";
+    let fleet = Fleet::with_script(1, &format!("{WORKER}{hook}"), script)?;
+    fleet.ctl("group create jobs --shards 1 --mode assignment --setting batch=seven")?;
+    fleet.wait_for_text("given", r#"{"batch":"seven"}"#)?;
+    fleet.wait_for_text("found", "seven")?;
+    fleet.ctl("group settings jobs batch=nine")?;
+    fleet.wait_for_text("reloaded", "nine").map(drop)
+}

@@ -38,7 +38,11 @@ fn names(text: &str) -> Vec<String> {
     let flags = flags.split([' ', ',', '[']);
     let flags = flags.filter(|word| word.starts_with('-'));
     let words = positional.split_whitespace().chain(flags);
-    words.map(str::to_owned).collect()
+    // An argument that can be repeated can also be given once.
+    words
+        .flat_map(|word| [word, word.trim_end_matches("...")])
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]

@@ -38,6 +38,8 @@ pub const WITHOUT_FILE: &str = "the command line";
 
 /// The file in the data directory with the values of `placement-ctl broker config`.
 const CONFIG_FILE: &str = "placement-config.json";
+/// The file there with the settings of the groups that have shards on this broker.
+const SETTINGS_FILE: &str = "placement-settings.json";
 
 /// The file. `config/placement-agent.toml` documents every key.
 #[derive(Debug, Deserialize)]
@@ -55,6 +57,8 @@ pub struct Config {
     #[serde(default)]
     pub data: PathBuf,
     address: Option<String>,
+    #[serde(default)]
+    listeners: BTreeMap<String, String>,
     /// Set if `address` has a range of ports.
     #[serde(skip)]
     pub ports: Option<Ports>,
@@ -280,6 +284,10 @@ impl Config {
         self.data.join(CONFIG_FILE)
     }
 
+    pub fn settings_file(&self) -> PathBuf {
+        self.data.join(SETTINGS_FILE)
+    }
+
     pub fn driver(&self) -> Option<&redis::Driver> {
         match self.hook(Kind::Status)? {
             Hook::Redis(driver) => Some(driver),
@@ -337,6 +345,7 @@ impl Config {
                     .map_or(self.node, |member| member.node),
             )
             .with("config_file", self.config_file().to_string_lossy())
+            .with("settings_file", self.settings_file().to_string_lossy())
             .with("address", self.address.as_deref().unwrap_or_default())
             .with("data", self.data.to_string_lossy())
     }
@@ -369,6 +378,9 @@ impl Config {
         // With a range it registers none: a lookup would return it until the shard's own is published.
         if let (Some(address), None) = (&self.address, &self.ports) {
             registration = registration.address(address);
+        }
+        for (name, address) in &self.listeners {
+            registration = registration.listener(name, address);
         }
         if let Some(weight) = self.weight {
             registration = registration.weight(weight);

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::Write;
 use std::os::unix::fs::fchown;
+use std::path::PathBuf;
 use tokio::sync::{SetOnce, watch};
 use tokio::time::{sleep, timeout};
 
@@ -57,10 +58,12 @@ impl BrokerConfig {
 
 /// Gives a program that starts before the registration a file to read.
 pub async fn create_config_file(config: &Config) {
-    if !config.config_file().exists()
-        && let Err(error) = write(config, &Values::new()).await
-    {
-        log::warn!("{error}");
+    for path in [config.config_file(), config.settings_file()] {
+        if !path.exists()
+            && let Err(error) = write(config, path, &Values::new()).await
+        {
+            log::warn!("{error}");
+        }
     }
 }
 
@@ -86,11 +89,11 @@ pub async fn apply_config(session: &Session) -> Infallible {
 
 async fn deliver(session: &Session, version: u64, values: &Values) -> Result<(), String> {
     let config = &session.config;
-    let written = write(config, values).await;
+    let written = write(config, config.config_file(), values).await;
     let _ = session.broker_config.first_write.set(());
     written?;
     // Version 0 means that nothing was ever set.
-    if version > 0 {
+    if version > 0 || session.group_settings.were_set() {
         Call::new(config, Kind::Config, &config.values())
             .run()
             .await
@@ -101,8 +104,12 @@ async fn deliver(session: &Session, version: u64, values: &Values) -> Result<(),
 }
 
 /// The values may be secret, so only the program's user can read them.
-async fn write(config: &Config, values: &Values) -> Result<(), String> {
-    let path = config.config_file();
+pub async fn write(
+    config: &Config,
+    path: PathBuf,
+    values: &impl serde::Serialize,
+) -> Result<(), String> {
+    let name = path.display().to_string();
     let user = config.user.clone();
     let text = format!("{:#}\n", serde_json::json!(values));
     let writing = tokio::task::spawn_blocking(move || {
@@ -113,7 +120,7 @@ async fn write(config: &Config, values: &Values) -> Result<(), String> {
         })
     });
     let result = writing.await.unwrap_or_else(|error| Err(error.into()));
-    result.map_err(|error| format!("cannot write {}: {error}", config.config_file().display()))
+    result.map_err(|error| format!("cannot write {name}: {error}"))
 }
 
 /// Answers broadcasts, and takes the broker's turn in rolling restarts.

@@ -31,6 +31,7 @@ mod slot;
 
 mod endpoint;
 mod fleet;
+mod group_settings;
 mod health;
 mod lease;
 mod load;

@@ -103,11 +103,10 @@ pub async fn run(mut config: Config, client: Client) -> Result<(), Error> {
     );
     let config = agent.config.clone();
     let restore_files = || {
-        drop(
-            published
-                .session()
-                .inspect(|session| session.broker_config.deliver_again()),
-        )
+        drop(published.session().inspect(|session| {
+            session.broker_config.deliver_again();
+            session.group_settings.deliver_again();
+        }))
     };
     let result = tokio::select! {
         never = scratch::maintain(&config, restore_files) => match never {},

@@ -9,6 +9,7 @@ use crate::core::{
 };
 use crate::error::Failure;
 use crate::fleet::{self, BrokerConfig};
+use crate::group_settings::{self, GroupSettings};
 use crate::hook::Kind;
 use crate::lease::{Lease, TICK};
 use crate::pacing::{Pacer, Turn};
@@ -53,6 +54,7 @@ pub struct Session {
     pub wants_status: Notify,
     pub wants_restart: Notify,
     pub broker_config: BrokerConfig,
+    pub group_settings: GroupSettings,
     pub calls: Semaphore,
     /// From then on, the core is not to be trusted.
     pub panicked: SetOnce<()>,
@@ -122,6 +124,7 @@ impl Session {
             panicked: SetOnce::new(),
             wants_restart: Notify::new(),
             broker_config: BrokerConfig::default(),
+            group_settings: GroupSettings::default(),
             pacers: Default::default(),
         }))
     }
@@ -139,6 +142,7 @@ impl Session {
             never = Box::pin(reports::log_ends(self)) => match never {},
             never = Box::pin(load::report(self)) => match never {},
             never = Box::pin(fleet::apply_config(self)) => match never {},
+            never = Box::pin(group_settings::deliver(self)) => match never {},
             never = Box::pin(fleet::obey(self)) => match never {},
         }
     }
@@ -186,6 +190,7 @@ impl Session {
                 Ok(layout) => {
                     let started = Instant::now();
                     self.broker_config.update(&layout, me.node);
+                    self.group_settings.update(&layout);
                     self.handle(Event::Assigned {
                         revision: layout.revision,
                         assignments: Assignment::all(&layout, me),

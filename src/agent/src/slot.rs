@@ -81,6 +81,7 @@ impl Slot {
             .config
             .values()
             .with_shard(&self.name, epoch)
+            .with("settings", session.group_settings.of(&self.name.group))
             .with("session", session.broker.session_fence())
             .with("shard_fence", writer.shard_fence());
         if let Some(port) = &*self.port.borrow() {
@@ -227,6 +228,7 @@ impl Slot {
         let config = &session.config;
         self.process.take();
         session.broker_config.first_write().await;
+        session.group_settings.written().await;
         if let Some(ports) = &config.ports {
             let port = ports.take(&config.cluster, &self.name, self.port.take())?;
             self.port.replace(Some(port));

@@ -14,6 +14,7 @@ mod error;
 mod identity;
 mod kv;
 mod lease;
+mod level;
 mod lock;
 mod login;
 mod members;

@@ -53,6 +53,9 @@ pub struct BrokerView {
     #[serde(default)]
     pub ephemeral: bool,
     pub addresses: Vec<String>,
+    /// Its named addresses. Absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listeners: BTreeMap<String, String>,
     #[serde(deserialize_with = "known_fields")]
     pub labels: Labels,
     pub weight: u32,

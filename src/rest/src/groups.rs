@@ -7,6 +7,7 @@ use scheduler::entity::{
     Domain, GroupId, GroupMode, NodeId, Policy, Rules, Strictness, Unclean, is_default,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -29,6 +30,12 @@ pub struct GroupView {
     )]
     #[schema(required = false)]
     pub rules: Rules,
+    /// Absent if there are none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings: BTreeMap<String, String>,
+    /// Increases with each change of the settings. Absent, which counts as 0, if there never were any.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings_version: u64,
     /// Shard counts by condition; only in the list of groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<ShardCounts>,
@@ -70,9 +77,47 @@ pub struct Creation {
     /// The broker that already has the group's data. It leads every shard, and the other replicas are copied from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub adopt_from: Option<NodeId>,
+    /// Opaque to the center, and sent to the brokers. At most 64, of 4,096 bytes in all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings: BTreeMap<String, String>,
+}
+
+/// Most groups that one request creates or deletes.
+pub const BATCH_GROUPS_MAX: usize = 1_000;
+/// Most shards that one request creates.
+pub const BATCH_SHARDS_MAX: usize = 100_000;
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewGroups {
+    /// At most 1,000, with 100,000 shards in all.
+    pub groups: Vec<Creation>,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupNames {
+    /// At most 1,000.
+    pub names: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct GroupResults {
+    /// In the order of the request.
+    pub results: Vec<GroupResult>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct GroupResult {
+    pub name: String,
+    /// `applied`, `not-applied` or `unknown`.
+    pub outcome: String,
+    /// Absent on success.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<crate::ErrorBody>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = GroupChange)]
 #[serde(deny_unknown_fields)]
 pub struct Update {
@@ -85,6 +130,12 @@ pub struct Update {
     /// Precondition: values that the current policy must have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected: Option<PolicyPatch>,
+    /// Null removes a setting; omitted ones are unchanged.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings: BTreeMap<String, Option<String>>,
+    /// Precondition: the version that the settings must have.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expected_settings_version: Option<u64>,
 }
 
 /// A partial policy; omitted fields are unchanged.

@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The body of every error response.
-#[derive(Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = ServiceError)]
 pub struct ErrorBody {
     /// A stable, machine-readable identifier.

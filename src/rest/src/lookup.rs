@@ -2,6 +2,7 @@
 
 use scheduler::entity::NodeId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -54,6 +55,14 @@ pub struct Leaders {
     pub next: Option<String>,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ManyLeaders {
+    /// By name. A deleted group has 0 shards.
+    pub groups: BTreeMap<String, Leaders>,
+    /// False while more events are ready.
+    pub complete: bool,
+}
+
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct KeyOwners {
     /// In order of preference. Empty if no broker serves.
@@ -70,4 +79,7 @@ pub struct KeyOwner {
     pub alias: String,
     /// The broker's addresses.
     pub addresses: Vec<String>,
+    /// Its named addresses. Absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listeners: BTreeMap<String, String>,
 }

@@ -1,6 +1,12 @@
 //! Placement commands: observed facts, and requests from administrators and checkers. No command carries a whole shard,
 //! so none can overwrite changes that it has not seen.
 
+mod group;
+
+pub use group::{GroupChange, NewGroup, Origin};
+
+use std::collections::BTreeMap;
+
 use crate::entity::*;
 
 /// A requested change. A rejected one (see [`Rejection`](crate::Rejection)) changes nothing, nor does one whose effect
@@ -294,67 +300,6 @@ pub struct Description {
     pub caps: Option<Caps>,
 }
 
-/// A group to create.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NewGroup {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// Unique within the cluster.
-    pub name: String,
-    /// Its replication policy.
-    pub policy: Policy,
-    /// Number of shards, from 1 to [`SHARDS_MAX`].
-    pub shards: u32,
-    /// The replicas of each shard, leader first; `None` lets the planner choose.
-    pub assignment: Option<Vec<Vec<NodeId>>>,
-    /// Its mode and rules.
-    pub options: GroupOptions,
-    /// Where its data comes from.
-    pub origin: Origin,
-}
-
-/// Where the data of a new group comes from.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Origin {
-    /// Its shards start empty.
-    #[default]
-    Empty,
-    /// This broker has the data. It leads every shard, and the other replicas are copied from it.
-    Adopted(NodeId),
-    /// Brokers store the group under this id, and a restored center does not know it, or its later shards.
-    Recovered(GroupId),
-}
-
-/// An update of a group. Fields that are `None` stay unchanged.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupChange {
-    /// The group.
-    pub group: GroupId,
-    /// The complete new policy.
-    pub policy: Option<Policy>,
-    /// The complete new rules.
-    pub rules: Option<Rules>,
-    /// The new shard count: no fewer than before and at most [`SHARDS_MAX`] more.
-    pub shards: Option<u32>,
-    /// The replicas of each added shard, leader first; `None` lets the planner choose.
-    pub assignment: Option<Vec<Vec<NodeId>>>,
-    /// Required current policy; `None` matches any.
-    pub expected: Option<Policy>,
-    /// Required current shard count; `None` matches any.
-    pub expected_shards: Option<u32>,
-}
-
-impl GroupChange {
-    /// The change that only replaces the rules.
-    pub fn of_rules(group: GroupId, rules: Rules) -> GroupChange {
-        GroupChange {
-            group,
-            rules: Some(rules),
-            ..GroupChange::default()
-        }
-    }
-}
-
 /// A leader's report that a learner has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
@@ -437,6 +382,8 @@ pub struct Registration {
     pub alias: String,
     /// Its addresses: at most 8, each at most 256 bytes.
     pub addresses: Vec<String>,
+    /// See [`Node::listeners`].
+    pub listeners: BTreeMap<String, String>,
     /// Its location and other labels.
     pub labels: Labels,
     /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeNode` changes it.

@@ -236,6 +236,16 @@ pub enum Rejection {
     ClusterNotEmpty(String),
 }
 
+impl Rejection {
+    /// Whether new shards were refused because too few serving brokers can take them.
+    pub fn is_lack_of_brokers(&self) -> bool {
+        matches!(
+            self,
+            Rejection::TooFewNodes { .. } | Rejection::CapsReached(_) | Rejection::Waiting(_)
+        )
+    }
+}
+
 /// Formats a unit variant as the REST API and the CLI spell it.
 fn variant_name(variant: &impl std::fmt::Debug) -> String {
     format!("{variant:?}").to_lowercase()

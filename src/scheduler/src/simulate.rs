@@ -51,6 +51,7 @@ pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
         incarnation: 0,
         epoch: 0,
         addresses: Vec::new(),
+        listeners: Default::default(),
         labels,
         weight,
         caps: Caps::default(),

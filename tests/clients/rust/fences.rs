@@ -234,6 +234,58 @@ async fn only_the_shard_fence_stops_a_deposed_owner() -> Result<()> {
     cluster.converged(&cluster.ids(), DEADLINE).map(drop)
 }
 
+/// Before each check, the owner is deposed by a transfer or by a pause beyond its lease. Some transfers follow an
+/// election in the center.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes: make test-long"]
+async fn no_offset_goes_back_in_200_changes_of_owner() -> Result<()> {
+    const ROUNDS: u64 = 200;
+    const ROUNDS_PER_FAULT: u64 = 10;
+    let mut cluster = Cluster::three()?;
+    let client = client(cluster.urls())?;
+    let (mut old, mut lost) = first_owner(&client).await?;
+    let mut new = Worker::start(&client, 2).await?;
+    let ctl = cluster.ctl(&cluster.ids())?;
+    ctl.run("cluster balance manual")?;
+    for round in 0..ROUNDS {
+        if round % ROUNDS_PER_FAULT == 1 {
+            super::bounce_leader(&mut cluster, &client).await?;
+        }
+        let successor = new.broker.member().node;
+        // Repeated pauses make a broker suspect.
+        ctl.retry(&format!("broker uncordon {successor}"), DEADLINE)?;
+        let transfer = match round % ROUNDS_PER_FAULT {
+            0 => {
+                old.broker.suspend_heartbeats(true);
+                None
+            }
+            _ => Some(
+                ctl.command(&format!("shard transfer {GROUP}/0 --to {successor}"))?
+                    .stdout(std::process::Stdio::null())
+                    .spawn()?,
+            ),
+        };
+        ensure!(
+            matches!(old.next().await?, Assignment::Stop(_)),
+            "round {round}"
+        );
+        let held = new.started().await?;
+        transfer.map(|mut child| child.wait()).transpose()?;
+        old.broker.suspend_heartbeats(false);
+        harness::wait::until_async("it serves again", DEADLINE, || old.broker.lease().holds())
+            .await?;
+
+        let server = cluster.member(1 + round % 3)?;
+        check_paths(server, &fence(&new, &held), None).await?;
+        check_paths(server, &fence(&old, &lost), Some("not applied")).await?;
+        // With only the session, every path moves the offset back.
+        check_paths(server, &fence(&old, &lost)[..1], None).await?;
+        std::mem::swap(&mut old, &mut new);
+        lost = held;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn no_path_ignores_a_stale_or_malformed_fence() -> Result<()> {
     let stale = ("placement-session", "test/one/1/1");

@@ -5,6 +5,7 @@ mod brokers;
 mod coordination;
 mod fences;
 mod fleet;
+mod groups;
 mod health;
 mod keys;
 mod locks;

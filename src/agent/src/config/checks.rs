@@ -48,6 +48,15 @@ impl Config {
             "`address` must be HOST:PORT, or HOST:FIRST-LAST for a port per shard"
         } else if self.ports.is_some() && self.shard_command().is_none() {
             "a range of ports in `address` needs a `program` with `per_shard = true`"
+        } else if self.ports.is_some()
+            && self
+                .listeners
+                .values()
+                .any(|host| host.contains(':') && !host.ends_with(']'))
+        {
+            "with a range of ports in `address`, a listener is a HOST without a port"
+        } else if self.address.is_none() && !self.listeners.values().all(has_port) {
+            "without `address`, a listener must be HOST:PORT"
         } else if self.listen.is_some() && self.listen == self.health_listen {
             "`listen` and `health_listen` must differ"
         } else if self.address.is_none() && self.hook(Kind::Follow).is_some() {

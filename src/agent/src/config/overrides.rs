@@ -27,6 +27,9 @@ pub struct Overrides {
     /// Where clients and other brokers reach the program; HOST:FIRST-LAST gives each shard a port
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
+    /// An address that lookups select by name; a HOST alone has the port of --address. May be repeated
+    #[arg(long, value_name = "NAME=HOST[:PORT]", value_parser = listener)]
+    listener: Vec<(String, String)>,
     /// Rack (failure domain)
     #[arg(long)]
     rack: Option<String>,
@@ -76,6 +79,7 @@ impl Overrides {
         config.rack = self.rack.unwrap_or(config.rack);
         config.zone = self.zone.unwrap_or(config.zone);
         config.labels.extend(self.label);
+        config.listeners.extend(self.listener);
         config.max_replicas = self.max_replicas.or(config.max_replicas);
         config.cpu = self.cpu.or(config.cpu);
         config.memory = self.memory.or(config.memory);
@@ -120,4 +124,11 @@ fn label(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("expected NAME=VALUE".to_owned()),
     }
+}
+
+fn listener(text: &str) -> Result<(String, String), &'static str> {
+    let (name, address) = text
+        .split_once('=')
+        .ok_or("expected NAME=HOST or NAME=HOST:PORT")?;
+    Ok((name.to_owned(), address.to_owned()))
 }

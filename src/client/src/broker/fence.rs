@@ -1,19 +1,16 @@
 //! Writes that apply only while the broker leads a shard.
 
 use super::Broker;
+use crate::level::Level;
 use crate::{Client, Error, Operation, OperationResult, Txn, TxnResult};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tonic::Status;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
-use wire::GetApiLevelRequest;
-use wire::placement_service_client::PlacementServiceClient;
 
-/// A member of a lower API level would ignore the fence.
-const FENCE_LEVEL: u32 = 2;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// Writes keys on behalf of one shard in one leader epoch, such as its offsets. Once a successor may have started,
@@ -133,17 +130,9 @@ impl ShardWriter {
 
 /// Fails unless the member behind `channel` honors `placement-shard`. `metadata` has the login.
 pub async fn require_shard_fences(channel: Channel, metadata: MetadataMap) -> Result<(), Status> {
-    let question = Request::from_parts(metadata, Default::default(), GetApiLevelRequest {});
-    match PlacementServiceClient::new(channel)
-        .get_api_level(question)
+    Level::TWO
+        .require("a fenced write", &channel, &metadata)
         .await
-    {
-        Ok(response) if response.get_ref().level >= FENCE_LEVEL => Ok(()),
-        Err(status) if status.code() != Code::Unimplemented => Err(status),
-        _ => Err(Status::failed_precondition(
-            "not applied: a fenced write needs version 0.5.0 on every member",
-        )),
-    }
 }
 
 pub(super) fn metadata_value(text: &str) -> Result<AsciiMetadataValue, Error> {

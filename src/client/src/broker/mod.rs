@@ -54,6 +54,7 @@ pub use shutdown::{Shutdown, ShutdownEnd};
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client};
 use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState};
+use crate::level::Level;
 use crate::{Code, Error};
 use heartbeat::{Heartbeater, Report};
 use std::sync::{Arc, OnceLock};
@@ -133,6 +134,11 @@ impl Client {
             CallOptions::IDEMPOTENT,
             request,
             |channel, request| async move {
+                if !request.get_ref().listeners.is_empty() {
+                    Level::TWO
+                        .require("a named listener", &channel, request.metadata())
+                        .await?;
+                }
                 PlacementServiceClient::new(channel)
                     .register_node(request)
                     .await

@@ -96,6 +96,13 @@ impl Registration {
         self
     }
 
+    /// Adds an address that lookups select by its name, such as `external`. A host without a port gets the port of each
+    /// shard's default address. At most 8. Needs version 0.5.0 of the center.
+    pub fn listener(mut self, name: impl Into<String>, address: impl Into<String>) -> Registration {
+        self.request.listeners.insert(name.into(), address.into());
+        self
+    }
+
     /// A human-readable name.
     pub fn alias(mut self, alias: impl Into<String>) -> Registration {
         self.request.alias = alias.into();

@@ -1,9 +1,13 @@
 //! Creating and deleting clusters and shard groups, as a broker does when its clients create a topic or queue.
 
+use super::current_placement;
+use super::layout::split_group;
 use super::{ClusterName, Group, NewGroup, Policy, placement};
 use crate::client::{CallOptions, Client};
+use crate::level::Level;
 use crate::{Code, Error};
 use protocol::placement::v1::{CreateClusterRequest, DeleteGroupRequest};
+use wire::{CreateGroupsRequest, DeleteGroupsRequest, GroupResult};
 
 impl Client {
     /// Creates a cluster if it does not exist. The first broker registration also creates it.
@@ -57,5 +61,82 @@ impl Client {
             |channel, request| async move { placement(channel).delete_group(request).await },
         );
         pending.await.map(drop)
+    }
+
+    /// Creates up to 1,000 groups with 100,000 shards in all. Returns the result of [`Client::create`] for each, in
+    /// order.
+    ///
+    /// # Errors
+    /// As for any request. After [`Error::OutcomeUnknown`], any of the groups may exist.
+    pub async fn create_groups(
+        &self,
+        cluster: &ClusterName,
+        groups: impl IntoIterator<Item = NewGroup>,
+    ) -> Result<Vec<Result<Group, Error>>, Error> {
+        let message = CreateGroupsRequest {
+            cluster: Some(cluster.clone()),
+            groups: groups
+                .into_iter()
+                .map(|group| group.into_request(cluster))
+                .collect::<Result<_, _>>()?,
+        };
+        let pending = self.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move {
+                Level::TWO
+                    .require("creating many groups", &channel, request.metadata())
+                    .await?;
+                current_placement(channel).create_groups(request).await
+            },
+        );
+        Ok(pending.await?.results.into_iter().map(outcome).collect())
+    }
+
+    /// Deletes up to 1,000 groups. Returns the result of [`Client::delete_group`] for each, in order.
+    ///
+    /// # Errors
+    /// As [`Client::create_groups`].
+    pub async fn delete_groups(
+        &self,
+        cluster: &ClusterName,
+        names: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let message = DeleteGroupsRequest {
+            cluster: Some(cluster.clone()),
+            names: names.into_iter().map(Into::into).collect(),
+        };
+        let pending = self.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move {
+                Level::TWO
+                    .require("deleting many groups", &channel, request.metadata())
+                    .await?;
+                current_placement(channel).delete_groups(request).await
+            },
+        );
+        Ok(pending
+            .await?
+            .results
+            .into_iter()
+            .map(|result| outcome(result).map(drop))
+            .collect())
+    }
+}
+
+fn outcome(result: GroupResult) -> Result<Group, Error> {
+    let message = result.message;
+    match Code::from(result.code) {
+        Code::Ok => Ok(split_group(result.group.unwrap_or_default()).0),
+        _ if result.outcome_unknown => Err(Error::OutcomeUnknown {
+            message,
+            leader: None,
+        }),
+        Code::Unavailable | Code::DeadlineExceeded => Err(Error::Unavailable {
+            message,
+            leader: None,
+        }),
+        code => Err(Error::Refused { code, message }),
     }
 }

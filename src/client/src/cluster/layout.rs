@@ -1,8 +1,10 @@
 //! The client's copy of a cluster's state, and key-to-shard mapping. Pure.
 
-use protocol::placement::v1::change::Change;
-use protocol::placement::v1::{Config, Group, Node, Shard, ShardId, WatchClusterResponse};
+use super::GroupSettings;
+use prost::Message;
+use protocol::placement::v1::{Config, Group, Node, Shard, ShardId};
 use std::collections::{BTreeMap, HashMap};
+use wire::{WatchClusterResponse, change::Change};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A cluster's brokers, groups and shards.
@@ -19,12 +21,26 @@ pub struct Layout {
     pub shards: HashMap<ShardId, Shard>,
     /// Configuration by broker id; 0 applies to all brokers.
     pub configs: HashMap<u32, Config>,
+    /// The settings of the groups that ever had any, by group id.
+    pub settings: HashMap<u32, GroupSettings>,
+    /// The named addresses of each broker, by broker id.
+    pub listeners: HashMap<u32, HashMap<String, String>>,
+    ids_by_name: HashMap<String, u32>,
 }
 
 impl Layout {
     /// Finds a group by name.
     pub fn group(&self, name: &str) -> Option<&Group> {
-        self.groups.values().find(|group| group.name == name)
+        let indexed = self
+            .ids_by_name
+            .get(name)
+            .and_then(|id| self.groups.get(id));
+        // The caller may have changed `groups`.
+        let unindexed = (self.groups.len() != self.ids_by_name.len()).then(|| self.groups.values());
+        indexed
+            .into_iter()
+            .chain(unindexed.into_iter().flatten())
+            .find(|group| group.name == name)
     }
 
     /// The shard of `group` that owns `key`. Its leader is 0 if it has none.
@@ -53,15 +69,37 @@ impl Layout {
 
     fn apply(&mut self, change: Change) {
         match change {
-            Change::Node(node) => drop(self.nodes.insert(node.id, node)),
+            Change::Node(node) => {
+                let pinned =
+                    Node::decode(&node.encode_to_vec()[..]).expect("the messages are compatible");
+                self.nodes.insert(node.id, pinned);
+                self.listeners.insert(node.id, node.listeners);
+            }
             Change::RemovedNode(node) => {
                 self.nodes.remove(&node);
                 self.configs.remove(&node);
+                self.listeners.remove(&node);
             }
-            Change::Group(group) => drop(self.groups.insert(group.id, group)),
-            Change::RemovedGroup(group) => {
-                self.groups.remove(&group);
-                self.shards.retain(|shard, _| shard.group != group);
+            Change::Group(group) => {
+                let (group, settings) = split_group(group);
+                if settings.version > 0 {
+                    self.settings.insert(group.id, settings);
+                }
+                self.ids_by_name.insert(group.name.clone(), group.id);
+                self.groups.insert(group.id, group);
+            }
+            Change::RemovedGroup(id) => {
+                // Shards that came before their group or its growth are removed one by one.
+                let Some(group) = self.groups.remove(&id) else {
+                    return;
+                };
+                self.settings.remove(&id);
+                if self.ids_by_name.get(&group.name) == Some(&id) {
+                    self.ids_by_name.remove(&group.name);
+                }
+                for number in 0..group.shards {
+                    self.shards.remove(&ShardId { group: id, number });
+                }
             }
             Change::Shard(shard) => {
                 if let Some(id) = shard.id {
@@ -72,6 +110,22 @@ impl Layout {
             Change::Config(config) => drop(self.configs.insert(config.node, config)),
         }
     }
+}
+
+pub(super) fn split_group(group: wire::Group) -> (Group, GroupSettings) {
+    let settings = GroupSettings {
+        version: group.settings_version.unwrap_or_default(),
+        values: group.settings.into_iter().collect(),
+    };
+    (
+        Group {
+            name: group.name,
+            id: group.id,
+            policy: group.policy,
+            shards: group.shards,
+        },
+        settings,
+    )
 }
 
 /// The shard of a key, below `shards`; `None` if `shards` is 0. Matches the center's `LocateKey`: jump consistent
@@ -131,7 +185,7 @@ impl PendingUpdate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::placement::v1 as wire;
+    use wire::Group;
 
     fn message(revision: u64, changes: Vec<Change>) -> WatchClusterResponse {
         let change = |change| wire::Change {

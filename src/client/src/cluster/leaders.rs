@@ -9,21 +9,55 @@ use protocol::placement::v1::{WatchLeadersRequest, WatchLeadersResponse};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tonic::Status;
 use tonic::Streaming;
 
 /// A member confirms the table every two seconds. One that is silent for this long hangs or is cut off.
-const SILENCE_MAX: Duration = Duration::from_secs(4);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(4);
 
 /// The leaders of a group, updated in the background while any clone exists. While the center is unreachable, the last
 /// known ones stay.
 #[derive(Clone, Debug)]
-pub struct Leaders(watch::Receiver<Table>);
+pub struct Leaders(pub(super) watch::Receiver<Table>);
 
 #[derive(Debug, Default)]
-struct Table {
+pub(super) struct Table {
     /// By shard number. Empty while the group does not exist.
     leaders: Vec<ShardLeader>,
+    /// A new table that is not complete yet.
+    next: Option<Vec<ShardLeader>>,
     trouble: Option<Error>,
+}
+
+impl Table {
+    /// Returns whether readers can see a change.
+    pub(super) fn apply(&mut self, mut message: WatchLeadersResponse) -> bool {
+        if message.reset {
+            self.next = Some(Vec::new());
+        }
+        if let Some(leaders) = &mut self.next {
+            leaders.append(&mut message.leaders);
+        }
+        if let Some(leaders) = self.next.take_if(|_| message.complete) {
+            self.leaders = leaders;
+            self.trouble = None;
+            return true;
+        }
+        let has_changed = !message.leaders.is_empty() && !self.leaders.is_empty();
+        for leader in message.leaders {
+            if let Some(known) = self.leaders.get_mut(leader.number as usize) {
+                *known = leader;
+            }
+        }
+        has_changed
+    }
+
+    pub(super) fn fail(&mut self, error: Error) {
+        if error.code() == Some(Code::NotFound) {
+            self.leaders.clear();
+        }
+        self.trouble = Some(error);
+    }
 }
 
 impl Client {
@@ -59,6 +93,11 @@ impl Leaders {
         let leaders = &self.0.borrow().leaders;
         let number = shard_of(key.as_ref(), leaders.len().try_into().ok()?)?;
         leaders.get(number as usize).cloned()
+    }
+
+    /// The leader of the shard with this number, if there is such a shard.
+    pub fn shard(&self, number: u32) -> Option<ShardLeader> {
+        self.0.borrow().leaders.get(number as usize).cloned()
     }
 
     /// Calls `read` with the leaders of all shards, by number. Updates wait meanwhile.
@@ -102,12 +141,7 @@ async fn follow(client: &Client, request: &WatchLeadersRequest, table: &watch::S
             }
             Err(error) => error,
         };
-        table.send_modify(|table| {
-            if error.code() == Some(Code::NotFound) {
-                table.leaders.clear();
-            }
-            table.trouble = Some(error);
-        });
+        table.send_modify(|table| table.fail(error));
         sleep(backoff.next_delay()).await;
     }
 }
@@ -118,35 +152,21 @@ async fn read(
     table: &watch::Sender<Table>,
     backoff: &mut Backoff,
 ) -> String {
-    let mut next_table: Option<Vec<ShardLeader>> = None;
     loop {
-        let mut message = match timeout(SILENCE_MAX, stream.message()).await {
-            Ok(Ok(Some(message))) => message,
-            Ok(Err(status)) => return crate::retry::text(&status),
-            Ok(Ok(None)) | Err(_) => {
-                return "the member has stopped confirming the leaders".to_owned();
-            }
+        let message = match receive(&mut stream).await {
+            Ok(message) => message,
+            Err(status) => return crate::retry::text(&status),
         };
-        if message.reset {
-            next_table = Some(Vec::new());
-        }
-        if let Some(leaders) = &mut next_table {
-            leaders.append(&mut message.leaders);
-        }
-        if let Some(leaders) = next_table.take_if(|_| message.complete) {
-            table.send_replace(Table {
-                leaders,
-                trouble: None,
-            });
+        if table.send_if_modified(|table| table.apply(message)) {
             backoff.reset();
-        } else if !message.leaders.is_empty() {
-            table.send_modify(|table| {
-                for leader in message.leaders {
-                    if let Some(known) = table.leaders.get_mut(leader.number as usize) {
-                        *known = leader;
-                    }
-                }
-            });
         }
     }
+}
+
+/// The next message, or why the stream has ended.
+pub(super) async fn receive<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
+    let message = timeout(SILENCE_MAX, stream.message())
+        .await
+        .unwrap_or(Ok(None))?;
+    message.ok_or_else(|| Status::unavailable("the member has stopped confirming the leaders"))
 }

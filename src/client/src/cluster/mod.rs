@@ -6,6 +6,8 @@ mod layout;
 mod leaders;
 mod new_group;
 mod scheduling;
+mod settings;
+mod tables;
 
 pub use layout::{Layout, shard_of};
 pub use leaders::Leaders;
@@ -17,14 +19,16 @@ pub use protocol::placement::v1::{
 };
 pub(crate) use scheduling::scheduling;
 pub use scheduling::{BrokerLoad, is_assignment_group};
+pub use settings::{GroupChange, GroupSettings};
+pub use tables::LeaderTables;
 pub use wire::Resource;
 
 use crate::Error;
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use layout::PendingUpdate;
+use protocol::placement::v1::WatchClusterRequest;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
-use protocol::placement::v1::{WatchClusterRequest, WatchClusterResponse};
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
@@ -62,6 +66,14 @@ pub struct ClusterView {
 
 pub(crate) fn placement(channel: Channel) -> PlacementServiceClient<Channel> {
     PlacementServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+}
+
+/// Like [`placement`], with the fields that the pinned messages lack.
+pub(crate) fn current_placement(
+    channel: Channel,
+) -> wire::placement_service_client::PlacementServiceClient<Channel> {
+    wire::placement_service_client::PlacementServiceClient::new(channel)
+        .max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {
@@ -151,8 +163,9 @@ impl Follower {
                 after_revision: self.layout.borrow().revision,
                 only_node: self.node,
             };
-            let call =
-                |channel, request| async move { placement(channel).watch_cluster(request).await };
+            let call = |channel, request| async move {
+                current_placement(channel).watch_cluster(request).await
+            };
             match self
                 .client
                 .call_member(CallOptions::STREAM, message, call)
@@ -176,7 +189,7 @@ impl Follower {
     }
 
     /// Applies the stream's messages until it ends. Returns whether there were any.
-    async fn read(&self, mut stream: Streaming<WatchClusterResponse>) -> bool {
+    async fn read(&self, mut stream: Streaming<wire::WatchClusterResponse>) -> bool {
         let mut update = PendingUpdate::default();
         let mut received = false;
         while let Ok(Some(message)) = stream.message().await {

@@ -1,14 +1,14 @@
 //! Creates a group so that no member can ignore a part of the request.
 
+use super::layout::split_group;
 use super::{ClusterName, Group, GroupMode, Policy, Rules, scheduling};
+use crate::Error;
 use crate::client::{CallOptions, Client};
-use crate::{Code, Error};
+use crate::level::Level;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use wire::placement_service_client::PlacementServiceClient;
-use wire::{
-    CreateGroupRequest, CreateGroupResponse, CreateGroupWithRulesRequest, GetApiLevelRequest,
-};
+use wire::{CreateGroupRequest, CreateGroupResponse, CreateGroupWithRulesRequest};
 
 /// A group to create with [`Client::create`].
 #[derive(Clone, Debug, PartialEq)]
@@ -50,11 +50,30 @@ impl NewGroup {
         self
     }
 
+    /// Adds a [setting](super::GroupSettings). Needs version 0.5.0 of the center.
+    pub fn setting(mut self, name: impl Into<String>, value: impl Into<String>) -> NewGroup {
+        self.request.settings.insert(name.into(), value.into());
+        self
+    }
+
     /// Names the broker that already has the data. It leads every shard, and the other replicas are copied from it.
     /// Needs version 0.4.0 of the center.
     pub fn adopt_from(mut self, broker: u32) -> NewGroup {
         self.source = Some(broker);
         self
+    }
+
+    pub(super) fn into_request(self, cluster: &ClusterName) -> Result<CreateGroupRequest, Error> {
+        if self.source == Some(0) {
+            return Err(Error::Invalid(
+                "adopt_from needs a broker id, and those begin at 1".to_owned(),
+            ));
+        }
+        Ok(CreateGroupRequest {
+            cluster: Some(cluster.clone()),
+            adopt_from: self.source.unwrap_or_default(),
+            ..self.request
+        })
     }
 }
 
@@ -62,38 +81,27 @@ impl Client {
     /// Creates a group and places its shards on serving brokers.
     ///
     /// # Errors
-    /// [`Error::Refused`] with [`Code::AlreadyExists`] if the group exists, or with [`Code::FailedPrecondition`] if the
+    /// [`Error::Refused`] with `AlreadyExists` if the group exists, or with `FailedPrecondition` if the
     /// brokers cannot host it or the center is too old for it. Retry after [`Error::OutcomeUnknown`].
     pub async fn create(&self, cluster: &ClusterName, group: NewGroup) -> Result<Group, Error> {
-        if group.source == Some(0) {
-            return Err(Error::Invalid(
-                "adopt_from needs a broker id, and those begin at 1".to_owned(),
-            ));
-        }
-        let message = CreateGroupRequest {
-            cluster: Some(cluster.clone()),
-            adopt_from: group.source.unwrap_or_default(),
-            ..group.request
-        };
+        let adopts = group.source.is_some();
+        let message = group.into_request(cluster)?;
+        let has_settings = !message.settings.is_empty();
         let response = self.call(CallOptions::AT_MOST_ONCE, message, send).await?;
         let created = response
             .group
             .ok_or_else(|| Error::missing_field("group"))?;
         // A proxy may have sent the two calls to members of different versions.
-        if group.source.is_some() && created.mode.is_none() {
-            let message =
-                "an older member created the group with empty shards, and adopted no data"
-                    .to_owned();
-            return Err(Error::OutcomeUnknown {
-                message,
-                leader: None,
-            });
-        }
-        Ok(Group {
-            name: created.name,
-            id: created.id,
-            policy: created.policy,
-            shards: created.shards,
+        let message = if adopts && created.mode.is_none() {
+            "an older member created the group with empty shards, and adopted no data"
+        } else if has_settings && created.settings_version.is_none() {
+            "an older member created the group without its settings"
+        } else {
+            return Ok(split_group(created).0);
+        };
+        Err(Error::OutcomeUnknown {
+            message: message.to_owned(),
+            leader: None,
         })
     }
 }
@@ -104,18 +112,14 @@ async fn send(
 ) -> Result<Response<CreateGroupResponse>, Status> {
     let mut placement = PlacementServiceClient::new(channel.clone());
     let group = request.get_ref();
-    if group.adopt_from != 0 {
-        let mut question = Request::new(GetApiLevelRequest {});
-        question.metadata_mut().clone_from(request.metadata());
-        placement
-            .get_api_level(question)
-            .await
-            .map_err(|status| match status.code() {
-                Code::Unimplemented => {
-                    Status::failed_precondition("adopt_from needs version 0.4.0 of the center")
-                }
-                _ => status,
-            })?;
+    if !group.settings.is_empty() {
+        Level::TWO
+            .require("a group setting", &channel, request.metadata())
+            .await?;
+    } else if group.adopt_from != 0 {
+        Level::ONE
+            .require("adopt_from", &channel, request.metadata())
+            .await?;
     } else if group.rules.is_some() || group.mode() != GroupMode::Replicated {
         let request = request.map(|group| CreateGroupWithRulesRequest {
             mode: group.mode,

@@ -188,8 +188,9 @@ pub enum GroupCommand {
         after_help = "Example:\n  placement-ctl group create orders --shards 12 --replicas 3 --spread rack"
     )]
     Create {
-        /// Group name, unique in the cluster
-        name: String,
+        /// Group name, unique in the cluster; several groups succeed or fail separately
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
         /// Number of shards; more can be added later
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
         shards: u32,
@@ -207,8 +208,21 @@ pub enum GroupCommand {
         /// Keep the data that this broker's program already has: it leads, and the other replicas copy from it
         #[arg(long, value_name = "BROKER", conflicts_with = "recover_id")]
         adopt_from: Option<u32>,
+        /// A setting for the group's brokers, such as retention=7d; repeatable
+        #[arg(long = "setting", value_name = "NAME=VALUE", value_parser = settings::pair)]
+        settings: Vec<(String, String)>,
     },
-    /// Change a group's policy or add shards; omitted settings keep their current values
+    /// Show or change the settings that a group's brokers receive
+    #[command(
+        after_help = "Example:\n  placement-ctl group settings orders retention=30d --if-version 42"
+    )]
+    Settings(settings::OfGroup),
+    /// List the leaders of many groups, with their addresses
+    #[command(
+        after_help = "Example:\n  placement-ctl group leaders --prefix orders --listener external"
+    )]
+    Leaders(super::locate::Leaders),
+    /// Change a group's policy or add shards; omitted options keep their current values
     #[command(
         after_help = "Example:\n  placement-ctl group update orders --shards 24 --priority 5"
     )]
@@ -241,8 +255,9 @@ pub enum GroupCommand {
     /// Delete a group and its shards
     #[command(after_help = "Example:\n  placement-ctl group delete orders")]
     Delete {
-        /// Group name
-        name: String,
+        /// Group name; several groups succeed or fail separately
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
     },
 }
 

@@ -48,11 +48,14 @@ pub fn question(
             Ok((*force || found.nodes == 0).then_some(question))
         }
         PlacementCommand::Group(Group {
-            command: GroupCommand::Delete { name },
-        }) => Ok(Some(format!(
-            "Delete group {name} and the data of {}?",
-            counted(group(name)?.shards, "shard")
-        ))),
+            command: GroupCommand::Delete { names },
+        }) => Ok(Some(match &names[..] {
+            [name] => format!(
+                "Delete group {name} and the data of {}?",
+                counted(group(name)?.shards, "shard")
+            ),
+            _ => format!("Delete {} groups and all their data?", names.len()),
+        })),
         PlacementCommand::Group(Group {
             command:
                 GroupCommand::Update {

@@ -1,5 +1,6 @@
 //! `placement-ctl group`
 
+use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults, NewGroups};
 use rest::groups::{Creation, GroupView, Groups, Update};
 use scheduler::IntentKind;
 use scheduler::entity::{GroupId, NodeId, is_default};
@@ -25,8 +26,11 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
         GroupCommand::Show { name } => {
             cluster_api.show::<GroupView>(&format!("/groups/{}", segment(name)))
         }
+        GroupCommand::Settings(settings) => settings.run(&cluster_api),
+        GroupCommand::Leaders(leaders) => leaders.run(&cluster_api),
         GroupCommand::Create {
-            name,
+            names,
+            settings,
             shards,
             policy,
             mode,
@@ -34,7 +38,9 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             recover_id,
             adopt_from,
         } => {
-            let body = Creation {
+            let settings = super::settings::initial(settings)?;
+            let creation = |name: &String| Creation {
+                settings: settings.clone(),
                 name: name.clone(),
                 shards: *shards,
                 policy: policy.patch(),
@@ -44,7 +50,18 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 recover_id: recover_id.map(GroupId),
                 adopt_from: adopt_from.map(NodeId),
             };
-            let created = cluster_api.post("/groups", &body)?;
+            let [name] = &names[..] else {
+                let batches =
+                    names.chunks(BATCH_GROUPS_MAX.min(BATCH_SHARDS_MAX / *shards as usize));
+                return in_batches(
+                    &cluster_api,
+                    "create",
+                    batches.map(|names| NewGroups {
+                        groups: names.iter().map(creation).collect(),
+                    }),
+                );
+            };
+            let created = cluster_api.post("/groups", &creation(name))?;
             cluster_api.done(&created, &format!("group {name} created"))
         }
         GroupCommand::Update {
@@ -56,8 +73,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             let body = Update {
                 shards: *shards,
                 policy: policy.patch(),
-                rules: None,
-                expected: None,
+                ..Update::default()
             };
             let updated = client.patch(&path(name), &body)?;
             let accepted = format!("group {name} updated");
@@ -100,10 +116,59 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 )
                 .await
         }
-        GroupCommand::Delete { name } => {
+        GroupCommand::Delete { names } => {
+            let [name] = &names[..] else {
+                return in_batches(
+                    &cluster_api,
+                    "delete",
+                    names.chunks(BATCH_GROUPS_MAX).map(|names| GroupNames {
+                        names: names.to_vec(),
+                    }),
+                );
+            };
             let deleted = client.delete(&path(name))?;
             cluster_api.done(&deleted, &format!("group {name} deleted"))
         }
+    }
+}
+
+/// Prints a result for each group, also for those before a request that fails as a whole.
+fn in_batches(
+    api: &ClusterApi<'_>,
+    verb: &str,
+    mut batches: impl Iterator<Item = impl serde::Serialize>,
+) -> Result<(), Error> {
+    let mut all = GroupResults::default();
+    let sent = batches.try_for_each(|batch| {
+        api.post(&format!("/{verb}-groups"), &batch)
+            .map(|batch: GroupResults| all.results.extend(batch.results))
+    });
+    if !all.results.is_empty() {
+        api.output.print(&all, |all| {
+            listed_with(
+                &all.results,
+                &[
+                    ("GROUP", |result| cell(&result.name)),
+                    ("OUTCOME", |result| cell(&result.outcome)),
+                ],
+                &[("ERROR", |result| {
+                    cell(&result.error.as_ref().map(|error| &error.message))
+                })],
+            )
+        })?;
+    }
+    sent?;
+    match all
+        .results
+        .iter()
+        .filter(|result| result.error.is_some())
+        .count()
+    {
+        0 => Ok(()),
+        failed => Err(Error::Unfinished(format!(
+            "cannot {verb} {failed} of {} groups",
+            all.results.len()
+        ))),
     }
 }
 

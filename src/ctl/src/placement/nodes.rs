@@ -167,7 +167,10 @@ fn brokers_table(all: &Brokers, usages: &[UsageView]) -> String {
             ("LEADERS", |(broker, _)| cell(&broker.leaders)),
             ("ADDRESSES", |(broker, _)| cell(&broker.addresses)),
         ],
-        &[("LOAD", |(_, peak)| cell(peak))],
+        &[
+            ("LOAD", |(_, peak)| cell(peak)),
+            ("LISTENERS", |(broker, _)| cell(&broker.listeners)),
+        ],
     )
 }
 

@@ -9,7 +9,7 @@ use rest::lookup::KeyOwners;
 
 use super::super::Error;
 use super::ClusterApi;
-use crate::tables::{cell, listed};
+use crate::tables::{cell, listed_with};
 
 /// `broker owner`
 #[derive(Debug, Args)]
@@ -41,12 +41,13 @@ fn owners_table(found: &KeyOwners) -> String {
     if found.owners.is_empty() {
         return "no broker is serving".to_owned();
     }
-    listed(
+    listed_with(
         &found.owners,
         &[
             ("BROKER", |owner| cell(&owner.node)),
             ("ALIAS", |owner| cell(&owner.alias)),
             ("ADDRESSES", |owner| cell(&owner.addresses)),
         ],
+        &[("LISTENERS", |owner| cell(&owner.listeners))],
     )
 }

@@ -1,6 +1,7 @@
-//! `placement-ctl broker labels|caps|config` and `cluster limits`. Each changes only what is given, and prints the
-//! result.
+//! `placement-ctl broker labels|caps|config`, `group settings` and `cluster limits`. Each changes only what is given,
+//! and prints the result.
 
+use rest::groups::Update;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
@@ -97,7 +98,30 @@ pub struct Limits {
     operator_timeout_ms: Option<u64>,
 }
 
-fn pair(text: &str) -> Result<(String, String), &'static str> {
+/// `group settings`
+#[derive(Debug, Args)]
+pub struct OfGroup {
+    /// Group name
+    group: String,
+    #[command(flatten)]
+    edits: Edits,
+    /// Change them only if they have this version, which `group show` prints; 0 if there never were any
+    #[arg(long, value_name = "N")]
+    if_version: Option<u64>,
+}
+
+/// The settings of a new group.
+pub(super) fn initial(pairs: &[(String, String)]) -> Result<Values, Error> {
+    let edits = Edits {
+        set: pairs.to_vec(),
+        remove: Vec::new(),
+    };
+    edits.patch(&Values::new())?;
+    edits.warn_of_list();
+    Ok(edits.set.into_iter().collect())
+}
+
+pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text
         .split_once('=')
         .filter(|it| !it.0.is_empty())
@@ -136,6 +160,13 @@ impl Edits {
         Some(format!(
             "\"{value}\" is one value of {name}: separate several NAME=VALUE with spaces"
         ))
+    }
+
+    /// Unlike a label, a setting may well be such a list.
+    fn warn_of_list(&self) {
+        if let Some(hint) = self.list_hint() {
+            notify(&format!("warning: {hint}"));
+        }
     }
 
     /// The new value of each name; `None` removes it.
@@ -304,10 +335,7 @@ impl Config {
                 expected_version: None,
             };
             let _: Response = api.client.patch(&path, &change)?;
-            // A setting may well be such a list.
-            if let Some(hint) = self.edits.list_hint() {
-                notify(&format!("warning: {hint}"));
-            }
+            self.edits.warn_of_list();
             config = api.client.get(&path)?;
         } else if !config.pending.is_empty() {
             notify(&format!(
@@ -318,6 +346,31 @@ impl Config {
         Ok(api
             .output
             .print(&config, |config| values_table(&config.values))?)
+    }
+}
+
+impl OfGroup {
+    pub(super) fn run(&self, api: &ClusterApi<'_>) -> Result<(), Error> {
+        let path = format!("{}/groups/{}", api.path, super::segment(&self.group));
+        let mut group: GroupView = api.client.get(&path)?;
+        let settings = self.edits.patch(&group.settings)?;
+        if !settings.is_empty() {
+            let _: Response = api.client.patch(
+                &path,
+                &Update {
+                    settings,
+                    expected_settings_version: self.if_version,
+                    ..Update::default()
+                },
+            )?;
+            self.edits.warn_of_list();
+            group = api.client.get(&path)?;
+        }
+        let shown =
+            serde_json::json!({ "version": group.settings_version, "values": group.settings });
+        Ok(api
+            .output
+            .print(&shown, |_| values_table(&group.settings))?)
     }
 }
 

@@ -73,7 +73,10 @@ impl Server {
         }
         let find = async |subject| match self.targets(subject).await {
             Ok(targets) => Ok(targets),
-            Err(ServiceError::NotFound(_)) => Err(RCODE::NameError),
+            Err(
+                ServiceError::NotFound(_)
+                | ServiceError::Placement(scheduler::Rejection::Invalid(_)),
+            ) => Err(RCODE::NameError),
             Err(_) => Err(RCODE::ServerFailure),
         };
         message::respond(&self.zone, packet, transport, find).await
@@ -114,6 +117,7 @@ impl Server {
                 group,
                 number,
                 only_leader,
+                listener,
             } => {
                 let view = |found: &Located<'_>| {
                     let leader = found.leader().broker;
@@ -125,12 +129,12 @@ impl Server {
                         }
                     });
                     replicas
-                        .filter_map(|it| Target::parse(it.address?, 1))
+                        .filter_map(|it| Target::parse(&it.address?, 1))
                         .collect()
                 };
                 Ok(services
                     .lookup()
-                    .shard(cluster, &group, |_| number, view)
+                    .shard(cluster, &group, listener.as_deref(), |_| number, view)
                     .await?
                     .0)
             }

@@ -23,6 +23,7 @@ pub(crate) enum Resource {
         group: String,
         number: u32,
         only_leader: bool,
+        listener: Option<String>,
     },
     Service(String),
 }
@@ -87,16 +88,23 @@ impl Zone {
             .find(|it| it.0 == kind && it.1 == name)?;
         // Clients of SRV records put any service and protocol in front.
         let ([_, "_tcp" | "_udp", labels @ ..] | labels) = labels;
+        let (labels, listener) = match *labels {
+            [ref rest @ .., listener, "listener"] => (rest, Some(listener.to_owned())),
+            _ => (labels, None),
+        };
         let resource = match *labels {
-            [] | ["leader" | "isr" | "service"] | ["_tcp" | "_udp", ..] => {
+            [] | ["leader" | "isr" | "service" | "listener"] | ["_tcp" | "_udp", ..] => {
                 return Some(Meaning::Interior);
             }
-            [ref service @ .., "service"] => Resource::Service(unescape(service)?),
+            [ref service @ .., "service"] if listener.is_none() => {
+                Resource::Service(unescape(service)?)
+            }
             [number, ref group @ .., role @ ("leader" | "isr")] => match number.parse() {
                 Ok(number) if !group.is_empty() => Resource::Shard {
                     group: unescape(group)?,
                     number,
                     only_leader: role == "leader",
+                    listener,
                 },
                 _ => return Some(Meaning::Interior),
             },

@@ -71,6 +71,7 @@ fn answers(name: &str, kind: TYPE, addresses: &[&str]) -> Vec<String> {
 fn names_select_resources_of_listed_clusters_only() {
     let shard = |group: &str, number, only_leader| {
         Some(Resource::Shard {
+            listener: None,
             group: group.to_owned(),
             number,
             only_leader,
@@ -96,6 +97,21 @@ fn names_select_resources_of_listed_clusters_only() {
             "leader.service.main.redis",
             RCODE::NoError,
             Some(Resource::Service("leader".to_owned())),
+        ),
+        (
+            "0.cache.isr.wan.listener.main.redis",
+            RCODE::NoError,
+            Some(Resource::Shard {
+                group: "cache".to_owned(),
+                number: 0,
+                only_leader: false,
+                listener: Some("wan".to_owned()),
+            }),
+        ),
+        (
+            "web.service.wan.listener.main.redis",
+            RCODE::NameError,
+            None,
         ),
         ("cache.leader.main.redis", RCODE::NoError, None),
         ("main.redis", RCODE::NoError, None),

@@ -1,19 +1,12 @@
 //! Cluster commands: creation, deletion, limits and broker configuration.
 
 use super::{ApplyResult, Edit};
-use crate::command::ConfigChange;
 use crate::entity::*;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
 
 /// Maximum length of a name, in bytes.
 pub(super) const NAME_MAX: usize = 255;
-/// Maximum length of a setting's value, in bytes.
-const VALUE_MAX: usize = 64 * 1024;
-/// Maximum number of settings per scope.
-const VALUES_MAX: usize = 1_000;
-/// Maximum total size of a scope's names and values, because brokers receive them in one message.
-const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 
 /// Checks that a name is non-empty, short and printable.
 pub(super) fn check_name(name: &str) -> Result<(), Rejection> {
@@ -128,56 +121,4 @@ impl Edit<'_> {
         }
         Ok(Reply::Done)
     }
-
-    pub(super) fn set_config(&mut self, change: ConfigChange) -> ApplyResult {
-        let ConfigChange {
-            scope,
-            expected,
-            values,
-        } = change;
-        let ConfigScope { cluster, node } = scope;
-        self.cluster(cluster)?;
-        if let Some(node) = node {
-            self.node(NodeKey { cluster, node })?;
-        }
-        let old = self.state.config(scope).cloned().unwrap_or_default();
-        if let Some(claimed) = expected.filter(|version| *version != old.version) {
-            return Err(Rejection::StaleConfig {
-                claimed,
-                current: old.version,
-            });
-        }
-        let mut config = old.clone();
-        for (name, value) in values {
-            check_name(&name)?;
-            match value {
-                Some(value) if value.len() > VALUE_MAX => {
-                    return Err(Rejection::Invalid(format!(
-                        "a value must be at most {VALUE_MAX} bytes"
-                    )));
-                }
-                Some(value) => config.values.insert(name, value),
-                None => config.values.remove(&name),
-            };
-        }
-        if config.values.len() > VALUES_MAX {
-            return Err(Rejection::Limit(format!("{VALUES_MAX} settings")));
-        }
-        // A scope that is already over the limit may still shrink.
-        if bytes(&config) > SETTINGS_BYTES_MAX.max(bytes(&old)) {
-            let limit = format!("{SETTINGS_BYTES_MAX} bytes of settings");
-            return Err(Rejection::Limit(limit));
-        }
-        if config != old {
-            config.version = self.revision;
-            self.state.configs.insert(scope, config);
-            self.touched.push(Key::Config(scope));
-        }
-        Ok(Reply::Done)
-    }
-}
-
-fn bytes(config: &Config) -> usize {
-    let values = config.values.iter();
-    values.map(|(name, value)| name.len() + value.len()).sum()
 }

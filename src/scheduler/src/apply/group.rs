@@ -2,6 +2,7 @@
 
 use super::cluster::check_name;
 use super::scheduling::check_rules;
+use super::settings::GROUP_BOUNDS;
 use super::{ApplyResult, Edit};
 use crate::command::{GroupChange, NewGroup, Origin, SHARDS_MAX};
 use crate::constraints::{self, DomainLimit, Duty, FailureDomain};
@@ -34,36 +35,19 @@ impl Edit<'_> {
     /// Creates a group under `id`, or else under the next unused one.
     pub(super) fn add_group(&mut self, request: NewGroup, id: Option<GroupId>) -> ApplyResult {
         let NewGroup {
-            cluster,
-            name,
-            policy,
-            shards,
-            assignment,
-            options,
-            origin: _,
+            cluster, shards, ..
         } = request;
-        let mut group = Group {
-            id: GroupId(0),
-            cluster,
-            name,
-            policy,
-            options,
-        };
-        let options = &group.options;
         self.cluster(cluster)?;
-        check_name(&group.name)?;
-        check_policy(&group.policy, options)?;
-        check_rules(&options.rules)?;
-        check_shards(shards)?;
+        let mut group = request.validated(self.revision)?;
         if self.state.group_named(cluster, &group.name).is_some() {
             return Err(Rejection::NameTaken(group.name));
         }
-        let assignment = match assignment {
+        let assignment = match request.assignment {
             Some(assignment) => {
                 self.check_assignment(&group, shards, &assignment)?;
                 assignment
             }
-            None => self.place(&group, 0, shards)?,
+            None => self.place(&group, 0, shards, request.completes_later)?,
         };
         if id.is_none() {
             let next = self.state.counters.groups.checked_add(1);
@@ -75,7 +59,7 @@ impl Edit<'_> {
         self.state.insert_group(group);
         self.touched.push(Key::Group(id));
         self.layout_changed.insert(cluster);
-        self.add_shards(cluster, id, assignment);
+        self.add_shards(cluster, id, assignment)?;
         Ok(Reply::Group(id))
     }
 
@@ -92,6 +76,12 @@ impl Edit<'_> {
         {
             return Err(Rejection::StalePolicy);
         }
+        let settings = old.settings.patched(
+            change.expected_settings,
+            change.settings,
+            GROUP_BOUNDS,
+            self.revision,
+        )?;
         let policy = change.policy.unwrap_or_else(|| old.policy.clone());
         let mut options = old.options.clone();
         if let Some(rules) = change.rules {
@@ -123,8 +113,14 @@ impl Edit<'_> {
                 self.check_assignment(&updated, more, &assignment)?;
                 assignment
             }
-            None => self.place(&updated, has, more)?,
+            None => self.place(&updated, has, more, change.completes_later)?,
         };
+        if settings != old.settings
+            && let Some(entry) = self.state.groups.get_mut(&id)
+        {
+            entry.group.settings = settings;
+            self.touched.push(Key::Group(id));
+        }
         if options != old.options
             && let Some(entry) = self.state.groups.get_mut(&id)
         {
@@ -147,7 +143,7 @@ impl Edit<'_> {
             // Key routing depends on the shard count, which watchers receive with the group.
             self.touched.push(Key::Group(id));
             self.layout_changed.insert(old.cluster);
-            self.add_shards(old.cluster, id, assignment);
+            self.add_shards(old.cluster, id, assignment)?;
         }
         Ok(Reply::Done)
     }
@@ -195,7 +191,13 @@ impl Edit<'_> {
 
     /// Chooses the brokers of new shards. If they may wait and do not all fit, they get none, and the checkers assign
     /// those that do.
-    fn place(&self, group: &Group, first: u32, count: u32) -> Result<Vec<Vec<NodeId>>, Rejection> {
+    fn place(
+        &self,
+        group: &Group,
+        first: u32,
+        count: u32,
+        completes_later: bool,
+    ) -> Result<Vec<Vec<NodeId>>, Rejection> {
         match constraints::place(
             self.state,
             group.cluster,
@@ -209,12 +211,23 @@ impl Edit<'_> {
             {
                 Ok(vec![Vec::new(); count as usize])
             }
+            Err(rejection) if completes_later && rejection.is_lack_of_brokers() => {
+                constraints::place_with_absent(self.state, group, first, count).ok_or(rejection)
+            }
             placed => placed,
         }
     }
 
-    /// Adds empty shards, whose replicas all start in sync.
-    fn add_shards(&mut self, cluster: ClusterId, group: GroupId, assignment: Vec<Vec<NodeId>>) {
+    /// Adds empty shards, whose replicas start in sync unless their broker is absent.
+    fn add_shards(
+        &mut self,
+        cluster: ClusterId,
+        group: GroupId,
+        assignment: Vec<Vec<NodeId>>,
+    ) -> ApplyResult {
+        if assignment.iter().any(Vec::is_empty) {
+            self.enforce_caps(cluster)?;
+        }
         // The revision exceeds every earlier epoch, including those of a deleted group with the same name.
         let epoch = if mutant!(EpochsBeginAgain) {
             1
@@ -226,7 +239,14 @@ impl Edit<'_> {
             let member = |node| Slot {
                 node,
                 role: Role::Member,
-                sync: InSync::Yes,
+                sync: match self
+                    .state
+                    .node(NodeKey { cluster, node })
+                    .is_some_and(Node::may_lead)
+                {
+                    true => InSync::Yes,
+                    false => InSync::No,
+                },
             };
             let leader = self.state.node(NodeKey {
                 cluster,
@@ -247,6 +267,7 @@ impl Edit<'_> {
             let id = self.state.push_shard(group, shard);
             self.touched.extend(id.map(Key::Shard));
         }
+        Ok(Reply::Done)
     }
 
     fn check_assignment(
@@ -317,6 +338,36 @@ impl Edit<'_> {
 }
 
 impl NewGroup {
+    /// The group as it would be created at `revision`, but without an id.
+    ///
+    /// # Errors
+    /// When the request is invalid in any cluster.
+    pub fn validated(&self, revision: u64) -> Result<Group, Rejection> {
+        check_name(&self.name)?;
+        check_policy(&self.policy, &self.options)?;
+        check_rules(&self.options.rules)?;
+        check_shards(self.shards)?;
+        Ok(Group {
+            id: GroupId(0),
+            cluster: self.cluster,
+            name: self.name.clone(),
+            policy: self.policy.clone(),
+            options: self.options.clone(),
+            settings: Config::default().patched(
+                None,
+                self.setting_changes(),
+                GROUP_BOUNDS,
+                revision,
+            )?,
+        })
+    }
+
+    pub(super) fn setting_changes(&self) -> impl Iterator<Item = (String, Option<String>)> {
+        self.settings
+            .iter()
+            .map(|(name, value)| (name.clone(), Some(value.clone())))
+    }
+
     /// The group with which an adoption begins. The replicas of a new shard all count as in sync, so an empty one could
     /// be elected and erase the data. An adopted shard therefore starts with one replica on `source`, and gets the
     /// others like any group whose replica count is raised.

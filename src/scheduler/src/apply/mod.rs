@@ -15,6 +15,7 @@ mod recovery;
 mod replica;
 mod restored;
 mod scheduling;
+mod settings;
 
 use crate::command::{Command, Session};
 use crate::entity::*;

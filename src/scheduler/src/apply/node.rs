@@ -7,13 +7,14 @@ use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
-use crate::state::{NodeEntry, NodeLoad};
-use std::collections::BTreeSet;
+use crate::state::{NodeEntry, NodeLoad, split_port};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum weight, chosen so that products of weights and loads cannot overflow.
 pub(crate) const WEIGHT_MAX: u32 = 1_000_000;
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 256;
+const LISTENER_NAME_MAX: usize = 32;
 const LABELS_MAX: usize = 32;
 
 impl Edit<'_> {
@@ -40,12 +41,14 @@ impl Edit<'_> {
                 let Registration {
                     alias,
                     addresses,
+                    listeners,
                     labels,
                     ..
                 } = registration;
                 Node {
                     alias,
                     addresses,
+                    listeners,
                     labels,
                     ..node
                 }
@@ -96,6 +99,7 @@ impl Edit<'_> {
             incarnation: registration.incarnation,
             epoch: self.revision,
             addresses: registration.addresses,
+            listeners: registration.listeners,
             labels: registration.labels,
             weight: registration.weight,
             caps: registration.caps,
@@ -375,11 +379,56 @@ fn check_registration(registration: &Registration) -> Result<(), Rejection> {
         let wanted = format!("at most {ADDRESSES_MAX} addresses of 1 to {ADDRESS_BYTES_MAX} bytes");
         return Err(Rejection::Invalid(wanted));
     }
+    check_listeners(&registration.listeners)?;
     if registration.alias.is_empty() {
         Ok(())
     } else {
         check_name(&registration.alias)
     }
+}
+
+fn check_listeners(listeners: &BTreeMap<String, String>) -> Result<(), Rejection> {
+    if listeners.len() > ADDRESSES_MAX {
+        return Err(Rejection::Invalid(format!(
+            "at most {ADDRESSES_MAX} listeners"
+        )));
+    }
+    for (name, address) in listeners {
+        // The name becomes a DNS label.
+        let is_label = name
+            .bytes()
+            .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        let wanted = if !is_label || !(1..=LISTENER_NAME_MAX).contains(&name.len()) {
+            format!("a name of 1 to {LISTENER_NAME_MAX} characters of a-z, 0-9 and -")
+        } else if address.len() > ADDRESS_BYTES_MAX || !is_reachable(address) {
+            "a HOST:PORT or HOST that clients can connect to".to_owned()
+        } else {
+            continue;
+        };
+        return Err(Rejection::Invalid(format!(
+            "the listener {name:?} needs {wanted}"
+        )));
+    }
+    Ok(())
+}
+
+fn is_reachable(address: &str) -> bool {
+    let (host, port) = split_port(address);
+    let is_host = match host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
+        Some(digits) => digits
+            .parse()
+            .is_ok_and(|ip: core::net::Ipv6Addr| !ip.is_unspecified()),
+        None => {
+            !matches!(host, "" | "0.0.0.0")
+                && host
+                    .chars()
+                    .all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter))
+        }
+    };
+    is_host && port.is_none_or(|port| port.parse::<std::num::NonZeroU16>().is_ok())
 }
 
 fn check_weight(weight: u32) -> Result<(), Rejection> {

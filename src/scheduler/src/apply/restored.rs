@@ -79,6 +79,7 @@ impl Edit<'_> {
                 .update_group(GroupChange {
                     group: id,
                     shards: Some(wanted.shards),
+                    settings: wanted.setting_changes().collect(),
                     ..GroupChange::default()
                 })?,
             Some(known) => return invalid(format!("{} is the id of {:?}", id.0, known.name)),

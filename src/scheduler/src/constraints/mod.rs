@@ -1,5 +1,6 @@
 //! Placement constraints: which brokers may host or lead a replica, failure domain spread, and limits on moves.
 
+mod absent;
 mod eligibility;
 mod filters;
 mod place;
@@ -8,6 +9,7 @@ mod spread;
 mod targets;
 mod usage;
 
+pub(crate) use absent::place_with_absent;
 pub(crate) use eligibility::TargetCheck;
 pub(crate) use filters::{Candidate, Duty, Relation, Spare};
 pub use place::{place, place_by_load};

@@ -79,11 +79,21 @@ pub struct ConfigScope {
     pub node: Option<NodeId>,
 }
 
-/// The settings sent to the brokers of a scope.
+/// The settings of a group, or of the brokers of a scope.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Config {
     /// Revision of the last change. 0: never set.
     pub version: u64,
     /// The values by name.
     pub values: BTreeMap<String, String>,
+}
+
+impl Config {
+    /// The size of the names and values.
+    pub fn bytes(&self) -> usize {
+        self.values
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum()
+    }
 }

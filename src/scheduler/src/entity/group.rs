@@ -17,6 +17,8 @@ pub struct Group {
     pub policy: Policy,
     /// Its mode and rules.
     pub options: GroupOptions,
+    /// Opaque to the center, and sent to the brokers.
+    pub settings: super::Config,
 }
 
 /// The replication and placement policy of a group.

@@ -18,6 +18,8 @@ pub struct Node {
     pub epoch: NodeEpoch,
     /// Where clients and other brokers reach it.
     pub addresses: Vec<String>,
+    /// Addresses by name, as `host:port`, or as a host that has the port of the default address.
+    pub listeners: BTreeMap<String, String>,
     /// Its location and other labels.
     pub labels: Labels,
     /// Its share of the load relative to other brokers. At least 1; typically 100.

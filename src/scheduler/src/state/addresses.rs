@@ -3,10 +3,11 @@
 use super::State;
 use crate::entity::*;
 use crate::{NewAddress, Session};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Where to send a shard's requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardLeader<'a> {
     /// The shard's number in its group.
     pub number: u32,
@@ -14,8 +15,15 @@ pub struct ShardLeader<'a> {
     pub broker: Option<NodeId>,
     /// See [`Shard::leader_epoch`].
     pub epoch: u64,
-    /// See [`State::address`].
-    pub address: Option<&'a str>,
+    /// See [`State::address_on`].
+    pub address: Option<Cow<'a, str>>,
+}
+
+pub(crate) fn split_port(address: &str) -> (&str, Option<&str>) {
+    match address.rsplit_once(':') {
+        Some((host, port)) if !address.ends_with(']') => (host, Some(port)),
+        _ => (address, None),
+    }
 }
 
 impl State {
@@ -28,8 +36,33 @@ impl State {
             .map(String::as_str)
     }
 
+    /// Where clients of a listener reach a replica; without a listener, its [`address`](State::address). A broker that
+    /// lacks the listener has no address, because its default one is for another network.
+    pub fn address_on<'a>(
+        &'a self,
+        listener: Option<&str>,
+        shard: ShardId,
+        broker: &'a Node,
+    ) -> Option<Cow<'a, str>> {
+        let default = self.address(shard, broker);
+        let Some(listener) = listener else {
+            return default.map(Cow::from);
+        };
+        let address = broker.listeners.get(listener)?;
+        Some(match split_port(address) {
+            (_, Some(_)) => address.into(),
+            (host, None) => format!("{host}:{}", split_port(default?).1?).into(),
+        })
+    }
+
     /// The broker that may serve a shard of `cluster` now.
-    pub fn leader_of(&self, cluster: ClusterId, id: ShardId, shard: &Shard) -> ShardLeader<'_> {
+    pub fn leader_of(
+        &self,
+        cluster: ClusterId,
+        id: ShardId,
+        shard: &Shard,
+        listener: Option<&str>,
+    ) -> ShardLeader<'_> {
         let broker = shard.acting_leader().and_then(|Leader { node, epoch }| {
             let broker = self.node(NodeKey { cluster, node })?;
             (broker.epoch == epoch && broker.liveness == Liveness::Serving).then_some(broker)
@@ -38,7 +71,7 @@ impl State {
             number: id.number,
             broker: broker.map(|it| it.id),
             epoch: shard.leader_epoch,
-            address: broker.and_then(|it| self.address(id, it)),
+            address: broker.and_then(|broker| self.address_on(listener, id, broker)),
         }
     }
 

@@ -16,6 +16,7 @@ mod unhealthy;
 mod walk;
 
 pub use addresses::ShardLeader;
+pub(crate) use addresses::split_port;
 pub(crate) use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
 use identities::Identities;

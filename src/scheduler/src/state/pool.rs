@@ -55,6 +55,13 @@ impl State {
 
     /// Whether failovers could take a broker above its caps, if the cluster had `added` more assignment shards.
     pub fn may_exceed_caps(&self, cluster: ClusterId, added: u32) -> bool {
+        let lowest = self
+            .nodes(cluster)
+            .filter_map(|broker| broker.caps.lowest())
+            .min();
+        let Some(cap) = lowest.filter(|_| !self.enforces_caps(cluster)) else {
+            return false;
+        };
         let groups = self.groups().filter(|group| group.cluster == cluster);
         let mut total = added as usize;
         let mut has_owners = added > 0;
@@ -62,10 +69,7 @@ impl State {
             total += self.shards(group.id).len();
             has_owners |= group.options.is_assignment();
         }
-        let mut caps = self
-            .nodes(cluster)
-            .filter_map(|broker| broker.caps.lowest());
-        has_owners && !self.enforces_caps(cluster) && caps.any(|cap| (cap as usize) < total)
+        has_owners && (cap as usize) < total
     }
 
     /// The serving brokers that hold more than their caps allow.

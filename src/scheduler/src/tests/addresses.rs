@@ -47,8 +47,9 @@ fn only_the_newest_address_of_the_current_run_counts() {
     assert_eq!(
         fixture
             .state
-            .leader_of(CLUSTER, shard, fixture.shard(shard))
-            .address,
+            .leader_of(CLUSTER, shard, fixture.shard(shard), None)
+            .address
+            .as_deref(),
         Some("h:2")
     );
     publish(&mut fixture, shard, node, 4, 0, "");
@@ -58,7 +59,7 @@ fn only_the_newest_address_of_the_current_run_counts() {
     assert_ne!(
         fixture
             .state
-            .leader_of(CLUSTER, shard, fixture.shard(shard))
+            .leader_of(CLUSTER, shard, fixture.shard(shard), None)
             .broker,
         Some(NodeId(node))
     );

@@ -93,9 +93,16 @@ features! {
     /// Fencing a write with `placement-shard`. Without it: The write is refused. Also, `placement-session` is checked
     /// just before a change of a lease or the registry, and not atomically with it.
     SHARD_FENCES: Format(4), ALWAYS;
-    /// Plans that survive changes of other groups; this alone never raises the format. Without it: Each new or deleted
-    /// group outdates a plan that has not started, so steady churn prevents rebalancing.
-    LASTING_PLANS: Format(4), ALWAYS;
+    /// Plans that survive changes of other groups, once three automatic ones in a row were outdated. Without it: Each
+    /// new or deleted group outdates a plan that has not started, so steady churn prevents rebalancing.
+    LASTING_PLANS: Format(4), AUTO_RAISE;
+    /// Creating or growing a group while brokers that it needs are away; this never raises the format. Without it: The
+    /// request is refused.
+INCOMPLETE_GROUPS: Format(4), ALWAYS;
+    /// Settings of a group. Without it: The request is refused.
+    GROUP_SETTINGS: Format(4), ALWAYS;
+    /// Named listeners. Without it: The broker waits.
+    LISTENERS: Format(4), ALWAYS;
 }
 
 impl Feature {

@@ -1,6 +1,7 @@
 //! The RPCs for shard groups and their rules.
 
 use super::translate::{self, cluster_from, policy_from};
+use crate::error::Outcome;
 use crate::error::ServiceError;
 use crate::placement::service::names::any_broker;
 use crate::placement::service::{Result, Services};
@@ -29,6 +30,7 @@ pub(super) async fn create_group(
         assignment: (assignment.len() > 0).then(|| assignment.collect()),
         recover_id: None,
         adopt_from: any_broker(request.adopt_from),
+        settings: request.settings.clone().into_iter().collect(),
     };
     let cluster = cluster_from(request.cluster)?;
     let ((id, policy), revision) = services.groups().create(&cluster, creation).await?;
@@ -38,6 +40,12 @@ pub(super) async fn create_group(
         policy: Some(translate::policy(&policy, mode)),
         shards: request.shards,
         mode: Some(request.mode),
+        settings_version: Some(if request.settings.is_empty() {
+            0
+        } else {
+            revision
+        }),
+        settings: request.settings,
         rules: Some(request.rules.unwrap_or_default()),
     });
     Ok(CreateGroupResponse { group, revision })
@@ -73,7 +81,21 @@ pub(super) async fn update_group(
     request: UpdateGroupRequest,
 ) -> Result<UpdateGroupResponse> {
     let whole = |policy| policy_from(policy).map(|patch| patch.completed());
+    if request
+        .remove_settings
+        .iter()
+        .any(|name| request.set_settings.contains_key(name))
+    {
+        return Err(ServiceError::Invalid("a setting is both set and removed"));
+    }
+    let removed = request.remove_settings.into_iter().map(|name| (name, None));
+    let set = request
+        .set_settings
+        .into_iter()
+        .map(|(name, value)| (name, Some(value)));
     let update = Update {
+        settings: removed.chain(set).collect(),
+        expected_settings_version: request.expected_settings_version,
         shards: request.shards,
         policy: request.policy.map(whole).transpose()?,
         rules: request.rules.map(rules_from),
@@ -94,6 +116,76 @@ pub(super) async fn delete_group(
     let cluster = cluster_from(request.cluster)?;
     let revision = services.groups().delete(&cluster, &request.name).await?;
     Ok(DeleteGroupResponse { revision })
+}
+
+pub(super) async fn create_groups(
+    services: Services<'_>,
+    request: CreateGroupsRequest,
+) -> Result<GroupResults> {
+    let cluster = cluster_from(request.cluster.clone())?;
+    if request
+        .groups
+        .iter()
+        .any(|group| group.cluster.is_some() && group.cluster != request.cluster)
+    {
+        return Err(ServiceError::Invalid(
+            "a group names another cluster than the request",
+        ));
+    }
+    let create = |mut group: CreateGroupRequest| {
+        group.cluster.clone_from(&request.cluster);
+        async move { result(group.name.clone(), create_group(services, group).await) }
+    };
+    let results = services
+        .groups()
+        .each(
+            &cluster,
+            request.groups,
+            |group| (&group.name, group.shards),
+            create,
+        )
+        .await?;
+    Ok(GroupResults { results })
+}
+
+pub(super) async fn delete_groups(
+    services: Services<'_>,
+    request: DeleteGroupsRequest,
+) -> Result<GroupResults> {
+    let cluster = &cluster_from(request.cluster)?;
+    let delete = |name: String| async move {
+        let deleted = services.groups().delete(cluster, &name).await;
+        result(
+            name,
+            deleted.map(|revision| CreateGroupResponse {
+                group: None,
+                revision,
+            }),
+        )
+    };
+    let results = services
+        .groups()
+        .each(cluster, request.names, |name| (name, 0), delete)
+        .await?;
+    Ok(GroupResults { results })
+}
+
+fn result(name: String, outcome: Result<CreateGroupResponse>) -> GroupResult {
+    match outcome.map_err(|error| error.info()) {
+        Ok(CreateGroupResponse { group, revision }) => GroupResult {
+            name,
+            group,
+            revision,
+            ..GroupResult::default()
+        },
+        Err(error) => GroupResult {
+            name,
+            code: error.native_code().into(),
+            outcome_unknown: error.outcome != Outcome::NotApplied,
+            message: error.message.into_owned(),
+            ..GroupResult::default()
+        },
+    }
 }
 
 pub(super) fn rules_from(rules: Rules) -> entity::Rules {

@@ -21,6 +21,7 @@ use crate::server::grpc::feed::feed;
 use crate::server::grpc::native::native_service;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::Streamed;
+use futures::StreamExt;
 use heartbeats::Heartbeats;
 use protocol::Encoded;
 use std::sync::Arc;
@@ -92,6 +93,8 @@ native_service! {
         ListGroups: groups::list_groups(ListGroupsRequest) -> ListGroupsResponse;
         UpdateGroup: groups::update_group(UpdateGroupRequest) -> UpdateGroupResponse;
         DeleteGroup: groups::delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
+        CreateGroups: groups::create_groups(CreateGroupsRequest) -> GroupResults;
+        DeleteGroups: groups::delete_groups(DeleteGroupsRequest) -> GroupResults;
         GetShard: shards::get_shard(GetShardRequest) -> GetShardResponse;
         ListShards: shards::list_shards(ListShardsRequest) -> ListShardsResponse;
         LocateKey: shards::locate_key(LocateKeyRequest) -> LocateKeyResponse;
@@ -139,6 +142,16 @@ native_service! {
 native_service! {
     impl ShardService for Grpc<Placement> {
         type WatchLeadersStream = Streamed<WatchLeadersResponse>;
+        type FollowLeadersStream = Streamed<FollowLeadersResponse>;
+
+        async fn follow_leaders(
+            &self,
+            request: Request<Streaming<FollowLeadersRequest>>,
+        ) -> Result<Response<Streamed<FollowLeadersResponse>>, Status> {
+            let (call, requests) = Call::native(&self.frontend, Rpc::FollowLeaders, request)?;
+            let placement = Arc::clone(&self.service);
+            Ok(feed(call, lookup::ManyLeaders { placement, requests: requests.fuse(), subscription: None }))
+        }
 
         async fn watch_leaders(
             &self,

@@ -85,19 +85,29 @@ pub(super) async fn locate_key(
             .and_then(|it| found.broker(it.node));
         let leader = broker.map(|broker| {
             let mut leader = translate::node(broker);
-            if let Some(address) = found.state.address(found.id, broker)
+            if found.listener.is_some() {
+                leader.addresses.clear();
+            }
+            if let Some(address) = found.state.address_on(found.listener, found.id, broker)
                 && leader
                     .addresses
                     .first()
-                    .is_none_or(|first| first != address)
+                    .is_none_or(|first| *first != address)
             {
-                leader.addresses.insert(0, address.to_owned());
+                leader.addresses.insert(0, address.into_owned());
             }
             leader
         });
         (Some(translate::shard(found.id, found.shard)), leader)
     };
-    let locating = (services.lookup()).locate(&cluster, &request.group, &request.key, view);
+    let listener = translate::listener_from(request.listener);
+    let locating = (services.lookup()).locate(
+        &cluster,
+        &request.group,
+        listener.as_deref(),
+        &request.key,
+        view,
+    );
     let ((shard, leader), revision) = locating.await?;
     Ok(LocateKeyResponse {
         shard,

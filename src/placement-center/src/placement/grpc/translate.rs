@@ -24,6 +24,10 @@ pub(crate) fn limit_from(limit: u32) -> Result<usize> {
     }
 }
 
+pub(super) fn listener_from(name: String) -> Option<String> {
+    (!name.is_empty()).then_some(name)
+}
+
 pub(super) fn narrow(count: impl TryInto<u32>) -> u32 {
     count.try_into().unwrap_or(u32::MAX)
 }
@@ -132,6 +136,7 @@ pub(super) fn node(node: &Node) -> wire::Node {
         epoch: node.epoch,
         state: node_state(node.state()).into(),
         addresses: node.addresses.clone(),
+        listeners: node.listeners.clone().into_iter().collect(),
         labels: Some(wire::Labels {
             rack,
             zone,
@@ -277,6 +282,8 @@ pub(crate) fn group(state: &State, group: &Group) -> wire::Group {
         policy: Some(policy(&group.policy, group.options.mode)),
         shards: narrow(state.shards(group.id).len()),
         mode: Some(mode.into()),
+        settings: group.settings.values.clone().into_iter().collect(),
+        settings_version: Some(group.settings.version),
         rules: Some(wire::Rules {
             require: rules.require,
             forbid: rules.forbid,

@@ -3,6 +3,7 @@
 use super::Shared;
 use super::names::{Named, cluster, in_cluster};
 use super::next_of;
+use crate::error::ServiceError;
 use crate::server::http::ApiError;
 use crate::server::http::condition::{self, IF_TAG, etag};
 use crate::server::http::decode::{AFTER, LIMIT, Query};
@@ -12,15 +13,19 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::{StatusCode, Uri};
+use rest::ErrorBody;
 use rest::groups::{CreatedGroup, GroupView, Groups};
 use rest::groups::{Creation, Update};
+use rest::groups::{GroupNames, GroupResult, GroupResults, NewGroups};
 use scheduler::entity::{Group, Rules};
 use xxhash_rust::xxh3::xxh3_64;
 
 const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, optionally with a \"policy\" that overrides the defaults, \
      such as {\"replicas\": 3, \"spread\": \"rack\"}";
-const HINT_UPDATE: &str = "send {\"shards\": 24}, {\"policy\": {\"priority\": 5}}, or both; \"expected\" lists values that the \
-     current policy must have";
+const HINT_UPDATE: &str = "send any of {\"shards\": 24, \"policy\": {\"priority\": 5}, \"settings\": {\"retention\": \"7d\"}}; \
+     \"expected\" lists values that the current policy must have";
+const HINT_CREATE_MANY: &str = "send {\"groups\": [{\"name\": \"orders\", \"shards\": 12}]}";
+const HINT_DELETE_MANY: &str = "send {\"names\": [\"orders\"]}";
 const HINT_RULES: &str = "send {\"require\": [\"tier=ssd\"], \"forbid\": [\"tenant=a\"], \"leader_zones\": [\"eu-1\"]}; \
      omitted lists are empty";
 
@@ -44,6 +49,8 @@ pub(super) fn routes() -> Api<Shared> {
                 .takes::<Creation>(HINT_CREATE)
                 .returns::<CreatedGroup>(201),
         )
+.post("/v1/clusters/{cluster}/create-groups", create_many, about("create_groups", "Creates many groups, with a result for each.").takes::<NewGroups>(HINT_CREATE_MANY).returns::<GroupResults>(200))
+.post("/v1/clusters/{cluster}/delete-groups", delete_many, about("delete_groups", "Deletes many groups, with a result for each.").takes::<GroupNames>(HINT_DELETE_MANY).returns::<GroupResults>(200))
         .get(
             group,
             one,
@@ -54,7 +61,7 @@ pub(super) fn routes() -> Api<Shared> {
             update,
             about(
                 "change_group",
-                "Adds shards to a group or changes its policy. Omitted fields are unchanged.",
+                "Adds shards to a group or changes its policy or settings. Omitted fields are unchanged.",
             )
             .headers(&[IF_TAG])
             .takes::<Update>(HINT_UPDATE)
@@ -85,6 +92,8 @@ fn group_view(state: &scheduler::State, group: &Group) -> GroupView {
         policy: group.policy.clone().into(),
         mode: state.options(group.id).mode.into(),
         rules: state.options(group.id).rules.clone(),
+        settings: group.settings.values.clone(),
+        settings_version: group.settings.version,
         health: None,
     }
 }
@@ -153,7 +162,7 @@ async fn update(
     let (cluster, name) = in_cluster(name)?;
     let tag = condition::version(request.headers())?.map(str::to_owned);
     let update: Update = shared.body(request, HINT_UPDATE).await?;
-    if update.shards.is_none() && update.policy.is_none() {
+    if update.shards.is_none() && update.policy.is_none() && update.settings.is_empty() {
         return Err(ApiError::bad_request(
             "the request changes nothing",
             HINT_UPDATE,
@@ -189,6 +198,64 @@ async fn delete(
     Query::parse(&uri, &[])?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
     Ok(Changed::at(groups.delete(&cluster, &name).await?))
+}
+
+async fn create_many(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    request: Request,
+) -> Result<Json<GroupResults>, ApiError> {
+    let cluster = &cluster(name)?;
+    let new: NewGroups = shared.body(request, HINT_CREATE_MANY).await?;
+    let groups = shared.services().groups();
+    let create = |group: Creation| async move {
+        result(
+            group.name.clone(),
+            groups.create(cluster, group).await.err(),
+        )
+    };
+    let results = groups
+        .each(
+            cluster,
+            new.groups,
+            |group| (&group.name, group.shards),
+            create,
+        )
+        .await?;
+    Ok(Json(GroupResults { results }))
+}
+
+async fn delete_many(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    request: Request,
+) -> Result<Json<GroupResults>, ApiError> {
+    let cluster = &cluster(name)?;
+    let GroupNames { names } = shared.body(request, HINT_DELETE_MANY).await?;
+    let groups = shared.services().groups();
+    let delete = |name: String| async move {
+        result(name.clone(), groups.delete(cluster, &name).await.err())
+    };
+    let results = groups
+        .each(cluster, names, |name| (name, 0), delete)
+        .await?;
+    Ok(Json(GroupResults { results }))
+}
+
+fn result(name: String, failure: Option<ServiceError>) -> GroupResult {
+    let failure = failure.map(|error| error.info());
+    GroupResult {
+        name,
+        outcome: failure
+            .as_ref()
+            .map_or("applied", |error| error.outcome.as_str())
+            .to_owned(),
+        error: failure.map(|error| ErrorBody {
+            code: error.error_code.to_owned(),
+            message: error.message.into_owned(),
+            hint: error.hint.to_owned(),
+        }),
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::error::{Outcome, ServiceError};
 use crate::placement::service::following::{CONFIRM_INTERVAL, Follower, Position, Update};
 use crate::placement::service::lookup::{Located, shard_count};
 use crate::placement::service::names::shard_name;
+use crate::placement::service::subscription::Subscription;
 use crate::raft::Caller;
 use crate::server::http::ApiError;
 use crate::server::http::decode::Query;
@@ -18,6 +19,8 @@ use axum::response::IntoResponse;
 use axum::response::sse::Event;
 use futures::{StreamExt, stream};
 use http::Uri;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use rest::lookup::ManyLeaders;
 use rest::lookup::{Leader, Leaders, Location, ReplicaAddress};
 use scheduler::ShardLeader;
 use std::sync::Arc;
@@ -43,8 +46,23 @@ const WAIT: Parameter = Parameter::new(
     Values::Number(0, 600_000),
     "How long to wait for a change. Default: 30000.",
 );
+const LISTENER: Parameter = Parameter::new(
+    "listener",
+    Values::Text,
+    "Return the addresses that the brokers have registered under this name.",
+);
+const PREFIX: Parameter = Parameter::new(
+    "prefix",
+    Values::Text,
+    "Follow only the groups whose name begins with this.",
+);
+const ONCE: Parameter = Parameter::new(
+    "once",
+    Values::Flag,
+    "End the stream when every table has been sent.",
+);
 const WAIT_MS_DEFAULT: u64 = 30_000;
-const POLL: &[Parameter] = &[AFTER, REST, WAIT];
+const POLL: &[Parameter] = &[AFTER, REST, WAIT, LISTENER];
 
 pub(super) fn routes() -> Api<Shared> {
     let locating = about(
@@ -63,7 +81,10 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             "/v1/clusters/{cluster}/groups/{group}/locate",
             locate,
-            locating.needs(&[KEY]).returns::<Location>(200),
+            locating
+                .needs(&[KEY])
+                .query(&[LISTENER])
+                .returns::<Location>(200),
         )
         .get(
             "/v1/clusters/{cluster}/groups/{group}/leaders",
@@ -73,7 +94,19 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             "/v1/clusters/{cluster}/groups/{group}/leaders/watch",
             watch,
-            watching.returns_any(200, "text/event-stream"),
+            watching
+                .query(&[LISTENER])
+                .returns_any(200, "text/event-stream"),
+        )
+        .get(
+            "/v1/clusters/{cluster}/leaders/watch",
+            watch_many,
+            about(
+                "follow_leaders",
+                "Streams the leaders of many groups as server-sent events.",
+            )
+            .query(&[PREFIX, LISTENER, ONCE])
+            .returns_any(200, "text/event-stream"),
         )
 }
 
@@ -81,7 +114,7 @@ fn shard_leader(leader: ShardLeader<'_>) -> Leader {
     Leader {
         number: leader.number,
         leader: leader.broker,
-        address: leader.address.map(str::to_owned),
+        address: leader.address.map(String::from),
         leader_epoch: leader.epoch,
     }
 }
@@ -91,14 +124,14 @@ async fn locate(
     name: Named<(String, String)>,
     uri: Uri,
 ) -> Result<Json<Location>, ApiError> {
-    let (query, (cluster, group)) = (Query::parse(&uri, &[KEY])?, in_cluster(name)?);
+    let (query, (cluster, group)) = (Query::parse(&uri, &[KEY, LISTENER])?, in_cluster(name)?);
     let key = query.bytes(KEY).ok_or_else(|| {
         ApiError::bad_request("parameter key is missing", "send ?key=, percent-encoded")
     })?;
     let view = |found: &Located<'_>| {
         let replicas = found.replicas().map(|it| ReplicaAddress {
             node: it.broker,
-            address: it.address.map(str::to_owned),
+            address: it.address.map(String::from),
             in_sync: it.is_in_sync,
         });
         Location {
@@ -113,7 +146,7 @@ async fn locate(
         shared
             .services()
             .lookup()
-            .locate(&cluster, &group, key, view)
+            .locate(&cluster, &group, listener(&query).as_deref(), key, view)
             .await?
             .0,
     ))
@@ -146,6 +179,7 @@ async fn poll(
     let mut follower = Follower {
         cluster,
         group,
+        listener: listener(&query),
         position,
     };
     let update = follower.next(&shared.service, wait, shard_leader).await?;
@@ -154,8 +188,12 @@ async fn poll(
         .rest
         .map(|it| format!("&rest={it}"))
         .unwrap_or_default();
+    let listener = follower
+        .listener
+        .map(|name| format!("&listener={}", utf8_percent_encode(&name, NON_ALPHANUMERIC)))
+        .unwrap_or_default();
     let next = format!(
-        "{}?after={}{rest}&wait_ms={wait_ms}",
+        "{}?after={}{rest}{listener}&wait_ms={wait_ms}",
         uri.path(),
         update.next.after
     );
@@ -167,24 +205,70 @@ async fn watch(
     name: Named<(String, String)>,
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
-    Query::parse(&uri, &[])?;
+    let listener = listener(&Query::parse(&uri, &[LISTENER])?);
     let (cluster, group) = in_cluster(name)?;
+    events(
+        shared,
+        Followed::One(Follower {
+            cluster,
+            group,
+            listener,
+            position: Position::default(),
+        }),
+        false,
+    )
+    .await
+}
+
+async fn watch_many(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    uri: Uri,
+) -> Result<impl IntoResponse, ApiError> {
+    let query = Query::parse(&uri, &[PREFIX, LISTENER, ONCE])?;
+    let prefix = query.text(PREFIX).unwrap_or_default();
+    events(
+        shared,
+        Followed::Many(Subscription::new(
+            super::cluster(name)?,
+            listener(&query),
+            Some(prefix),
+        )),
+        query.flag(ONCE)?,
+    )
+    .await
+}
+
+fn listener(query: &Query) -> Option<String> {
+    query.text(LISTENER).filter(|name| !name.is_empty())
+}
+
+enum Followed {
+    One(Follower),
+    Many(Subscription),
+}
+
+async fn events(
+    shared: Shared,
+    mut followed: Followed,
+    is_once: bool,
+) -> Result<impl IntoResponse, ApiError> {
     let caller =
         Caller::current().ok_or_else(|| ServiceError::internal("the request has no caller"))?;
-    let mut follower = Follower {
-        cluster,
-        group,
-        position: Position::default(),
-    };
-    let first = next_event(&shared, &mut follower).await?;
-    let later = stream::unfold(Some((shared, caller, follower)), async |watch| {
-        let (shared, caller, mut follower) = watch?;
+    let first = next_event(&shared, &mut followed).await?;
+    let later = stream::unfold(Some((shared, caller, followed)), move |watch| async move {
+        let (shared, caller, mut followed) = watch?;
+        if is_once
+            && matches!(&followed, Followed::Many(subscription) if subscription.is_complete())
+        {
+            return None;
+        }
         Some(
             match Arc::clone(&caller)
-                .serve(next_event(&shared, &mut follower))
+                .serve(next_event(&shared, &mut followed))
                 .await
             {
-                Ok(event) => (event, Some((shared, caller, follower))),
+                Ok(event) => (event, Some((shared, caller, followed))),
                 Err(error) => (error_event(&error.into()), None),
             },
         )
@@ -192,14 +276,30 @@ async fn watch(
     Ok(event_stream(stream::iter([first]).chain(later).map(Ok)))
 }
 
-async fn next_event(shared: &Shared, follower: &mut Follower) -> Result<Event, ServiceError> {
+async fn next_event(shared: &Shared, followed: &mut Followed) -> Result<Event, ServiceError> {
     if shared.service.raft.draining.is_cancelled() {
         return Err(ServiceError::Stopping(Outcome::NotApplied));
     }
-    let update = follower
-        .next(&shared.service, CONFIRM_INTERVAL, shard_leader)
-        .await?;
-    Event::default()
-        .json_data(leaders_view(update, None))
-        .map_err(ServiceError::internal)
+    let event = match followed {
+        Followed::One(follower) => {
+            let update = follower
+                .next(&shared.service, CONFIRM_INTERVAL, shard_leader)
+                .await?;
+            Event::default().json_data(leaders_view(update, None))
+        }
+        Followed::Many(subscription) => {
+            let updates = subscription
+                .next(&shared.service, &mut stream::empty(), shard_leader)
+                .await?;
+            let groups = updates
+                .into_iter()
+                .map(|(name, update)| (name, leaders_view(update, None)))
+                .collect();
+            Event::default().json_data(ManyLeaders {
+                groups,
+                complete: subscription.is_complete(),
+            })
+        }
+    };
+    event.map_err(ServiceError::internal)
 }

@@ -67,6 +67,7 @@ async fn find(
         node: broker.id,
         alias: broker.alias,
         addresses: broker.addresses,
+        listeners: broker.listeners,
     });
     Ok(Json(KeyOwners {
         owners: owners.collect(),

@@ -103,8 +103,8 @@ pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -
         leader: shard.acting_leader().map(|leader| leader.node),
         address: state
             .group(id.group)
-            .and_then(|group| state.leader_of(group.cluster, id, shard).address)
-            .map(str::to_owned),
+            .and_then(|group| state.leader_of(group.cluster, id, shard, None).address)
+            .map(String::from),
         preferred: shard.preferred,
         replicas: shard.replicas().collect(),
         learners: shard.learners().collect(),

@@ -5,6 +5,7 @@ use super::names::{ClusterName, full_name};
 use super::store::Store;
 use super::{Result, Versioned};
 use crate::audit::{audit_change, wording};
+use crate::error::ServiceError;
 use crate::members::features::Feature;
 use crate::raft::Caller;
 use crate::server::cluster_name::check_cluster;
@@ -41,6 +42,22 @@ pub(crate) struct Clusters<'a> {
 }
 
 impl Clusters<'_> {
+    /// Creates a cluster for its first broker or assignment group.
+    pub(super) async fn find_or_create(self, kind: String, name: String) -> Result<ClusterId> {
+        let full_name = ClusterName::full(kind.clone(), name.clone())?;
+        Caller::admit_to(&kind, &name)?;
+        match self
+            .store
+            .propose(Command::CreateCluster { name, kind })
+            .await
+        {
+            Err(ServiceError::Placement(Rejection::NameTaken(_))) => {
+                self.store.cluster(&full_name).await
+            }
+            created => Ok(created?.0),
+        }
+    }
+
     pub(crate) async fn create(self, kind: String, name: String) -> Result<Versioned<ClusterId>> {
         let what = format!("create cluster {:?}", format!("{kind}:{name}"));
         let creating = async {

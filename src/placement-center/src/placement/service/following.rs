@@ -1,19 +1,22 @@
 //! Follows the leaders of a group, for streams and long polls. A follower's only state is its [`Position`], so it can
 //! go on at any member, and a slow one gets repeated changes coalesced.
 
+use super::lookup::check_listener;
 use super::lookup::shard_count;
 use super::names::{ClusterName, find_group};
 use super::{Placement, Result};
 use crate::raft::Deadline;
+use scheduler::entity::{ClusterId, NodeId};
 use scheduler::entity::{GroupId, ShardId};
 use scheduler::{ShardLeader, State};
 use state::placement::Subject;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// Leaders per update: about 60 kB over gRPC, and at most ten times that.
-const PAGE: usize = 2_000;
+pub(super) const PAGE: usize = 2_000;
 /// A waiting follower passes a read barrier this often, so that a member that is cut off cannot pass for idle.
 pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_secs(2);
 /// Pause after a change, so that one update covers a run of elections.
@@ -40,6 +43,7 @@ pub(crate) struct Update<T> {
 pub(crate) struct Follower {
     pub(crate) cluster: ClusterName,
     pub(crate) group: String,
+    pub(crate) listener: Option<String>,
     pub(crate) position: Position,
 }
 
@@ -58,15 +62,7 @@ impl Follower {
             if !update.leaders.is_empty() || Instant::now() >= end || raft.draining.is_cancelled() {
                 return Ok(update);
             }
-            let changed = async {
-                raft.published
-                    .placement
-                    .reached(update.next.after + 1)
-                    .await;
-                sleep(COALESCE).await;
-            };
-            let waiting = timeout_at(end.min(Instant::now() + CONFIRM_INTERVAL), changed);
-            raft.draining.run_until_cancelled(waiting).await;
+            await_change(placement, update.next.after, end).await;
         }
     }
 
@@ -75,23 +71,22 @@ impl Follower {
         placement: &Placement,
         view: fn(ShardLeader<'_>) -> T,
     ) -> Result<Update<T>> {
-        let (raft, Position { after, rest }) = (&placement.raft, self.position);
-        let store = placement
-            .services(Deadline::after(raft.limits.request_timeout))
-            .store();
-        let cluster = store.cluster(&self.cluster).await?;
-        // One change wakes all followers at once.
-        raft.wait_for_memory(store.deadline).await?;
-        raft.reauthorize()?;
-        raft.check_integrity()?;
-        store
-            .local()
+        let Position { after, rest } = self.position;
+        let listener = self.listener.as_deref();
+        let cluster = confirm(placement, &self.cluster).await?;
+        placement
+            .raft
+            .published
+            .placement
             .read_with_changes(cluster, after, |state, changes| {
                 let group = find_group(state, cluster, &self.group)?.id;
+                check_listener(state, cluster, listener.filter(|_| after == 0))?;
                 let shards = shard_count(state, group);
                 let changed = changes
                     .filter(|_| after > 0)
-                    .and_then(|it| changed_shards(state, group, it));
+                    .map(|changes| Changes::of(state, changes, |id| id == group))
+                    .filter(|changes| !changes.groups.contains(&group))
+                    .map(|mut changes| changes.take_numbers(state, group));
                 let reset = changed.is_none();
                 let from = |first| (first..shards).take(PAGE + 1).collect();
                 let (numbers, after): (Vec<u32>, _) = match (changed, rest) {
@@ -102,7 +97,12 @@ impl Follower {
                 };
                 let leaders = numbers.iter().take(PAGE).filter_map(|&number| {
                     let id = ShardId { group, number };
-                    Some(view(state.leader_of(cluster, id, state.shard(id)?)))
+                    Some(view(state.leader_of(
+                        cluster,
+                        id,
+                        state.shard(id)?,
+                        listener,
+                    )))
                 });
                 let rest = numbers.get(PAGE).copied();
                 Ok(Update {
@@ -115,30 +115,74 @@ impl Follower {
     }
 }
 
-/// The sorted numbers of the shards whose leader may have changed; `None` if the group itself has changed.
-fn changed_shards(
-    state: &State,
-    group: GroupId,
-    changes: impl Iterator<Item = Subject>,
-) -> Option<Vec<u32>> {
-    let (mut numbers, mut brokers) = (Vec::new(), BTreeSet::new());
-    for subject in changes {
-        match subject {
-            Subject::Group(id) if id == group => return None,
-            Subject::Shard(id) if id.group == group => numbers.push(id.number),
-            Subject::Node(key) if state.node_load(key).leaders > 0 => {
-                brokers.insert(key.node);
+/// Passes a read barrier, and checks that the caller may still read the cluster.
+pub(super) async fn confirm(placement: &Placement, cluster: &ClusterName) -> Result<ClusterId> {
+    let raft = &placement.raft;
+    let store = placement
+        .services(Deadline::after(raft.limits.request_timeout))
+        .store();
+    let cluster = store.cluster(cluster).await?;
+    // One change wakes all followers at once.
+    raft.wait_for_memory(store.deadline).await?;
+    raft.reauthorize()?;
+    raft.check_integrity()?;
+    Ok(cluster)
+}
+
+/// Returns after a change that follows the revision `after`, at `end`, or when a confirmation is due.
+pub(super) async fn await_change(placement: &Placement, after: u64, end: Instant) {
+    let changed = async {
+        placement.raft.published.placement.reached(after + 1).await;
+        sleep(COALESCE).await;
+    };
+    let waiting = timeout_at(end.min(Instant::now() + CONFIRM_INTERVAL), changed);
+    placement.raft.draining.run_until_cancelled(waiting).await;
+}
+
+/// What may have changed the leaders of some groups.
+#[derive(Default)]
+pub(super) struct Changes {
+    /// Created, changed or deleted, whether followed or not.
+    pub(super) groups: BTreeSet<GroupId>,
+    pub(super) shards: BTreeMap<GroupId, Vec<u32>>,
+    pub(super) brokers: BTreeSet<NodeId>,
+}
+
+impl Changes {
+    pub(super) fn of(
+        state: &State,
+        subjects: impl Iterator<Item = Subject>,
+        is_followed: impl Fn(GroupId) -> bool,
+    ) -> Changes {
+        let mut changes = Changes::default();
+        for subject in subjects {
+            match subject {
+                Subject::Group(id) => _ = changes.groups.insert(id),
+                Subject::Shard(id) if is_followed(id.group) => {
+                    changes.shards.entry(id.group).or_default().push(id.number)
+                }
+                Subject::Node(key) if state.node_load(key).leaders > 0 => {
+                    _ = changes.brokers.insert(key.node)
+                }
+                _ => {}
             }
-            _ => {}
         }
+        changes
     }
-    if !brokers.is_empty() {
-        let shards = (0..).zip(state.shards(group));
-        let led =
-            shards.filter(|(_, shard)| shard.leader.is_some_and(|it| brokers.contains(&it.node)));
-        numbers.extend(led.map(|(number, _)| number));
+
+    /// The sorted numbers of a group's shards whose leader may have changed.
+    pub(super) fn take_numbers(&mut self, state: &State, group: GroupId) -> Vec<u32> {
+        let mut numbers = self.shards.remove(&group).unwrap_or_default();
+        if !self.brokers.is_empty() {
+            let led = (0..).zip(state.shards(group)).filter(|(_, shard)| {
+                shard
+                    .leader
+                    .is_some_and(|leader| self.brokers.contains(&leader.node))
+            });
+            numbers.extend(led.map(|(number, _)| number));
+        }
+        numbers.sort_unstable();
+        numbers.dedup();
+        numbers
     }
-    numbers.sort_unstable();
-    numbers.dedup();
-    Some(numbers)
 }

@@ -1,5 +1,6 @@
 //! Shard groups, with their modes and rules.
 
+use super::clusters::Clusters;
 use super::leader::Leader;
 use super::load::Load;
 use super::names::{ClusterName, find_group};
@@ -18,12 +19,15 @@ use std::fmt::Display;
 
 /// Maximum attempts of a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 16;
+/// A page ends after this many bytes of settings, because many clients accept only 4 MiB.
+const PAGE_SETTINGS_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Groups<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
     pub(super) load: Load<'a>,
+    pub(super) clusters: Clusters<'a>,
 }
 
 impl Groups<'_> {
@@ -46,7 +50,6 @@ impl Groups<'_> {
         };
         let policy = new.policy.unwrap_or_default().new_policy(options.mode);
         let creating = async {
-            let cluster = self.store.cluster(cluster).await?;
             let has_options = options != GroupOptions::default();
             let origin = match (new.adopt_from, new.recover_id) {
                 (None, None) => Origin::Empty,
@@ -65,18 +68,20 @@ impl Groups<'_> {
                     ));
                 }
             };
-            if has_options {
-                self.store.require(Feature::SCHEDULING).await?;
-            }
-            let group = NewGroup {
-                cluster,
+            let mut group = NewGroup {
                 name: new.name,
                 policy: policy.clone(),
                 shards: new.shards,
                 assignment: new.assignment,
                 options,
                 origin,
+                settings: new.settings,
+                ..NewGroup::default()
             };
+            group.cluster = self.cluster_for(cluster, &group).await?;
+            if has_options {
+                self.store.require(Feature::SCHEDULING).await?;
+            }
             match origin {
                 Origin::Empty => self.create_empty(group).await,
                 Origin::Adopted(source) => self.adopt(group, source).await,
@@ -88,6 +93,26 @@ impl Groups<'_> {
         };
         let (id, revision) = audit_change(&what, creating).await?;
         Ok(((id, policy), revision))
+    }
+
+    /// Workers create their cluster, so an assignment group that comes before them must do so too.
+    async fn cluster_for(self, cluster: &ClusterName, group: &NewGroup) -> Result<ClusterId> {
+        match (self.store.cluster(cluster).await, cluster.parts()) {
+            (Err(ServiceError::NotFound(_)), Some((kind, name)))
+                if group.options.is_assignment()
+                    && group.assignment.is_none()
+                    && self.store.gate.is_enabled(Feature::INCOMPLETE_GROUPS) =>
+            {
+                group.validated(0)?;
+                let id = self
+                    .clusters
+                    .find_or_create(kind.to_owned(), name.to_owned())
+                    .await?;
+                self.clusters.ensure_uuid(id).await?;
+                self.store.cluster(cluster).await
+            }
+            (found, _) => found,
+        }
     }
 
     async fn create_empty(self, group: NewGroup) -> Result<Versioned<GroupId>> {
@@ -197,19 +222,56 @@ impl Groups<'_> {
         command: Command,
         pool: Option<(ClusterId, u32)>,
     ) -> Result<Versioned<T>> {
-        let result = self.store.propose(command.clone()).await;
+        let mut result = self.store.propose(command.clone()).await;
         match (pool, &result) {
             (Some((cluster, _)), Ok((_, revision))) => {
                 self.store.read_at(*revision, |_| ()).await?;
                 self.store.enforce_caps(cluster, 0).await;
-                result
             }
             (Some((cluster, added)), Err(ServiceError::Placement(Rejection::CapsReached(_)))) => {
                 self.store.enforce_caps(cluster, added).await;
-                self.store.propose(command).await
+                result = self.store.propose(command.clone()).await;
             }
-            _ => result,
+            _ => {}
         }
+        match result {
+            Err(ServiceError::Placement(rejection)) if rejection.is_lack_of_brokers() => {
+                Box::pin(self.complete_later(command, rejection)).await
+            }
+            result => result,
+        }
+    }
+
+    /// Repeats a command that was rejected for lack of serving brokers, counting on those that will come.
+    async fn complete_later<T: FromReply<Reply>>(
+        self,
+        mut command: Command,
+        rejection: Rejection,
+    ) -> Result<Versioned<T>> {
+        let has_clash = |cluster| {
+            self.store
+                .local()
+                .read(|state| !state.address_clashes(cluster).is_empty())
+        };
+        match &mut command {
+            Command::CreateGroup(group)
+                if group.origin == Origin::Empty
+                    && (group.policy.replicas == 1 || !has_clash(group.cluster)) =>
+            {
+                group.completes_later = true
+            }
+            Command::UpdateGroup(change) => change.completes_later = true,
+            _ => return Err(rejection.into()),
+        }
+        // Released scripts repeat this request until their brokers are up, which must not end downgrades.
+        if !self.store.gate.is_enabled(Feature::INCOMPLETE_GROUPS) {
+            self.store.dry_run(command)?;
+            return Err(Rejection::Waiting(format!(
+                "{rejection}; doing without absent brokers needs `placement-ctl data-format raise 4`"
+            ))
+            .into());
+        }
+        self.store.propose(command).await
     }
 
     pub(crate) async fn get<T>(
@@ -231,6 +293,15 @@ impl Groups<'_> {
         view: impl Fn(&State, &Group) -> T,
     ) -> Result<Versioned<Page<T>>> {
         let read = |state: &State, cluster| {
+            let mut bytes = 0;
+            let limit = state
+                .groups_by_name(cluster, after)
+                .take(limit)
+                .take_while(|group| {
+                    bytes += group.settings.bytes();
+                    bytes <= PAGE_SETTINGS_BYTES
+                })
+                .count();
             let groups = state.groups_by_name(cluster, after);
             Ok(Page::of(groups.map(|group| view(state, group)), limit))
         };
@@ -275,14 +346,19 @@ impl Groups<'_> {
                 let clashes = state.address_clashes(group.cluster);
                 refuse_clash(clashes.into_iter().find(|(node, first)| node != first))?;
             }
-            let is_unconditional = precondition.is_none() && update.expected.is_none();
+            let is_unconditional = precondition.is_none()
+                && update.expected.is_none()
+                && update.expected_settings_version.is_none();
             if is_unconditional
                 && policy.is_none()
                 && update.shards.is_none()
+                && update.settings.is_empty()
                 && let Some(rules) = &update.rules
             {
                 return Ok(GroupChange::of_rules(group.id, rules.clone()));
             }
+            // Otherwise the precondition alone would raise the data format.
+            let has_settings = group.settings.version > 0 || !update.settings.is_empty();
             Ok(GroupChange {
                 group: group.id,
                 expected: Some(group.policy.clone()),
@@ -291,6 +367,11 @@ impl Groups<'_> {
                 policy,
                 shards: update.shards,
                 expected_shards: precondition.as_ref().map(|_| shards),
+                settings: update.settings.clone(),
+                expected_settings: update
+                    .expected_settings_version
+                    .or((precondition.is_some() && has_settings).then_some(group.settings.version)),
+                completes_later: false,
             })
         };
         let updating = async {
@@ -326,6 +407,12 @@ impl Groups<'_> {
                         last_rejection = rejection;
                         continue;
                     }
+                    // The precondition decides again.
+                    Err(ServiceError::Placement(Rejection::StaleConfig { .. }))
+                        if update.expected_settings_version.is_none() =>
+                    {
+                        continue;
+                    }
                     changed => changed?,
                 };
                 let read = |state: &State| Some(view(state, state.group(id)?));
@@ -333,7 +420,12 @@ impl Groups<'_> {
             }
             Err(ServiceError::from(last_rejection).into())
         };
-        let changes = serde_json::json!({ "shards": update.shards, "policy": update.policy, "rules": update.rules });
+        // The values of settings may be secret.
+        let settings =
+            (!update.settings.is_empty()).then(|| Vec::from_iter(update.settings.keys()));
+        let changes = serde_json::json!({
+            "shards": update.shards, "policy": update.policy, "rules": update.rules, "settings": settings
+        });
         let what = format!(
             "change group {name:?} of {cluster}: {}",
             wording::value(&changes)

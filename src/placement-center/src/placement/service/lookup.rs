@@ -9,6 +9,7 @@ use bytes::Bytes;
 use scheduler::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, Shard, ShardId};
 use scheduler::planner::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of, shard_of};
 use scheduler::{ShardLeader, State};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limits on the keys of a request. Each key is scored against every broker.
@@ -38,18 +39,20 @@ pub(crate) struct Located<'a> {
     pub(crate) cluster: ClusterId,
     pub(crate) id: ShardId,
     pub(crate) shard: &'a Shard,
+    pub(crate) listener: Option<&'a str>,
 }
 
 pub(crate) struct Replica<'a> {
     pub(crate) broker: NodeId,
-    pub(crate) address: Option<&'a str>,
+    pub(crate) address: Option<Cow<'a, str>>,
     /// It is in the ISR, and its broker serves.
     pub(crate) is_in_sync: bool,
 }
 
 impl Located<'_> {
     pub(crate) fn leader(&self) -> ShardLeader<'_> {
-        self.state.leader_of(self.cluster, self.id, self.shard)
+        self.state
+            .leader_of(self.cluster, self.id, self.shard, self.listener)
     }
 
     pub(crate) fn broker(&self, node: NodeId) -> Option<&Node> {
@@ -63,11 +66,33 @@ impl Located<'_> {
         let brokers = self.shard.replicas().filter_map(|node| self.broker(node));
         brokers.map(|broker| Replica {
             broker: broker.id,
-            address: self.state.address(self.id, broker),
+            address: self.state.address_on(self.listener, self.id, broker),
             is_in_sync: broker.liveness == Liveness::Serving
                 && self.shard.isr().any(|it| it == broker.id),
         })
     }
+}
+
+/// Refuses the name of a listener that none of the brokers has, which is probably misspelled.
+pub(super) fn check_listener(
+    state: &State,
+    cluster: ClusterId,
+    listener: Option<&str>,
+) -> Result<()> {
+    let Some(name) = listener else { return Ok(()) };
+    let names = || {
+        state
+            .nodes(cluster)
+            .flat_map(|broker| broker.listeners.keys())
+    };
+    if state.nodes(cluster).next().is_none() || names().any(|known| known == name) {
+        return Ok(());
+    }
+    let known = Vec::from_iter(BTreeSet::from_iter(names()));
+    Err(scheduler::Rejection::Invalid(format!(
+        "no broker has the listener {name:?}; they have {known:?}"
+    ))
+    .into())
 }
 
 /// The number of shards in a group.
@@ -85,12 +110,14 @@ impl Lookup<'_> {
         self,
         cluster: &ClusterName,
         group: &str,
+        listener: Option<&str>,
         key: &[u8],
         view: impl FnOnce(&Located<'_>) -> T,
     ) -> Result<Versioned<T>> {
         self.shard(
             cluster,
             group,
+            listener,
             |count| shard_of(key, count).unwrap_or_default(),
             view,
         )
@@ -102,6 +129,7 @@ impl Lookup<'_> {
         self,
         cluster: &ClusterName,
         group: &str,
+        listener: Option<&str>,
         choose: impl FnOnce(u32) -> u32,
         view: impl FnOnce(&Located<'_>) -> T,
     ) -> Result<Versioned<T>> {
@@ -114,7 +142,9 @@ impl Lookup<'_> {
             let shard = state
                 .shard(id)
                 .ok_or_else(|| missing(format_args!("shard {id}")))?;
+            check_listener(state, cluster, listener)?;
             Ok(view(&Located {
+                listener,
                 state,
                 cluster,
                 id,

@@ -4,6 +4,7 @@
 //! A method that reads takes a `view`, which converts an entity while the state is locked, so nothing is copied twice.
 
 pub(crate) mod brokers;
+mod bulk;
 pub(crate) mod clusters;
 pub(crate) mod following;
 pub(crate) mod groups;
@@ -22,6 +23,7 @@ pub(crate) mod registration;
 pub(crate) mod shard_problems;
 pub(crate) mod shards;
 pub(crate) mod store;
+pub(crate) mod subscription;
 
 use super::controller::Controller;
 use crate::config::PlacementConfig;
@@ -82,7 +84,7 @@ services! {
     clusters: clusters::Clusters { store, leader }
     brokers: brokers::Brokers { store, leader }
     registration: registration::Registration { store, leader, clusters }
-    groups: groups::Groups { store, leader, load }
+    groups: groups::Groups { store, leader, load, clusters }
     shards: shards::Shards { store, leader, load }
     readiness: readiness::ShardReports { store, leader }
     lookup: lookup::Lookup { store }

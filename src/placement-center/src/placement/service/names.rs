@@ -25,6 +25,14 @@ impl ClusterName {
         Ok(ClusterName::Full { kind, name })
     }
 
+    /// The kind and the name, if both were given.
+    pub(super) fn parts(&self) -> Option<(&str, &str)> {
+        match self {
+            ClusterName::Full { kind, name } => Some((kind, name)),
+            ClusterName::Text(text) => text.split_once(':'),
+        }
+    }
+
     /// Looks up the cluster, and checks the caller's access to it. Every request that names a cluster comes through
     /// here.
     pub(super) fn find<'a>(&self, state: &'a State) -> Result<&'a Cluster> {

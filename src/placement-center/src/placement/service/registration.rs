@@ -77,17 +77,7 @@ impl Registration<'_> {
         }
         let cluster: ClusterId = match found {
             Some(cluster) => cluster,
-            None => match self
-                .store
-                .propose(Command::CreateCluster { name, kind })
-                .await
-            {
-                // Another broker created it first.
-                Err(ServiceError::Placement(Rejection::NameTaken(_))) => {
-                    self.store.cluster(&full_name).await?
-                }
-                created => created?.0,
-            },
+            None => self.clusters.find_or_create(kind, name).await?,
         };
         let cluster_uuid = if found.is_none() || claim.is_some() {
             self.clusters.ensure_uuid(cluster).await?

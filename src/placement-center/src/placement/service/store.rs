@@ -128,14 +128,18 @@ impl<'a> Store<'a> {
         if !self.gate.is_enabled(feature) {
             self.require(feature).await?;
             // Even a rejected command would raise the format and end rollbacks, so it is tried on a copy first.
-            let mut copy = self.local().read(State::clone);
-            if let Reply::Refused(rejection) =
-                copy.apply(0, self.raft.handle.time_ms(), command).reply
-            {
-                return Err(rejection.into());
-            }
+            self.dry_run(command)?;
         }
         accepted(self.raft.propose(encoded, self.deadline).await?)
+    }
+
+    /// Applies a command to a copy of the state, which takes time in proportion to its size.
+    pub(super) fn dry_run(self, command: Command) -> Result<()> {
+        let mut copy = self.local().read(State::clone);
+        match copy.apply(0, self.raft.handle.time_ms(), command).reply {
+            Reply::Refused(rejection) => Err(rejection.into()),
+            _ => Ok(()),
+        }
     }
 
     /// Makes a partial update, and returns its revision. It is atomic unless the leader runs version 0.3.0 or older.

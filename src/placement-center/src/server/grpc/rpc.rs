@@ -130,6 +130,8 @@ rpcs! {
         CreateGroup: ADMIN, Unary, create_group;
         UpdateGroup: ADMIN, Unary, change_group;
         DeleteGroup: ADMIN, Unary, delete_group;
+        CreateGroups: ADMIN, Unary, create_groups;
+        DeleteGroups: ADMIN, Unary, delete_groups;
         TransferLeader: ADMIN, Unary, transfer_shard;
         RecoverShard: ADMIN, Unary, recover_shard recover_shards;
         MoveReplica: ADMIN, Unary, move_copy;
@@ -157,6 +159,7 @@ rpcs! {
         ReportShards: BROKER, Unary;
         Locate: READ, Unary;
         WatchLeaders: READ, ServerStream, list_leaders watch_leaders;
+        FollowLeaders: READ, BidiStream, follow_leaders;
     }
     "placement.v1.CoordinationService" {
         Acquire: REGISTRY, Waiting, take_name take_lock take_election;

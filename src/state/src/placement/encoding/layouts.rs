@@ -23,7 +23,7 @@ structs! {
     Node {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
-    } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral };
+    } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral } since 4 { 4: listeners };
     Suspicion { symptom, since, probation };
     Run { process_id, started, hidden; labels };
     Labels { rack, zone, host, others };
@@ -31,7 +31,7 @@ structs! {
     ClusterIdentity { uuid, restored_at };
     NodeIdentity { directory, durable, served_epoch, user };
     IdentityClaim { directory, cluster_uuid, last_epoch, has_replicas, durable, adopt, user };
-    Group { id, cluster, name, policy } since 3 { 1: options };
+    Group { id, cluster, name, policy } since 3 { 1: options } since 4 { 2: settings };
     Policy { replicas, min_isr, spread, strictness, unclean, priority };
     GroupOptions { mode, rules };
     Rules { require, forbid, leader_zones };
@@ -105,8 +105,10 @@ structs! {
     LoadPlan { plan, effect, is_automatic };
     ConfigChange { scope, expected, values };
     Description { node, weight, labels, caps };
-    NewGroup { cluster, name, policy, shards, assignment } since 3 { 1: options, 2: origin };
-    GroupChange { group, policy, shards } since 3 { 1: expected, 2: expected_shards, 3: rules, 4: assignment };
+    NewGroup { cluster, name, policy, shards, assignment } since 3 { 1: options, 2: origin }
+        since 4 { 3: settings, 4: completes_later };
+    GroupChange { group, policy, shards } since 3 { 1: expected, 2: expected_shards, 3: rules, 4: assignment }
+        since 4 { 5: settings, 6: expected_settings, 7: completes_later };
     ReplicaReport { leader, shard, leader_epoch, replica, replica_epoch };
     MoveRequest { shard, expected, kind, from, to, plan };
     NewPlan { cluster, base, moves, lower_bound };
@@ -114,7 +116,7 @@ structs! {
     Session { node, epoch };
     Registration {
         node, incarnation, alias, addresses, labels, weight, caps, clean_shutdown_of; run
-    } since 3 { 1: identity, 2: is_ephemeral };
+    } since 3 { 1: identity, 2: is_ephemeral } since 4 { 3: listeners };
     IsrReport { leader, shard, leader_epoch, shard_epoch, isr };
     Recovery { shard, expected, reports, waited, approved };
     LogReport { node, node_epoch, last_epoch, end };

@@ -174,7 +174,7 @@ async fn every_rpc_admits_exactly_the_users_of_its_rule() {
             .unwrap()
             .input();
         let names_cluster = filled(&input, (1, "", "own")) != filled(&input, (1, "", "other"));
-        let reads = ["Get", "List", "Watch", "Locate", "Explain"]
+        let reads = ["Get", "List", "Watch", "Follow", "Locate", "Explain"]
             .iter()
             .any(|verb| name.starts_with(verb));
         for case @ (_, user, cluster) in cases(name, rpc.rule(), names_cluster, reads) {

@@ -39,6 +39,7 @@ pub(super) fn broker_view(info: BrokerInfo<'_>, intents: &[Intent]) -> BrokerVie
         hidden: broker.run.hidden,
         ephemeral: broker.is_ephemeral,
         addresses: broker.addresses.clone(),
+        listeners: broker.listeners.clone(),
         labels: broker.labels.clone(),
         weight: broker.weight,
         caps: broker.caps,

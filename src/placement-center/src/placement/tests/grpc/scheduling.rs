@@ -53,7 +53,15 @@ async fn an_assignment_group_has_no_isr_and_keeps_its_rules() {
         require: vec!["tier=ssd".to_owned()],
         ..Rules::default()
     };
-    let (code, text, _) = error_of(client.create_group_with_rules(jobs(ssd.clone())).await);
+    let mut strict = jobs(ssd.clone());
+    strict
+        .group
+        .as_mut()
+        .unwrap()
+        .policy
+        .get_or_insert_default()
+        .strict = true;
+    let (code, text, _) = error_of(client.create_group_with_rules(strict).await);
     assert!(
         code == Code::FailedPrecondition && text.contains("rules do not allow"),
         "{text}"

@@ -1,0 +1,135 @@
+//! Reads the settings of a group, and changes a group.
+
+use std::collections::BTreeMap;
+
+use wire::{GetGroupRequest, UpdateGroupRequest};
+
+use super::layout::split_group;
+use super::{ClusterName, Policy, current_placement};
+use crate::client::CallOptions;
+use crate::level::Level;
+use crate::{Client, Error};
+
+const FEATURE: &str = "a group setting";
+
+/// Values that the center stores with a group and sends to its brokers: at most 64, of 4,096 bytes in all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupSettings {
+    /// Increases with each change. 0 if there never were any settings.
+    pub version: u64,
+    /// The values by name.
+    pub values: BTreeMap<String, String>,
+}
+
+/// An atomic change for [`Client::update_group`]. What it does not name stays as it is.
+#[derive(Clone, Debug, PartialEq)]
+#[must_use]
+pub struct GroupChange(UpdateGroupRequest);
+
+impl GroupChange {
+    /// A change of the group with this name.
+    pub fn new(name: impl Into<String>) -> GroupChange {
+        GroupChange(UpdateGroupRequest {
+            name: name.into(),
+            ..UpdateGroupRequest::default()
+        })
+    }
+
+    /// Grows the group to this many shards, which maps some keys to other shards.
+    pub fn shards(mut self, shards: u32) -> GroupChange {
+        self.0.shards = Some(shards);
+        self
+    }
+
+    /// Replaces the whole policy.
+    pub fn policy(mut self, policy: Policy) -> GroupChange {
+        self.0.policy = Some(policy);
+        self
+    }
+
+    /// Sets a setting.
+    pub fn setting(mut self, name: impl Into<String>, value: impl Into<String>) -> GroupChange {
+        self.0.set_settings.insert(name.into(), value.into());
+        self
+    }
+
+    /// Removes a setting.
+    pub fn remove_setting(mut self, name: impl Into<String>) -> GroupChange {
+        self.0.remove_settings.push(name.into());
+        self
+    }
+
+    /// Requires that the settings have this version.
+    pub fn if_version(mut self, version: u64) -> GroupChange {
+        self.0.expected_settings_version = Some(version);
+        self
+    }
+}
+
+impl Client {
+    /// Reads the settings of a group. A broker has them in its [`Layout`](super::Layout).
+    ///
+    /// # Errors
+    /// As for any request, such as when the group does not exist.
+    pub async fn group_settings(
+        &self,
+        cluster: &ClusterName,
+        name: &str,
+    ) -> Result<GroupSettings, Error> {
+        let message = GetGroupRequest {
+            cluster: Some(cluster.clone()),
+            name: name.to_owned(),
+        };
+        let response = self.call(CallOptions::IDEMPOTENT, message, |channel, request| async move { current_placement(channel).get_group(request).await }).await?;
+        Ok(split_group(
+            response
+                .group
+                .ok_or_else(|| Error::missing_field("group"))?,
+        )
+        .1)
+    }
+
+    /// Changes a group, and returns its settings afterwards.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with [`Code::Aborted`](crate::Code::Aborted) if the settings have another version than
+    /// required.
+    pub async fn update_group(
+        &self,
+        cluster: &ClusterName,
+        change: GroupChange,
+    ) -> Result<GroupSettings, Error> {
+        let message = UpdateGroupRequest {
+            cluster: Some(cluster.clone()),
+            ..change.0
+        };
+        let has_settings = !message.set_settings.is_empty()
+            || !message.remove_settings.is_empty()
+            || message.expected_settings_version.is_some();
+        let pending = self.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move {
+                if has_settings {
+                    Level::TWO
+                        .require(FEATURE, &channel, request.metadata())
+                        .await?;
+                }
+                current_placement(channel).update_group(request).await
+            },
+        );
+        let message = match pending.await?.group {
+            None => "the group was deleted meanwhile",
+            // A proxy may have sent the two calls to members of different versions.
+            Some(group) if has_settings && group.settings_version.is_none() => {
+                "an older member has ignored the settings"
+            }
+            Some(group) => return Ok(split_group(group).1),
+        };
+        Err(Error::OutcomeUnknown {
+            message: message.to_owned(),
+            leader: None,
+        })
+    }
+}
