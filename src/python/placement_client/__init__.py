@@ -13,6 +13,7 @@ from ._errors import (
     RefusedError,
     UnavailableError,
 )
+from ._groups import Group, Groups, NewGroup
 from ._keys import Condition, Item, Listing, Operation, TxnResult
 from ._lease import Lease
 from ._load import Resources
@@ -32,6 +33,8 @@ __all__ = [
     "DeposedError",
     "Error",
     "Event",
+    "Group",
+    "Groups",
     "InvalidError",
     "Item",
     "Lease",
@@ -39,6 +42,7 @@ __all__ = [
     "Location",
     "Lock",
     "LostError",
+    "NewGroup",
     "Operation",
     "OutcomeUnknownError",
     "RefusedError",

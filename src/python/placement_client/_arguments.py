@@ -3,7 +3,7 @@
 import inspect
 import ipaddress
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TypeVar
 
 from ._errors import InvalidError
@@ -80,6 +80,24 @@ def text(name: str, value: str) -> str:
     if not isinstance(value, str):
         raise InvalidError(f"{name} must be str, not {type(value).__name__}")
     return data(name, value).decode()
+
+
+def texts(name: str, values: Iterable[str]) -> list[str]:
+    if isinstance(values, str | bytes) or not isinstance(values, Iterable):
+        raise InvalidError(f"{name} must be a list of str, not {type(values).__name__}")
+    return [text(f"each of {name}", value) for value in values]
+
+
+def texts_by_name(name: str, values: Mapping[str, str]) -> dict[str, str]:
+    if not isinstance(values, Mapping):
+        raise InvalidError(f"{name} must be a mapping, not {type(values).__name__}")
+    return {text(f"a name in {name}", key): text(f"{name}[{key!r}]", value) for key, value in values.items()}
+
+
+def choice(name: str, value: str, choices: Mapping[str, T]) -> T:
+    if text(name, value) not in choices:
+        raise InvalidError(f"{name} must be one of {', '.join(choices)}, not {value!r}")
+    return choices[value]
 
 
 def shortened(value: str, bytes_max: int) -> str:

@@ -1,6 +1,7 @@
 """Follows which shards and configuration the center assigns to one worker."""
 
 import threading
+from collections.abc import Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -29,6 +30,7 @@ class Assignments(WorkerStream[pb.WatchClusterResponse]):
         self._configs: dict[int, pb.Config] = {}
         self._revision = 0
         self._groups: dict[int, str] = {}
+        self.settings: dict[int, Mapping[str, str]] = {}
         self._epochs: dict[tuple[int, int], int] = {}
         self._parts: list[pb.WatchClusterResponse] = []
         # A revision with its assignments and configuration, replaced as a whole. It never goes back.
@@ -65,7 +67,9 @@ class Assignments(WorkerStream[pb.WatchClusterResponse]):
         match change.WhichOneof("change"):
             case "group" if change.group.policy.min_isr == 0:
                 self._groups[change.group.id] = change.group.name
+                self.settings[change.group.id] = MappingProxyType(dict(change.group.settings))
             case "removed_group":
+                self.settings.pop(change.removed_group, None)
                 self._groups.pop(change.removed_group, None)
                 self._epochs = {it: epoch for it, epoch in self._epochs.items() if it[0] != change.removed_group}
             case "shard" if (shard.leader, shard.leader_node_epoch) == (self._session.node, self._session.epoch):

@@ -34,6 +34,7 @@ class Options(TypedDict, total=False):
     capacity: Resources | None
     keep_roles: bool
     exit_on_restart: bool
+    listeners: Mapping[str, str] | None
 
 
 class AsyncWorker:

@@ -1,27 +1,34 @@
 """The client's public methods."""
 
+import asyncio
+import contextlib
 import math
 import os
-import threading
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Self
 
 from . import _arguments as check
 from ._arguments import Data
-from ._errors import InvalidError
+from ._errors import InvalidError, UnavailableError
+from ._groups import Groups
 from ._keys import Condition, Item, Listing, Operation, TxnResult, item, transact
+from ._leaders import Leaders, Lookup
 from ._lease import Lease
 from ._lock import Lock
 from ._login import Login
-from ._lookup import LeaderTable, Location
+from ._lookup import Choice, Location, shard_of
 from ._member import Member, Tls
 from ._pb.etcd import rpc_pb2 as pb
-from ._pb.placement.v1.shards_pb2 import WatchLeadersRequest
+from ._runtime import now
 from ._transport import Transport
 from ._watch import Watch
 
 KV = "/etcdserverpb.KV/"
+# Far above the limit for a group. A request that is too large would end the stream of all groups.
+NAME_BYTES_MAX = 1_024
+# Coroutines poll for a first table. Waiting in threads would exhaust the executor during an outage.
+FIRST_TABLE_POLL_S = 0.01
 
 
 class Client:
@@ -29,6 +36,7 @@ class Client:
 
     `endpoints` are the members' HOST:PORT, as a list or with commas. `cluster` is the KIND:NAME that `locate` and
     `Worker` use. A request is retried for `timeout` seconds, but a write only while it certainly had no effect.
+    With a `listener`, lookups return the addresses that the brokers have registered under that name.
     """
 
     def __init__(
@@ -41,6 +49,7 @@ class Client:
         password: str | None = None,
         timeout: float = 10,
         password_file: str | Path | None = None,
+        listener: str = "",
     ) -> None:
         names = endpoints.split(",") if isinstance(endpoints, str) else endpoints
         if not isinstance(tls, Tls | None):
@@ -52,8 +61,9 @@ class Client:
             raise InvalidError("at least one endpoint is needed, as HOST:PORT")
         self._transport = Transport(members, login, check.seconds("timeout", timeout))
         self._cluster = cluster
+        self._listener = check.text("listener", listener)
         # By process id, because the threads that update the tables do not survive a fork.
-        self._tables: dict[int, tuple[threading.Lock, dict[str, LeaderTable]]] = {}
+        self._leaders: dict[int, Leaders] = {}
 
     def get(self, key: Data) -> Item | None:
         """Reads a key; None if it does not exist."""
@@ -105,25 +115,47 @@ class Client:
         Raises `RefusedError` with the code NOT_FOUND while the group does not exist.
         """
         encoded = check.data("the key", key)
-        return self._table(group).locate(encoded, self._transport.timeout)
+        return self._lookup(group, lambda shards: shard_of(encoded, shards)).result(self._transport.timeout)
+
+    def locate_shard(self, group: str, number: int) -> Location:
+        """Like `locate`, for the shard with this number."""
+        check.integer("number", number)
+        return self._lookup(group, lambda _: number).result(self._transport.timeout)
 
     async def locate_async(self, group: str, key: Data) -> Location:
         """Like `locate`, without blocking the event loop."""
         encoded = check.data("the key", key)
-        return await self._table(group).locate_async(encoded)
+        return await self._poll(self._lookup(group, lambda shards: shard_of(encoded, shards)))
 
-    def _table(self, group: str) -> LeaderTable:
+    async def locate_shard_async(self, group: str, number: int) -> Location:
+        """Like `locate_shard`, without blocking the event loop."""
+        check.integer("number", number)
+        return await self._poll(self._lookup(group, lambda _: number))
+
+    @property
+    def groups(self) -> Groups:
+        """Creates, reads, changes and deletes the groups of the cluster."""
+        return Groups(self._transport, check.cluster(self._cluster), self._own_leaders().forget)
+
+    async def _poll(self, lookup: Lookup) -> Location:
+        end = now() + self._transport.timeout
+        while now() < end:
+            with contextlib.suppress(UnavailableError):
+                return lookup.result(0)
+            await asyncio.sleep(FIRST_TABLE_POLL_S)
+        return lookup.result(0)
+
+    def _lookup(self, group: str, choose: Choice) -> Lookup:
         self._transport.check_open()
-        if not isinstance(group, str) or not check.data("group", group):
+        if not isinstance(group, str) or not 0 < len(check.data("group", group)) <= NAME_BYTES_MAX:
             raise InvalidError(f"group must be a name, not {group!r}")
-        lock, tables = self._tables.setdefault(os.getpid(), (threading.Lock(), {}))
-        with lock:
-            if group not in tables or tables[group].has_ended():
-                request = WatchLeadersRequest(cluster=check.cluster(self._cluster), group=group)
-                for ended in [name for name, table in tables.items() if table.has_ended()]:
-                    del tables[ended]
-                tables[group] = LeaderTable(self._transport, request)
-            return tables[group]
+        return Lookup(self._own_leaders(), group, choose)
+
+    def _own_leaders(self) -> Leaders:
+        process = os.getpid()
+        if process not in self._leaders:
+            self._leaders.setdefault(process, Leaders(self._transport, check.cluster(self._cluster), self._listener))
+        return self._leaders[process]
 
     def close(self) -> None:
         """Closes the connections and ends the background threads. Leases that were not released expire."""

@@ -120,11 +120,13 @@ class Session:
                 owned = Ownership(name, assigned[name], period, worker.wake, released.get(name))
                 owned.shard._transport = worker.transport
                 owned.shard._session = self._session
+                self._pass_settings(owned)
                 owned.shard._may_publish = worker.may_publish
                 owned.shard._may_report_load = worker.load_reporter is not None
                 spawn(f"shard {owned.shard}", owned.run, worker.start, worker.stop, self._ended)
                 self._owned[name] = owned
         for name, owned in self._owned.items():
+            self._pass_settings(owned)
             if assigned.get(name) == owned.assignment:
                 owned.revision = revision
             elif owned.lost_at is None:
@@ -136,6 +138,9 @@ class Session:
         applied = worker.configurator.applied
         self._heartbeats.confirm(confirmed, applied.version if applied.epoch == self._session.epoch else 0)
         self._reporter.latest = revision, [owned.status() for owned in self._owned.values()]
+
+    def _pass_settings(self, owned: Ownership) -> None:
+        owned.shard.settings = self._assignments.settings.get(owned.assignment.group_id, owned.shard.settings)
 
     def _loads(self) -> Loads:
         for owned in self._owned.copy().values():

@@ -2,7 +2,7 @@
 
 import os
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NoReturn, cast
 from urllib.parse import quote
 
@@ -28,7 +28,7 @@ class Shard:
     """What the callbacks get. `epoch` is the fencing token: it is higher than that of every earlier owner.
 
     The event `stopping` is set when the work has to end, even while `start` still runs. `data` is the caller's own.
-    `stopping` and `is_held` also work in a forked child.
+    `stopping` and `is_held` also work in a forked child. `settings` are the current ones of its group.
     """
 
     _transport: Transport
@@ -38,6 +38,7 @@ class Shard:
         self.group, self.number, self.epoch = name[0], name[1], epoch
         self.stopping: threading.Event = EndEvent(is_held)
         self.data: Any = None
+        self.settings: Mapping[str, str] = {}
         self._is_held, self._wake, self._address, self._failure = is_held, wake, "", ""
         self._may_publish = True
         self._may_report_load = True

@@ -48,6 +48,12 @@ class Stream(ABC, Generic[R]):
     def _handle(self, message: R) -> None:
         """Takes a message, or raises `AttemptError` to leave this member."""
 
+    def _later_requests(self, ended: threading.Event) -> Iterator[Message]:
+        """Runs in a thread of gRPC, without `_changed`."""
+        if self._is_bidirectional:
+            ended.wait()
+        yield from ()
+
     def _next_member(self) -> Member:
         return self._transport.current
 
@@ -116,8 +122,8 @@ class Stream(ABC, Generic[R]):
 
         def requests() -> Iterator[bytes]:
             yield request.SerializeToString()
-            if self._is_bidirectional:
-                ended.wait()
+            for later in self._later_requests(ended):
+                yield later.SerializeToString()
 
         def supervise() -> None:
             while not (ended.wait(CHECK_S) or self._closed.is_set() or self._is_stuck(member)):

@@ -20,17 +20,17 @@ R = TypeVar("R", bound=Message)
 LOGINS_MAX = 2
 PROBE_S = 2.0
 GET_API_LEVEL = "/placement.v1.PlacementService/GetApiLevel"
-FENCE_LEVEL = 2
+LEVEL = 2
 
 
-def require_fences(member: Member, end: float, token: Metadata) -> None:
+def require_level(feature: str, member: Member, end: float, token: Metadata) -> None:
     try:
-        if GetApiLevelResponse.FromString(member.call(GET_API_LEVEL, b"", end, token)).level >= FENCE_LEVEL:
+        if GetApiLevelResponse.FromString(member.call(GET_API_LEVEL, b"", end, token)).level >= LEVEL:
             return
     except AttemptError as error:
         if error.code != "UNIMPLEMENTED":
             raise
-    raise AttemptError(Decision.REFUSED, "a fenced write needs version 0.5.0 on every member", "FAILED_PRECONDITION")
+    raise AttemptError(Decision.REFUSED, f"{feature} needs version 0.5.0 on every member", "FAILED_PRECONDITION")
 
 
 class Transport:
@@ -54,8 +54,12 @@ class Transport:
         timeout: float | None = None,
         only: Member | None = None,
         fence: Metadata = (),
+        feature: str = "",
     ) -> R:
-        """Tries the members in turn until the deadline, or makes one attempt on `only`."""
+        """Tries the members in turn until the deadline, or makes one attempt on `only`.
+
+        `feature` names a part of the request that an older member would ignore.
+        """
         end = now() + (self.timeout if timeout is None else timeout)
         causes: dict[str, str] = {}
         failures = logins = 0
@@ -69,8 +73,8 @@ class Transport:
                     if at_most_once:
                         member.probe(min(share, now() + PROBE_S))
                     token = self.token(member, share)
-                    if fence and not self._honors_fences:
-                        require_fences(member, share, token)
+                    if feature or (fence and not self._honors_fences):
+                        require_level(feature or "a fenced write", member, share, token)
                     is_sent = True
                     metadata = (*token, *fence)
                     encoded = member.call(method, request.SerializeToString(), end if at_most_once else share, metadata)

@@ -35,7 +35,8 @@ class Worker:
     Each shard has a thread for its callbacks. `start` begins the work and returns; if it raises, the shard is reported
     as failing and `stop` is not called. `stop` returns once the work has ended; if it raises, it is called again.
     The next owner waits for that, unless this worker's lease expires. `address` is the HOST:PORT that lookups return
-    for every shard; leave it out to use `Shard.publish`.
+    for every shard; leave it out to use `Shard.publish`. `listeners` are further addresses by name, as HOST:PORT, or as
+    a HOST that has the same port.
 
     `capacity` turns load reports on. With `keep_roles`, shards go on while the center is unreachable, and can then have
     two owners. `on_config` gets each new `config`, and is retried if it raises. What `on_broadcast` returns or raises
@@ -62,6 +63,7 @@ class Worker:
         on_config: ConfigCallback | None = None,
         on_broadcast: BroadcastCallback | None = None,
         exit_on_restart: bool = False,
+        listeners: Mapping[str, str] | None = None,
     ) -> None:
         self._registration = pb.RegisterNodeRequest(
             cluster=check.cluster(client._cluster),
@@ -69,6 +71,7 @@ class Worker:
             ephemeral=node is None,
             alias=socket.gethostname() if node is None else "",
             addresses=[] if address is None else [check.reachable(address)],
+            listeners=check.texts_by_name("listeners", {} if listeners is None else listeners),
             labels=check.labels(rack, zone, host, {} if labels is None else labels),
             weight=check.integer("weight", weight, 1, UINT32_MAX),
             started_ms=int(time.time() * 1000),
@@ -135,9 +138,12 @@ class Worker:
 
     def _register(self) -> pb.RegisterNodeResponse | None:
         self._registration.incarnation = os.urandom(INCARNATION_BYTES)
+        feature = "a named listener" if self._registration.listeners else ""
         while self._state.deadline == math.inf:
             try:
-                return self._state.transport.call(REGISTER_NODE, self._registration, pb.RegisterNodeResponse)
+                return self._state.transport.call(
+                    REGISTER_NODE, self._registration, pb.RegisterNodeResponse, feature=feature
+                )
             except (RefusedError, UnavailableError) as error:
                 # The preconditions are that the previous run has lost its lease, and that an upgrade is complete.
                 if isinstance(error, RefusedError) and error.code != "FAILED_PRECONDITION":
