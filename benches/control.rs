@@ -31,6 +31,9 @@ struct Flags {
     /// Clients that follow a group of 10,000 shards through a failover; 0 skips that benchmark
     #[arg(long, default_value_t = 1_000)]
     followers: u32,
+    /// Groups of five shards on one member and 30 brokers; 0 skips that benchmark
+    #[arg(long, default_value_t = 100_000)]
+    groups: u32,
     /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
@@ -60,6 +63,18 @@ async fn main() -> Result<()> {
         let (baseline, during) = (spread(&failover.baseline), spread(&failover.during));
         println!("| write of a key before, median / p99 | {baseline} |");
         println!("| write of a key during the elections, median / p99 | {during} |");
+    }
+    if flags.groups > 0 {
+        let run = control::measure_groups(flags.groups).await?;
+        println!(
+            "| CPU time to create one of {} groups | {:.0?} |",
+            flags.groups, run.cpu_per_group
+        );
+        println!(
+            "| ... memory of the member, fence to the last broker that knows the new leaders | {} MiB, {} |",
+            run.resident_bytes >> 20,
+            millis(run.known_after)
+        );
     }
     if flags.followers > 0 {
         let run = control::measure_followers(flags.followers, 10_000).await?;

@@ -6,6 +6,7 @@ mod chart;
 mod data;
 mod drive;
 mod large;
+mod offsets;
 mod operation;
 mod pipeline;
 mod steady;
@@ -76,7 +77,11 @@ struct Flags {
 fn line_names() -> PossibleValuesParser {
     let workloads = workload::ALL.iter().map(|(name, _)| *name);
     let steady = steady::LINES.iter().map(|line| line.name);
-    PossibleValuesParser::new(workloads.chain(steady).chain(["large", "budget"]))
+    PossibleValuesParser::new(
+        workloads
+            .chain(steady)
+            .chain(["large", "budget", "fenced", "commits"]),
+    )
 }
 
 impl Flags {
@@ -157,6 +162,12 @@ async fn main() -> Result<()> {
             }
         }
         print!("\n{}", table::large(&stores));
+    }
+    if flags.wants("fenced") {
+        println!("\n{}", offsets::fenced(&flags).await?);
+    }
+    if flags.wants("commits") {
+        println!("\n{}", offsets::commits(flags.steady_seconds).await?);
     }
     if flags.wants("budget") {
         for keys in &flags.keys {

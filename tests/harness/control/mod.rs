@@ -3,6 +3,7 @@
 
 mod failover;
 mod followers;
+mod groups;
 mod heartbeats;
 mod reports;
 mod runtime;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 pub use failover::{Failover, measure_failover};
 pub use followers::{Followers, measure_followers};
+pub use groups::{ManyGroups, measure_groups};
 pub use heartbeats::{Heartbeats, measure_heartbeats};
 pub use reports::{ReportCost, measure_reports};
 pub use runtime::DedicatedRuntime;
