@@ -210,3 +210,17 @@ fn program_gets_the_settings_of_its_group_and_their_changes() -> Result<()> {
     fleet.ctl("group settings jobs batch=nine")?;
     fleet.wait_for_text("reloaded", "nine").map(drop)
 }
+
+#[test]
+fn hook_gets_the_copy_rate_but_not_in_the_file_of_its_program() -> Result<()> {
+    let hook = "hooks.config = ['sh', '-c', 'echo rate=$PLACEMENT_COPY_RATE $(cat $PLACEMENT_CONFIG_FILE) >given']";
+    let fleet = Fleet::with_script(1, &format!("{WORKER}{hook}"), "work")?;
+    for (command, given) in [
+        ("limits --copy-rate 2KiB", "rate=2048 {}"),
+        ("pause-moves", "rate=0 {}"),
+    ] {
+        fleet.ctl(&format!("cluster {command}"))?;
+        fleet.wait_for_text("given", given)?;
+    }
+    Ok(())
+}

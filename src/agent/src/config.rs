@@ -54,6 +54,9 @@ pub struct Config {
     /// The id and the epoch of the last registration.
     #[serde(skip)]
     pub registered: Cell<Option<IsrMember>>,
+    /// In bytes per second; 0 while moves are paused.
+    #[serde(skip)]
+    pub copy_rate: Cell<Option<u64>>,
     #[serde(default)]
     pub data: PathBuf,
     address: Option<String>,
@@ -345,6 +348,13 @@ impl Config {
                     .map_or(self.node, |member| member.node),
             )
             .with("config_file", self.config_file().to_string_lossy())
+            .with(
+                "copy_rate",
+                self.copy_rate
+                    .get()
+                    .map(|rate| rate.to_string())
+                    .unwrap_or_default(),
+            )
             .with("settings_file", self.settings_file().to_string_lossy())
             .with("address", self.address.as_deref().unwrap_or_default())
             .with("data", self.data.to_string_lossy())

@@ -191,6 +191,11 @@ impl Session {
                     let started = Instant::now();
                     self.broker_config.update(&layout, me.node);
                     self.group_settings.update(&layout);
+                    self.config.copy_rate.set(if layout.are_moves_paused() {
+                        Some(0)
+                    } else {
+                        layout.copy_rate(me.node)
+                    });
                     self.handle(Event::Assigned {
                         revision: layout.revision,
                         assignments: Assignment::all(&layout, me),

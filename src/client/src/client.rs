@@ -161,6 +161,17 @@ impl Client {
         self.shared.seen.fetch_max(revision, SeqCst);
     }
 
+    /// Whether it reaches the center over TLS.
+    pub fn uses_tls(&self) -> bool {
+        self.shared
+            .members
+            .current()
+            .1
+            .address
+            .url()
+            .starts_with("https:")
+    }
+
     /// The number of configured members.
     pub(crate) fn members(&self) -> usize {
         self.shared.members.len()

@@ -16,6 +16,8 @@ pub struct Progress {
     /// `None` if stderr is not a terminal.
     bar: Option<ProgressBar>,
     last_line: Instant,
+    /// Set once it counts bytes that are copied elsewhere.
+    detail: Option<String>,
 }
 
 impl Progress {
@@ -49,11 +51,33 @@ impl Progress {
             total,
             bar,
             last_line: Instant::now(),
+            detail: None,
         }
+    }
+
+    /// Sets the bytes of work whose total changes, and a text about them. Steps are ignored from then on.
+    pub fn copied(&mut self, done: u64, total: u64, detail: String) {
+        if let (Some(bar), Ok(style)) = (
+            &self.bar,
+            ProgressStyle::with_template("{msg} [{bar:20}] {prefix}"),
+        ) {
+            bar.set_style(style);
+            bar.set_length(total);
+            bar.set_prefix(detail.clone());
+        }
+        self.total = total;
+        self.detail = Some(format!(", {detail}"));
+        self.show(done);
     }
 
     /// Sets the amount completed.
     pub fn reached(&mut self, done: u64) {
+        if self.detail.is_none() {
+            self.show(done);
+        }
+    }
+
+    fn show(&mut self, done: u64) {
         if let Some(bar) = &self.bar {
             bar.set_position(done);
             return;
@@ -62,7 +86,12 @@ impl Progress {
             self.last_line = Instant::now();
             let percent = done.saturating_mul(100) / self.total.max(1);
             // Nothing can be done if stderr is closed.
-            let _ = writeln!(io::stderr(), "{}: {percent} %", self.what);
+            let _ = writeln!(
+                io::stderr(),
+                "{}: {percent} %{}",
+                self.what,
+                self.detail.as_deref().unwrap_or_default()
+            );
         }
     }
 

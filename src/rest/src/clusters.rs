@@ -23,6 +23,9 @@ pub struct ClusterView {
     pub limits: Limits,
     #[schema(value_type = Balance)]
     pub balance: Open<Balance>,
+    /// The broker setting `placement.moves_paused`.
+    #[schema(required = true, value_type = bool)]
+    pub moves_paused: Option<bool>,
     /// Whether only users with a grant can use it.
     #[serde(default)]
     pub closed: bool,

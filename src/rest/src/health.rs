@@ -136,6 +136,9 @@ pub struct IntentView {
     pub reason: Option<String>,
     /// What an administrator can do about that.
     pub remedy: Option<String>,
+    /// Set while it copies replicas, if the brokers report on that or copies are limited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<scheduler::CopyStatus>,
 }
 
 impl From<Intent> for IntentView {
@@ -150,6 +153,7 @@ impl From<Intent> for IntentView {
             unit: intent.unit,
             reason: intent.reason,
             remedy: intent.remedy,
+            copy: intent.copy,
         }
     }
 }

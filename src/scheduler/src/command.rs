@@ -239,6 +239,8 @@ pub enum Command {
     Preempt(ShardId, u64),
     /// Begins to maintain [`Cluster::plans_valid_from`].
     KeepPlans(ClusterId),
+    /// Like `ReportIsr`, but begins a new shard epoch even if the ISR stays, which voids every earlier proposal.
+    ReplaceIsr(IsrReport),
 }
 
 /// A live replica with every committed record that is to lead, whatever its caps and the group's rules.
@@ -384,6 +386,8 @@ pub struct Registration {
     pub addresses: Vec<String>,
     /// See [`Node::listeners`].
     pub listeners: BTreeMap<String, String>,
+    /// See [`Node::peer_key`].
+    pub peer_key: String,
     /// Its location and other labels.
     pub labels: Labels,
     /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeNode` changes it.

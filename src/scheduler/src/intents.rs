@@ -38,10 +38,27 @@ pub struct Intent {
     pub reason: Option<String>,
     /// What an administrator can do about that.
     pub remedy: Option<String>,
+    /// Set while it copies replicas, if the brokers report on that or copies are limited.
+    pub copy: Option<CopyStatus>,
+}
+
+/// The progress of some work in bytes. What is not known is absent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CopyStatus {
+    /// Since the work began, or since the center's leader has changed.
+    pub copied_bytes: Option<u64>,
+    /// Including the replicas that wait for their turn.
+    pub remaining_bytes: Option<u64>,
+    /// Over the last seconds.
+    pub bytes_per_second: Option<u64>,
+    /// At that rate.
+    pub seconds_left: Option<u64>,
+    /// The brokers in its running copies that have a copy rate or are paused, and do not say that they enforce it.
+    pub not_enforced_by: Vec<NodeId>,
 }
 
 /// The kinds of [`Intent`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IntentKind {
     /// All replicas leave a broker.
@@ -104,6 +121,7 @@ impl Intent {
             unit: unit.to_owned(),
             reason: None,
             remedy: None,
+            copy: None,
         }
     }
 

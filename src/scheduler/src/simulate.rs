@@ -52,6 +52,7 @@ pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
         epoch: 0,
         addresses: Vec::new(),
         listeners: Default::default(),
+        peer_key: String::new(),
         labels,
         weight,
         caps: Caps::default(),

@@ -45,6 +45,7 @@ impl State {
         };
         let is_idle = self.balance(id) == Balance::Automatic
             && !self.is_balanced_by_load(id)
+            && !self.are_moves_paused(id)
             && self.active_plan(id).is_none()
             && !self.running().any(here)
             && self.unstable(id, now).is_subset(left_out);

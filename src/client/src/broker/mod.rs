@@ -47,7 +47,7 @@ pub use fence::ShardWriter;
 pub use lease::LeadershipLease;
 pub use load::LoadReporter;
 pub use load_report::LoadReport;
-pub use readiness::ShardReporter;
+pub use readiness::{CopyProgress, ShardReporter};
 pub use registration::Registration;
 pub use shutdown::{Shutdown, ShutdownEnd};
 
@@ -134,9 +134,14 @@ impl Client {
             CallOptions::IDEMPOTENT,
             request,
             |channel, request| async move {
-                if !request.get_ref().listeners.is_empty() {
+                if !request.get_ref().listeners.is_empty() || !request.get_ref().peer_key.is_empty()
+                {
                     Level::TWO
-                        .require("a named listener", &channel, request.metadata())
+                        .require(
+                            "a named listener or a peer key",
+                            &channel,
+                            request.metadata(),
+                        )
                         .await?;
                 }
                 PlacementServiceClient::new(channel)

@@ -6,6 +6,7 @@ use crate::client::{CallOptions, Client};
 use crate::cluster::ShardStatus;
 use std::time::Duration;
 use tokio::time::Instant;
+use wire::ShardId;
 use wire::shard_service_client::ShardServiceClient;
 use wire::{ReportShardsRequest, Session};
 
@@ -15,6 +16,32 @@ const REPEAT_AFTER: Duration = Duration::from_millis(800);
 const DETAIL_BYTES_MAX: usize = 1_024;
 const DETAILS_BYTES_MAX: usize = 256 << 10;
 
+/// How far a learner has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CopyProgress {
+    /// The shard.
+    pub shard: ShardId,
+    /// The size of the learner's log.
+    pub copied_bytes: u64,
+    /// That of its leader's.
+    pub total_bytes: u64,
+    /// What the leader appends, if that is known.
+    pub write_bytes_per_second: Option<u64>,
+}
+
+impl CopyProgress {
+    /// The progress of a copy whose write rate is not known.
+    pub fn new(shard: ShardId, copied_bytes: u64, total_bytes: u64) -> CopyProgress {
+        CopyProgress {
+            shard,
+            copied_bytes,
+            total_bytes,
+            write_bytes_per_second: None,
+        }
+    }
+}
+
 /// Tells the center which shards are starting, ready or failing. Use one per [`Broker`].
 #[derive(Debug)]
 pub struct ShardReporter {
@@ -22,6 +49,7 @@ pub struct ShardReporter {
     session: Session,
     sequence: u64,
     is_asynchronous: bool,
+    copies: Option<Vec<wire::CopyProgress>>,
     shards: Vec<ShardStatus>,
     /// When the center last confirmed that it has `shards`.
     confirmed: Option<Instant>,
@@ -35,6 +63,7 @@ impl Broker {
             session: self.session.clone(),
             sequence: 0,
             is_asynchronous: false,
+            copies: None,
             shards: Vec::new(),
             confirmed: None,
         }
@@ -49,6 +78,18 @@ impl ShardReporter {
         if !std::mem::replace(&mut self.is_asynchronous, true) {
             self.confirmed = None;
         }
+    }
+
+    /// Sets the learners for the next reports, and declares that the broker enforces the
+    /// [copy rate](crate::cluster::Layout::copy_rate) and the pause of moves.
+    pub fn set_copies(&mut self, copies: Vec<CopyProgress>) {
+        let convert = |copy: CopyProgress| wire::CopyProgress {
+            shard: Some(copy.shard),
+            copied_bytes: copy.copied_bytes,
+            total_bytes: copy.total_bytes,
+            write_bytes_per_second: copy.write_bytes_per_second,
+        };
+        self.copies = Some(copies.into_iter().map(convert).collect());
     }
 
     /// Reports all shards, as of the layout's `revision`. Call it about ten times a second: it sends only what is due.
@@ -91,6 +132,8 @@ impl ShardReporter {
             },
             unchanged,
             asynchronous: self.is_asynchronous,
+            enforces_copy_rate: self.copies.is_some(),
+            copies: self.copies.clone().unwrap_or_default(),
         };
         let pending = self.client.call(
             CallOptions::IDEMPOTENT,

@@ -103,6 +103,13 @@ impl Registration {
         self
     }
 
+    /// Publishes by what the other brokers recognize this run, such as the hash of its certificate. Needs version 0.5.0
+    /// of the center.
+    pub fn peer_key(mut self, key: impl Into<String>) -> Registration {
+        self.request.peer_key = key.into();
+        self
+    }
+
     /// A human-readable name.
     pub fn alias(mut self, alias: impl Into<String>) -> Registration {
         self.request.alias = alias.into();

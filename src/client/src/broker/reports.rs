@@ -4,12 +4,13 @@ use super::Broker;
 use super::fence::metadata_value;
 use crate::Error;
 use crate::client::CallOptions;
+use crate::cluster::current_placement;
 use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
 use bytes::Bytes;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::{
-    ReportIsrRequest, ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest,
-    ReportStrayReplicasRequest, SetRequest,
+    ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest, ReportStrayReplicasRequest,
+    SetRequest,
 };
 
 /// Maximum logs per request.
@@ -33,17 +34,46 @@ impl Broker {
         shard_epoch: u64,
         isr: Vec<IsrMember>,
     ) -> Result<u64, Error> {
-        let message = ReportIsrRequest {
-            leader: Some(self.session.clone()),
+        self.propose_isr(wire::ReportIsrRequest {
+            leader: None,
             shard: Some(shard),
             leader_epoch,
             shard_epoch,
             isr,
-        };
+            advance_epoch: false,
+        })
+        .await
+    }
+
+    /// Like [`Broker::report_isr`]. With data format 4, it begins a new shard epoch even if the ISR stays as it is, so
+    /// that no unanswered proposal can take effect afterwards.
+    ///
+    /// # Errors
+    /// As [`Broker::report_isr`].
+    pub async fn replace_isr(
+        &self,
+        shard: ShardId,
+        leader_epoch: u64,
+        shard_epoch: u64,
+        isr: Vec<IsrMember>,
+    ) -> Result<u64, Error> {
+        self.propose_isr(wire::ReportIsrRequest {
+            leader: None,
+            shard: Some(shard),
+            leader_epoch,
+            shard_epoch,
+            isr,
+            advance_epoch: true,
+        })
+        .await
+    }
+
+    async fn propose_isr(&self, mut message: wire::ReportIsrRequest) -> Result<u64, Error> {
+        message.leader = Some(self.session.clone());
         let pending = self.client.call(
             CallOptions::AT_MOST_ONCE,
             message,
-            |channel, request| async move { placement(channel).report_isr(request).await },
+            |channel, request| async move { current_placement(channel).report_isr(request).await },
         );
         Ok(pending.await?.shard_epoch)
     }

@@ -7,6 +7,11 @@ use std::collections::{BTreeMap, HashMap};
 use wire::{WatchClusterResponse, change::Change};
 use xxhash_rust::xxh3::xxh3_64;
 
+/// The broker setting behind [`Layout::copy_rate`].
+pub const COPY_RATE: &str = "placement.copy_rate";
+/// The broker setting behind [`Layout::are_moves_paused`].
+pub const MOVES_PAUSED: &str = "placement.moves_paused";
+
 /// A cluster's brokers, groups and shards.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
@@ -25,6 +30,8 @@ pub struct Layout {
     pub settings: HashMap<u32, GroupSettings>,
     /// The named addresses of each broker, by broker id.
     pub listeners: HashMap<u32, HashMap<String, String>>,
+    /// The [keys](crate::broker::Registration::peer_key) of the brokers that have one, by broker id.
+    pub peer_keys: HashMap<u32, String>,
     ids_by_name: HashMap<String, u32>,
 }
 
@@ -61,6 +68,23 @@ impl Layout {
         scopes.flat_map(|config| config.values.clone()).collect()
     }
 
+    /// The bytes per second that a broker may copy to new replicas, and likewise from them; `None` is unlimited.
+    pub fn copy_rate(&self, node: u32) -> Option<u64> {
+        [node, 0]
+            .iter()
+            .find_map(|scope| self.configs.get(scope)?.values.get(COPY_RATE))?
+            .parse()
+            .ok()
+    }
+
+    /// Whether no new replica is to be copied now.
+    pub fn are_moves_paused(&self) -> bool {
+        self.configs
+            .get(&0)
+            .and_then(|config| config.values.get(MOVES_PAUSED))
+            .is_some_and(|value| value == "true")
+    }
+
     /// The highest configuration version, which a broker confirms once it has applied it.
     pub fn config_version(&self) -> u64 {
         let versions = self.configs.values().map(|config| config.version);
@@ -74,11 +98,16 @@ impl Layout {
                     Node::decode(&node.encode_to_vec()[..]).expect("the messages are compatible");
                 self.nodes.insert(node.id, pinned);
                 self.listeners.insert(node.id, node.listeners);
+                match node.peer_key.is_empty() {
+                    true => self.peer_keys.remove(&node.id),
+                    false => self.peer_keys.insert(node.id, node.peer_key),
+                };
             }
             Change::RemovedNode(node) => {
                 self.nodes.remove(&node);
                 self.configs.remove(&node);
                 self.listeners.remove(&node);
+                self.peer_keys.remove(&node);
             }
             Change::Group(group) => {
                 let (group, settings) = split_group(group);

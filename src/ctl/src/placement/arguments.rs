@@ -89,6 +89,12 @@ pub enum ClusterCommand {
         after_help = "Example:\n  placement-ctl cluster limits --broker-in 8 --replace-after 5m"
     )]
     Limits(settings::Limits),
+    /// Pause drains, repairs and rebalancing, including the running copies
+    #[command(after_help = "Example:\n  placement-ctl cluster pause-moves")]
+    PauseMoves,
+    /// Resume the moves where they were paused
+    #[command(after_help = "Example:\n  placement-ctl cluster resume-moves")]
+    ResumeMoves,
     /// Create a cluster; the first broker to register also creates it
     #[command(after_help = "Example:\n  placement-ctl cluster create mqtt:main")]
     Create {

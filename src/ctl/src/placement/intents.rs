@@ -1,5 +1,7 @@
 //! The status of long-running work: printed by the command that starts it, and followed by `--wait`.
 
+use indicatif::{HumanBytes, HumanDuration};
+use scheduler::CopyStatus;
 use std::time::Duration;
 
 use clap::Args;
@@ -86,7 +88,20 @@ impl ClusterApi<'_> {
         loop {
             match polled {
                 Ok(Some(intent)) if intent.state == IntentState::Progressing => {
-                    progress.reached(total.saturating_sub(intent.remaining));
+                    match &intent.copy {
+                        Some(
+                            copy @ CopyStatus {
+                                copied_bytes: Some(copied),
+                                remaining_bytes: Some(remaining),
+                                ..
+                            },
+                        ) => progress.copied(
+                            *copied,
+                            copied.saturating_add(*remaining),
+                            bytes(copy).join(", "),
+                        ),
+                        _ => progress.reached(total.saturating_sub(intent.remaining)),
+                    }
                     progressed = Instant::now();
                 }
                 Ok(Some(intent)) if intent.state != IntentState::Blocked => {
@@ -105,6 +120,11 @@ impl ClusterApi<'_> {
 /// Formats an intent's status, with the constraint and the remedy if it is blocked.
 pub fn status(intent: &IntentView) -> String {
     let left = format!("{} {} left", cell(&intent.remaining), cell(&intent.unit));
+    let left = intent
+        .copy
+        .iter()
+        .flat_map(bytes)
+        .fold(left, |text, part| format!("{text}, {part}"));
     match intent.state.known() {
         Some(IntentState::Done) => "done".to_owned(),
         Some(IntentState::Blocked) => format!(
@@ -115,6 +135,31 @@ pub fn status(intent: &IntentView) -> String {
         Some(IntentState::Cancelled) => format!("cancelled, {left}: {}", cell(&intent.reason)),
         _ => format!("{}, {left}", cell(&intent.state)),
     }
+}
+
+fn bytes(copy: &CopyStatus) -> Vec<String> {
+    [
+        copy.copied_bytes
+            .map(|bytes| format!("{} copied", HumanBytes(bytes))),
+        copy.remaining_bytes
+            .map(|bytes| format!("{} to go", HumanBytes(bytes))),
+        copy.bytes_per_second.map(super::copy_limits::per_second),
+        copy.seconds_left.map(|seconds| {
+            format!(
+                "about {}",
+                HumanDuration(Duration::from_secs(seconds.min(u32::MAX.into())))
+            )
+        }),
+        (!copy.not_enforced_by.is_empty()).then(|| {
+            format!(
+                "the limit is not enforced by brokers {}",
+                cell(&copy.not_enforced_by)
+            )
+        }),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// One entry for each intent, each after a line break.

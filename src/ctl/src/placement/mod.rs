@@ -4,6 +4,7 @@
 pub mod arguments;
 pub mod confirm;
 mod coordination;
+mod copy_limits;
 mod groups;
 mod health;
 mod intents;
@@ -168,6 +169,12 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
             ClusterApi::find(client, output, name.as_deref())?.show::<ClusterView>("")?
         }
         ClusterCommand::Limits(limits) => limits.run(&ClusterApi::find(client, output, None)?)?,
+        ClusterCommand::PauseMoves => {
+            copy_limits::set_paused(&ClusterApi::find(client, output, None)?, true)?
+        }
+        ClusterCommand::ResumeMoves => {
+            copy_limits::set_paused(&ClusterApi::find(client, output, None)?, false)?
+        }
         ClusterCommand::Create { name } => {
             let NewCluster { kind, name } = name;
             let body = rest::clusters::NewCluster {

@@ -1,6 +1,7 @@
 //! `placement-ctl broker labels|caps|config`, `group settings` and `cluster limits`. Each changes only what is given,
 //! and prints the result.
 
+use super::copy_limits::{CopyRate, per_second};
 use rest::groups::Update;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,6 +97,8 @@ pub struct Limits {
     /// How long a move may take, such as 1h
     #[arg(long = "operator-timeout", value_name = "TIME", value_parser = millis)]
     operator_timeout_ms: Option<u64>,
+    #[command(flatten)]
+    copy_rate: CopyRate,
 }
 
 /// `group settings`
@@ -402,9 +405,25 @@ impl Limits {
                 "warning: a broker's replicas are now replaced as soon as it is down, even for a restart",
             );
         }
-        let limits: Response = cluster.part("limits")?;
+        let rate = self.copy_rate.run(api)?;
+        let limits = <Response>::new(
+            cluster
+                .part::<Response>("limits")?
+                .with("copy_rate", rate.map(Into::into)),
+        )?;
+        let limits = <Response>::new(
+            limits.with(
+                "moves_paused",
+                cluster
+                    .moves_paused
+                    .filter(|is_paused| *is_paused)
+                    .map(Into::into),
+            ),
+        )?;
+        let readable =
+            <Response>::new(limits.with("copy_rate", rate.map(|rate| per_second(rate).into())))?;
         // The table names the limit as its flag does.
-        let shown = <Response>::new(limits.with("cluster", None))?
+        let shown = <Response>::new(readable.with("cluster", None))?
             .with("total", Some(cluster.limits.cluster.into()));
         Ok(api.output.print(&limits, |_| facts(&shown))?)
     }

@@ -100,7 +100,7 @@ impl Edit<'_> {
             limits.cluster,
         ];
         if counts.contains(&0) || limits.operator_timeout == 0 {
-            let wanted = "limits must be at least 1; to stop all moves, cordon the brokers";
+            let wanted = "limits must be at least 1; to stop all moves, use `cluster pause-moves`";
             return Err(Rejection::Invalid(wanted.to_owned()));
         }
         if old.limits != limits {

@@ -91,6 +91,7 @@ impl Edit<'_> {
             Command::ShrinkBatch { node, after } => self.shrink_batch(node, after),
             Command::Elect { shards } => self.elect(&shards),
             Command::ReportIsr(report) => self.report_isr(&report),
+            Command::ReplaceIsr(report) => self.replace_isr(&report),
             Command::ReportReplica(report) => self.report_replica(&report),
             Command::TransferLeader {
                 shard,

@@ -100,6 +100,7 @@ impl Edit<'_> {
             epoch: self.revision,
             addresses: registration.addresses,
             listeners: registration.listeners,
+            peer_key: registration.peer_key,
             labels: registration.labels,
             weight: registration.weight,
             caps: registration.caps,
@@ -380,6 +381,11 @@ fn check_registration(registration: &Registration) -> Result<(), Rejection> {
         return Err(Rejection::Invalid(wanted));
     }
     check_listeners(&registration.listeners)?;
+    if registration.peer_key.len() > ADDRESS_BYTES_MAX {
+        return Err(Rejection::Invalid(format!(
+            "a peer key has at most {ADDRESS_BYTES_MAX} bytes"
+        )));
+    }
     if registration.alias.is_empty() {
         Ok(())
     } else {

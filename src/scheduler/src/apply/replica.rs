@@ -110,6 +110,15 @@ impl Edit<'_> {
         }))
     }
 
+    pub(super) fn replace_isr(&mut self, report: &IsrReport) -> ApplyResult {
+        self.report_isr(report)?;
+        let mut shard = self.shard(report.shard)?.clone();
+        shard.shard_epoch = report.shard_epoch + 1;
+        self.state.replace_shard(report.shard, shard);
+        self.touched.push(crate::record::Key::Shard(report.shard));
+        Ok(self.epochs(report.shard))
+    }
+
     /// Checks that a broker may be in the ISR.
     fn check_follower(&self, key: NodeKey, epoch: NodeEpoch, joins: bool) -> Result<(), Rejection> {
         let node = self.node(key)?;

@@ -91,6 +91,9 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
     routine::propose_due(state, observed, &mut targets, now, &mut commands);
     for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
         pool::propose(state, cluster, targets, &mut commands);
+        if state.are_moves_paused(cluster.id) {
+            continue;
+        }
         moves::propose(state, cluster, observed, targets, now, &mut commands);
         // The plan comes last, so that repairs and drains get the cluster's move budget first.
         plans::propose_step(state, cluster.id, targets, &mut commands);

@@ -4,6 +4,7 @@
 //! Every pass starts from the current state, so a new leader continues where the old one stopped. The parts have
 //! separate locks, so that a heartbeat waits neither for a pass nor for a plan.
 
+mod copies;
 mod failures;
 pub mod liveness;
 mod load;
@@ -100,6 +101,7 @@ pub struct Core<H> {
     /// Locked after the state, and before `failures` and `log_ends`.
     shard_reports: Mutex<readiness::ShardReports>,
     failures: Mutex<failures::Failures>,
+    copies: Mutex<copies::Copies>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
     fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
@@ -120,6 +122,7 @@ impl<H: Host> Core<H> {
             log_ends: Mutex::default(),
             shard_reports: Mutex::default(),
             failures: Mutex::default(),
+            copies: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
             unstable_since: Mutex::default(),
@@ -159,6 +162,7 @@ impl<H: Host> Core<H> {
         *self.failures.lock() = failures::Failures::default();
         *self.successions.lock() = succession::Successions::default();
         *self.suspects.lock() = suspects::Suspects::default();
+        *self.copies.lock() = copies::Copies::default();
         self.loads.lock().clear();
         self.fingerprints.lock().clear();
         self.unstable_since.lock().clear();
@@ -258,7 +262,11 @@ impl<H: Host> Core<H> {
                 state,
                 cluster,
             );
-            state.intents(cluster, &down, &figures, now)
+            let mut intents = state.intents(cluster, &down, &figures, now);
+            self.copies
+                .lock()
+                .annotate(state, cluster, &figures, &mut intents);
+            intents
         }))
     }
 

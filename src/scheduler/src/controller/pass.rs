@@ -76,6 +76,7 @@ impl<H: Host> Core<H> {
         let mut failures = self.failures.lock();
         let mut log_ends = self.log_ends.lock();
         observed.copying = reports.update(state, now);
+        self.copies.lock().update(state, &observed, now);
         observed.failed_replicas = reports.failed_replicas(state, now);
         observed.refusals = reports.refusals.keys().copied().collect();
         let wait_ms = self.settings.position_wait_ms;

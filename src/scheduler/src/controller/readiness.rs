@@ -1,5 +1,6 @@
 //! What brokers report about their shards: starting, ready or failing. Reports are optional, and not replicated.
 
+pub use super::copies::CopyProgress;
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
 use crate::{Rejection, Session, State};
@@ -54,6 +55,8 @@ pub struct ShardReport {
     pub revision: u64,
     /// `None`: as in the last report with this sequence.
     pub shards: Option<BTreeMap<ShardId, ShardStatus>>,
+    /// Its learners; `None` unless the broker enforces the copy rate.
+    pub copies: Option<BTreeMap<ShardId, CopyProgress>>,
 }
 
 /// The state of a cluster's shards, as far as it is reported.
@@ -263,6 +266,7 @@ impl ShardReports {
             let id = operator.shard;
             let last = match self.state(state, id, operator.to?) {
                 Some(ShardState::Starting) => now,
+                _ if state.are_moves_paused(state.group(id.group)?.cluster) => now,
                 None if self.incomplete_for(now) > 0 => return Some((id, None)),
                 _ => *self.copying.get(&id)?,
             };
@@ -408,11 +412,12 @@ impl<H: Host> Core<H> {
     pub fn record_shards(
         &self,
         session: Session,
-        report: ShardReport,
+        mut report: ShardReport,
     ) -> Result<Result<bool, Rejection>, NotLeader> {
         self.term().ok_or(NotLeader)?;
         Ok(self.check_session(session).map(|()| {
             let (now, revision) = (self.host.now_ms(), report.revision);
+            self.copies.lock().record(session, report.copies.take());
             let is_stopping = (self.shard_reports.lock().record(session, report, now))
                 .map(|it| it.shards.values().any(|it| it.stopping_ms > 0));
             if is_stopping == Some(true) {

@@ -20,6 +20,8 @@ pub struct Node {
     pub addresses: Vec<String>,
     /// Addresses by name, as `host:port`, or as a host that has the port of the default address.
     pub listeners: BTreeMap<String, String>,
+    /// By which the other brokers recognize this run. Opaque to the center.
+    pub peer_key: String,
     /// Its location and other labels.
     pub labels: Labels,
     /// Its share of the load relative to other brokers. At least 1; typically 100.

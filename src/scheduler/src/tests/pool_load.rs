@@ -182,6 +182,7 @@ fn a_worker_whose_programs_fail_does_not_stop_the_balancing() {
                 )
             });
             let report = ShardReport {
+                copies: None,
                 sequence: second + 1,
                 revision: fleet.state.revision(),
                 shards: Some(shards.collect()),

@@ -101,8 +101,12 @@ features! {
 INCOMPLETE_GROUPS: Format(4), ALWAYS;
     /// Settings of a group. Without it: The request is refused.
     GROUP_SETTINGS: Format(4), ALWAYS;
-    /// Named listeners. Without it: The broker waits.
+    /// Named listeners, and TLS between brokers. Without it: The broker waits.
     LISTENERS: Format(4), ALWAYS;
+    /// A copy rate, or a pause of moves. Without it: The request is refused, and statuses show no bytes.
+    COPY_LIMITS: Format(4), ALWAYS;
+    /// Voiding an unanswered ISR proposal; this never raises the format. Without it: The leader relies on a timeout.
+    VOIDED_PROPOSALS: Format(4), ALWAYS;
 }
 
 impl Feature {

@@ -5,6 +5,7 @@ use crate::config::check_reachable;
 use crate::error::ServiceError;
 use crate::placement::service::{Result, Services};
 use scheduler::NewAddress;
+use scheduler::controller::readiness::CopyProgress;
 use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
 use scheduler::entity::ShardId;
 
@@ -21,7 +22,19 @@ pub(super) async fn report_shards(
         .map(address_from)
         .collect::<Result<_>>()?;
     let shards = request.shards.into_iter().map(status_from);
+    let copies = request.copies.iter().map(|copy| {
+        let progress = CopyProgress {
+            copied_bytes: copy.copied_bytes,
+            total_bytes: copy.total_bytes,
+            write_rate: copy.write_bytes_per_second,
+        };
+        Result::Ok((translate::shard_id_from(copy.shard)?, progress))
+    });
     let report = ShardReport {
+        copies: request
+            .enforces_copy_rate
+            .then(|| copies.collect())
+            .transpose()?,
         sequence: request.sequence,
         revision: request.revision,
         shards: (!request.unchanged).then(|| shards.collect()).transpose()?,

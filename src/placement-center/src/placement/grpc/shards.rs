@@ -145,8 +145,13 @@ pub(super) async fn report_isr(
     let isr = (request.isr.iter()).map(|member| Ok((broker_id(member.node)?, member.epoch)));
     let isr = isr.collect::<Result<_>>()?;
     let (leader, shard) = (session_from(request.leader)?, shard_id_from(request.shard)?);
+    let command = if request.advance_epoch {
+        Command::ReplaceIsr
+    } else {
+        Command::ReportIsr
+    };
     let report = |leader| {
-        Command::ReportIsr(IsrReport {
+        command(IsrReport {
             isr,
             leader,
             shard,

@@ -136,6 +136,7 @@ pub(super) fn node(node: &Node) -> wire::Node {
         epoch: node.epoch,
         state: node_state(node.state()).into(),
         addresses: node.addresses.clone(),
+        peer_key: node.peer_key.clone(),
         listeners: node.listeners.clone().into_iter().collect(),
         labels: Some(wire::Labels {
             rack,

@@ -195,6 +195,7 @@ fn cluster_view(users: &state::auth::State, summary: clusters::Summary) -> Clust
         shards: summary.shards,
         limits: summary.cluster.limits,
         balance: summary.balance.into(),
+        moves_paused: Some(summary.are_moves_paused),
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) struct Summary {
     pub(crate) cluster: Cluster,
     pub(crate) uuid: Option<String>,
     pub(crate) balance: Balance,
+    pub(crate) are_moves_paused: bool,
     pub(crate) brokers: usize,
     pub(crate) groups: usize,
     pub(crate) shards: usize,
@@ -201,11 +202,26 @@ impl Clusters<'_> {
         let changing = async {
             let cluster = self.store.cluster(name).await?;
             let scope = ConfigScope { cluster, node };
+            let mut limits_copies = false;
+            for (name, value) in &values {
+                if let Some(value) = value {
+                    limits_copies |= scheduler::check_copy_limit(node, name, value)?;
+                }
+            }
             let command = Command::SetConfig(ConfigChange {
                 scope,
                 expected,
                 values: values.into_iter().collect(),
             });
+            // An older leader would store a pause, and go on starting moves.
+            if limits_copies && !self.store.gate.is_enabled(Feature::COPY_LIMITS) {
+                self.store.require(Feature::COPY_LIMITS).await?;
+                self.store.dry_run(command.clone())?;
+                self.store
+                    .gate
+                    .enable(Feature::COPY_LIMITS, None, self.store.deadline)
+                    .await?;
+            }
             let revision = self.store.change(command).await?;
             let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
             // A later change by another client must not be reported as this one's version.
@@ -230,6 +246,7 @@ fn summarizer(state: &State) -> impl Fn(&Cluster) -> Summary {
             cluster: cluster.clone(),
             uuid: (state.cluster_identity(cluster.id)).map(|identity| identity.uuid.clone()),
             balance: state.balance(cluster.id),
+            are_moves_paused: state.are_moves_paused(cluster.id),
             brokers: state.nodes(cluster.id).count(),
             groups: groups().count(),
             shards: groups().map(|group| state.shards(group.id).len()).sum(),

@@ -23,10 +23,13 @@ impl ShardReports<'_> {
     pub(crate) async fn report(
         self,
         session: &SessionName,
-        report: ShardReport,
+        mut report: ShardReport,
         addresses: Vec<NewAddress>,
     ) -> Result<bool> {
         let session = self.store.session(session).await?;
+        report
+            .copies
+            .take_if(|_| !self.store.gate.is_enabled(Feature::COPY_LIMITS));
         let request = BrokerRequest::ReportShards(session, report.clone());
         let recorded: Option<bool> = self
             .leader

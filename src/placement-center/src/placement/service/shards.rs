@@ -7,6 +7,7 @@ use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::audit_change;
+use crate::members::features::Feature;
 use scheduler::controller::readiness::Readiness;
 use scheduler::entity::{ClusterId, GroupId, Move, NodeId, Shard, ShardId};
 use scheduler::load::LoadExplanation;
@@ -166,7 +167,14 @@ impl Shards<'_> {
         leader: &SessionName,
         report: impl FnOnce(Session) -> Command,
     ) -> Result<Versioned<u64>> {
-        let command = report(self.store.session(leader).await?);
+        let command = match report(self.store.session(leader).await?) {
+            Command::ReplaceIsr(report)
+                if !self.store.gate.is_enabled(Feature::VOIDED_PROPOSALS) =>
+            {
+                Command::ReportIsr(report)
+            }
+            command => command,
+        };
         self.store.propose(command).await
     }
 

@@ -221,6 +221,7 @@ impl Fleet {
                 ))
             });
             let report = ShardReport {
+                copies: None,
                 sequence: self.now,
                 revision: self.state.revision(),
                 shards: Some(shards.collect()),

@@ -5,8 +5,10 @@
 
 use super::macros::{enums, structs};
 use crate::placement::messages::*;
+use scheduler::CopyStatus;
 use scheduler::controller::LogEnd;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
+use scheduler::controller::readiness::CopyProgress;
 use scheduler::controller::readiness::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
@@ -23,7 +25,7 @@ structs! {
     Node {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
-    } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral } since 4 { 4: listeners };
+    } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral } since 4 { 4: listeners, 5: peer_key };
     Suspicion { symptom, since, probation };
     Run { process_id, started, hidden; labels };
     Labels { rack, zone, host, others };
@@ -116,7 +118,7 @@ structs! {
     Session { node, epoch };
     Registration {
         node, incarnation, alias, addresses, labels, weight, caps, clean_shutdown_of; run
-    } since 3 { 1: identity, 2: is_ephemeral } since 4 { 3: listeners };
+    } since 3 { 1: identity, 2: is_ephemeral } since 4 { 3: listeners, 4: peer_key };
     IsrReport { leader, shard, leader_epoch, shard_epoch, isr };
     Recovery { shard, expected, reports, waited, approved };
     LogReport { node, node_epoch, last_epoch, end };
@@ -176,6 +178,7 @@ enums! {
         55 @ 3 EnforceCaps(cluster),
         56 @ 3 Preempt(shard, expected),
         57 @ 4 KeepPlans(cluster),
+        58 @ 4 ReplaceIsr(report),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },
@@ -211,14 +214,16 @@ structs! {
     ExpiredLease { session, frozen };
     LogEnd { shard, leader_epoch, last_epoch, end };
     ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms };
-    ShardReport { sequence, revision, shards };
+    ShardReport { sequence, revision, shards } since 4 { 1: copies };
+    CopyProgress { copied_bytes, total_bytes, write_rate };
     Readiness { reporting, unready, taken_from };
     Unready { shard, node, leads, state, detail };
     Summary { waiting, peak_permille, lower_bound_permille, nodes, hottest, too_hot };
     NodeUsage { node, reports, watermark, capacity, used };
     HotShard { shard, leader, load, resource, permille, too_hot };
     LoadExplanation { load, too_hot, cooling, nodes };
-    Intent { kind, id, node, title, state, remaining, unit, reason, remedy };
+    Intent { kind, id, node, title, state, remaining, unit, reason, remedy } since 4 { 1: copy };
+    CopyStatus { copied_bytes, remaining_bytes, bytes_per_second, seconds_left, not_enforced_by };
     BrokerEdit { weight, labels, caps, set_labels, replica_cap, leader_cap };
     LimitsChange { node_in, node_out, rack_in, cluster, replace_after, operator_timeout };
 }

@@ -1,0 +1,56 @@
+//! The copy rate and the pause of moves. They are broker settings, which brokers receive, override and confirm like any
+//! other. `apply` never reads them.
+
+use crate::entity::{ClusterId, ConfigScope, NodeId, NodeKey};
+use crate::{Rejection, State};
+
+/// The setting with the bytes per second that a broker copies in, and out.
+pub const COPY_RATE: &str = "placement.copy_rate";
+/// The value of [`COPY_RATE`] with which a broker overrides the rate of its cluster.
+pub const UNLIMITED: &str = "unlimited";
+/// The setting of a cluster that is `true` while no replica is to be copied.
+pub const MOVES_PAUSED: &str = "placement.moves_paused";
+
+/// Returns whether a setting is one of the two.
+///
+/// # Errors
+/// If it is, and the value is invalid.
+pub fn check_copy_limit(
+    broker: Option<NodeId>,
+    name: &str,
+    value: &str,
+) -> Result<bool, Rejection> {
+    let wanted = match name {
+        COPY_RATE if value != UNLIMITED && !value.parse().is_ok_and(|rate: u64| rate > 0) => {
+            "a number of bytes per second above 0, or `unlimited`"
+        }
+        MOVES_PAUSED if broker.is_some() || value.parse::<bool>().is_err() => {
+            "true or false, for the whole cluster"
+        }
+        _ => return Ok([COPY_RATE, MOVES_PAUSED].contains(&name)),
+    };
+    Err(Rejection::Invalid(format!("{name} must be {wanted}")))
+}
+
+impl State {
+    fn setting(&self, cluster: ClusterId, node: Option<NodeId>, name: &str) -> Option<&str> {
+        Some(
+            self.config(ConfigScope { cluster, node })?
+                .values
+                .get(name)?,
+        )
+    }
+
+    /// See [`COPY_RATE`].
+    pub fn copy_rate(&self, NodeKey { cluster, node }: NodeKey) -> Option<u64> {
+        self.setting(cluster, Some(node), COPY_RATE)
+            .or(self.setting(cluster, None, COPY_RATE))?
+            .parse()
+            .ok()
+    }
+
+    /// See [`MOVES_PAUSED`].
+    pub fn are_moves_paused(&self, cluster: ClusterId) -> bool {
+        self.setting(cluster, None, MOVES_PAUSED) == Some("true")
+    }
+}
