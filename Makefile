@@ -58,7 +58,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
-	python-stubs test-tools stress-test
+	python-stubs test-tools stress-test bench-broker
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -167,6 +167,7 @@ test-all: ## run every suite and print a table of the results; ARGS="suite ..." 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture $(or $(ARGS),closed_loop:: outages::)
+	@$(CARGO_TEST) --lib -- --ignored $(or $(ARGS),no_record_is_lost)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests core::tests::one_leader)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
 
@@ -306,6 +307,11 @@ fix: setup ## format the code and apply automatic lint fixes
 
 bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
+
+bench-broker: setup ## benchmark the broker library beside the example broker of 0.4.0, idle replicas and copy rates
+	@tests/release/examples.sh 754ee18 $(FLAGS)
+	@$(CARGO) bench --profile release --locked --workspace --bench broker -- \
+	    --baseline "$(TARGET_DIR)/release/examples/broker-754ee18" $(ARGS)
 
 bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes
 	@$(CARGO) bench --profile release --locked --workspace --bench control -- $(ARGS)

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::wire::{Operation, Request, receive, send};
 
-/// Response timeout. Longer than the broker's commit timeout.
+/// Response timeout. Longer than a failover.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Waits until the view contains all shards of a group, and returns them.

@@ -6,7 +6,8 @@ use anyhow::{Context, Result};
 use clap::Args;
 use placement_client::{Client, Options, Tls};
 
-use crate::report::CALL_TIMEOUT;
+/// Timeout of a call to the center.
+pub const CALL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Addresses, TLS and login.
 #[derive(Args)]

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::client::shards;
-use crate::report::CALL_TIMEOUT;
+use crate::connect::CALL_TIMEOUT;
 use crate::wire::{Operation, Produce, Produced};
 
 /// Number of shards prefilled concurrently.

@@ -1,24 +1,19 @@
-//! Broker lifecycle: open the data, register, serve, transfer leadership, close.
+//! `broker serve`: its flags, and the start of the library and the listener.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
+use placement_broker::{Broker, Options};
 use placement_client::Client;
-use placement_client::broker::{Broker as Registered, DataDirectory, Registration, ShutdownEnd};
-use placement_client::cluster::{ClusterName, ClusterView, Labels};
-use placement_client::registry::Registry;
+use placement_client::broker::Registration;
+use placement_client::cluster::{ClusterName, Labels, Resources};
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 
-use crate::broker::Broker;
-use crate::journal::Journal;
 use crate::signals::Signals;
-use crate::{fleet, follow, marker, report, serve, strays, usage};
+use crate::{journal, serve};
 
 /// The flags of `serve`.
 #[derive(Args)]
@@ -35,8 +30,15 @@ pub struct Serve {
     /// A label for the rules of groups; repeatable.
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = label)]
     labels: Vec<(String, String)>,
-    #[command(flatten)]
-    capacity: usage::Capacity,
+    /// Disk space for the data directory, in MiB. The broker reports this and the next two, but does not enforce them.
+    #[arg(long, default_value_t = 10_240)]
+    disk_mib: u32,
+    /// Network bandwidth in each direction, in KiB per second.
+    #[arg(long, default_value_t = 102_400)]
+    network_kib: u32,
+    /// Produce and consume requests per second.
+    #[arg(long, default_value_t = 200_000)]
+    requests: u32,
     /// Address to listen on for clients and other brokers.
     #[arg(long)]
     listen: SocketAddr,
@@ -72,163 +74,59 @@ fn label(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// What to do after a clean shutdown.
-pub enum Exit {
-    /// Exit the process.
-    Stop,
-    /// Start again, as part of a rolling restart.
-    Restart,
-}
-
 impl Serve {
-    fn registration(&self, cluster: ClusterName) -> Result<Registration> {
+    fn options(self, cluster: ClusterName) -> Result<Options> {
         let mut registration = Registration::new(cluster, self.node)?
             .address(self.advertise.unwrap_or(self.listen).to_string())
             .labels(Labels {
-                rack: self.rack.clone(),
-                zone: self.zone.clone(),
-                others: self.labels.iter().cloned().collect(),
+                rack: self.rack,
+                zone: self.zone,
+                others: self.labels.into_iter().collect(),
                 ..Labels::default()
             });
-        if !self.not_durable {
-            registration = registration.durable();
-        }
         if self.keep_roles {
             registration = registration.keep_roles();
         }
-        if let Some(uuid) = &self.adopt {
+        if let Some(uuid) = self.adopt {
             registration = registration.adopt(uuid);
         }
-        Ok(registration)
+        let network = u64::from(self.network_kib) << 10;
+        let mut options = Options::new(registration, self.data)
+            .shared_port()
+            .lag(Duration::from_millis(self.lag_ms))
+            .shutdown_timeout(Duration::from_millis(self.shutdown_timeout_ms))
+            .capacity(Resources {
+                disk_bytes: u64::from(self.disk_mib) << 20,
+                bytes_in_per_second: network,
+                bytes_out_per_second: network,
+                requests_per_second: self.requests.into(),
+            })
+            .on_broadcast(|subject, payload| {
+                println!("broadcast: {subject:?} {payload:?}");
+                Ok(String::new())
+            });
+        if self.not_durable {
+            options = options.not_durable();
+        }
+        if self.no_fleet_commands {
+            options = options.without_fleet_commands();
+        }
+        Ok(options)
     }
 }
 
 /// Runs a broker until it is stopped or restarted.
-pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result<Exit> {
-    let (node, data) = (options.node, &options.data);
-    std::fs::create_dir_all(data).context("create the data directory")?;
-    let directory = DataDirectory::open(data)?;
-    let incomplete = || directory.mark_incomplete().map_err(io::Error::other);
-    let (journal, logs) =
-        Journal::open(&data.join("journal"), incomplete).context("open the journal")?;
-    let listener = TcpListener::bind(options.listen).await.context("listen")?;
+pub async fn run(center: Client, cluster: ClusterName, flags: Serve) -> Result<()> {
+    env_logger::builder()
+        .filter_level(log::LevelFilter::Info)
+        .target(env_logger::Target::Stdout)
+        .init();
+    let listener = TcpListener::bind(flags.listen).await.context("listen")?;
     let mut signals = Signals::listen()?;
-    let registration = options.registration(cluster.clone())?;
-
-    let clean_shutdown_of = marker::take(data)?;
-    let registration = registration
-        .directory(&directory, !logs.is_empty())
-        .clean_shutdown_of(clean_shutdown_of);
-    let waiting = |reason: &_| println!("not registered yet: {reason}");
-    let registered = tokio::select! {
-        registered = center.register(&registration, waiting) => registered.map(Some),
-        () = signals.next() => Ok(None),
+    let (broker, running) = tokio::select! {
+        started = Broker::start(center, flags.options(cluster)?, journal::open) => started?,
+        () = signals.next() => return Ok(()),
     };
-    let Ok(Some(registered)) = registered else {
-        // The logs are untouched, so restore the previous run's marker.
-        marker::write(data, clean_shutdown_of)?;
-        return registered.map(|_| Exit::Stop).context("register");
-    };
-    let registered = Arc::new(registered);
-    let me = registered.member();
-    println!(
-        "node {node}: registered, epoch {}, {} replicas found",
-        me.epoch,
-        logs.len()
-    );
-
-    let broker = Arc::new(Broker::new(me, registered.lease(), journal, logs));
-    let (view, registry) = (registered.follow(), center.registry(cluster));
-    let lag = Duration::from_millis(options.lag_ms);
-    let mut tasks = JoinSet::new();
-    tasks.spawn(serve::serve(broker.clone(), listener));
-    tasks.spawn(follow::follow_all(broker.clone(), view.clone()));
-    tasks.spawn(report::report_log_ends(broker.clone(), registered.clone()));
-    tasks.spawn(report::report(
-        broker.clone(),
-        registered.clone(),
-        view.clone(),
-        lag,
-    ));
-    tasks.spawn(strays::collect(broker.clone(), registered.clone()));
-    let reporter = registered.load_reporter();
-    tasks.spawn(usage::report(
-        broker.clone(),
-        reporter,
-        options.capacity,
-        data.clone(),
-    ));
-    let registry = (!options.no_fleet_commands).then_some(registry);
-    if let Some(registry) = registry.clone() {
-        tasks.spawn(fleet::handle_broadcasts(registry, registered.clone()));
-    }
-    tasks.spawn(apply_layouts(broker.clone(), registered.clone(), view));
-
-    let limit = Duration::from_millis(options.shutdown_timeout_ms);
-    let exit = tokio::select! {
-        reason = registered.ended() => bail!("the registration has ended: {reason}"),
-        () = broker.journal.ended() => {
-            // The state on disk is unknown, and everything this broker reports depends on it.
-            broker.journal.close().context("write the journal")?;
-            bail!("the journal writer exited");
-        }
-        Some(ended) = tasks.join_next() => bail!("a broker task exited: {ended:?}"),
-        exit = shut_down(&registered, registry.as_ref(), &mut signals, limit) => exit?,
-    };
-    tasks.shutdown().await;
-    broker.journal.close().context("close the journal")?;
-    marker::write(data, me.epoch)?;
-    println!("node {node}: stopped cleanly");
-    Ok(exit)
-}
-
-/// Waits for a signal or a rolling restart, then transfers leadership of all shards.
-async fn shut_down(
-    registered: &Registered,
-    registry: Option<&Registry>,
-    signals: &mut Signals,
-    limit: Duration,
-) -> Result<Exit> {
-    let restart = async {
-        fleet::restart_requested(registry?, registered).await;
-        Some(Exit::Restart)
-    };
-    let exit = tokio::select! {
-        () = signals.next() => Exit::Stop,
-        Some(exit) = restart => exit,
-    };
-    println!("transferring leadership; a second signal stops the broker immediately");
-    let end = tokio::select! {
-        end = registered.shut_down_within(limit, |left| println!("stopping: {left:?}")) => end?,
-        () = signals.next() => bail!("stopped by a second signal"),
-    };
-    match end {
-        ShutdownEnd::NoSuccessor(shards) => {
-            println!(
-                "no broker is left to take over {shards} shards: they are offline until one returns"
-            );
-        }
-        ShutdownEnd::TimedOut => println!("the handover did not finish within {limit:?}"),
-        ShutdownEnd::CenterUnreachable(error) => println!("stopping without a handover: {error}"),
-        _ => {}
-    }
-    Ok(exit)
-}
-
-/// Applies every layout change, then reports the applied revision.
-async fn apply_layouts(broker: Arc<Broker>, registered: Arc<Registered>, mut view: ClusterView) {
-    loop {
-        let (newly_led, revision, config_version) = match view.changed().await {
-            Ok(layout) => (
-                broker.apply_layout(&layout),
-                layout.revision,
-                layout.config_version(),
-            ),
-            Err(_) => return,
-        };
-        if broker.lead(newly_led).await.is_err() {
-            return;
-        }
-        registered.acted_on(revision, config_version);
-    }
+    tokio::spawn(serve::serve(broker, listener));
+    Ok(running.until_signal().await?.finish()?)
 }

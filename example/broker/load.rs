@@ -1,5 +1,6 @@
 //! A write load that records acknowledged writes, and a check that none of them was lost.
 
+use hdrhistogram::Histogram;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
@@ -24,6 +25,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of shards checked concurrently.
 const READERS: usize = 16;
+const LATENCY_DIGITS: u8 = 2;
 
 /// Results shared by all clients.
 struct Stats {
@@ -36,6 +38,8 @@ struct Stats {
     /// Longest time between the first failure of a shard and its next success.
     longest: Duration,
     last_error: String,
+    /// Of the acknowledged records, in microseconds.
+    latencies: Histogram<u64>,
 }
 
 /// Writes to the shards of a group until `end` completes.
@@ -62,6 +66,7 @@ pub async fn run(
         failing: HashMap::new(),
         longest: Duration::ZERO,
         last_error: String::new(),
+        latencies: Histogram::new(LATENCY_DIGITS)?,
     }));
     let next = Arc::new(AtomicU64::new(0));
     let start = Instant::now();
@@ -96,6 +101,9 @@ pub async fn run(
         stats.longest.as_millis(),
         stats.failing.len()
     );
+    let [median, p99] =
+        [0.5, 0.99].map(|share| Duration::from_micros(stats.latencies.value_at_quantile(share)));
+    println!("latency: median {median:.1?}, p99 {p99:.1?}");
     Ok(())
 }
 
@@ -122,6 +130,7 @@ async fn write(
             shard,
             value: Bytes::from(value.clone()),
         };
+        let sent = Instant::now();
         let response = client
             .call::<Produced>(shard, Operation::Produce(produce))
             .await;
@@ -131,6 +140,7 @@ async fn write(
                 let ShardId { group, number } = shard;
                 writeln!(stats.file, "{group} {number} {} {value}", response.offset)?;
                 stats.acknowledged += 1;
+                stats.latencies.record(sent.elapsed().as_micros() as u64)?;
                 if let Some(since) = stats.failing.remove(&shard) {
                     stats.longest = stats.longest.max(since.elapsed());
                 }

@@ -1,40 +1,30 @@
 //! A small reference broker controlled by the placement center. It stores records in shards that the center places, and
 //! loses no acknowledged record when a broker dies.
 //!
-//! `bin/demo.sh` starts six of them. docs/reference/placement.md explains the rules that they follow.
+//! `bin/demo.sh` starts six of them. The crate `placement-broker` does everything but the protocol and the tools.
 
-mod broker;
 mod client;
 mod connect;
 mod create;
-mod fleet;
-mod follow;
 mod journal;
 mod lifecycle;
 mod load;
-mod log;
-mod marker;
 mod probe;
-mod replica;
-mod report;
 mod serve;
 mod signals;
-mod strays;
-mod usage;
 mod wire;
 mod workload;
 
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{Parser, Subcommand};
 use placement_client::cluster::cluster;
 use tokio::time::timeout;
 
 use crate::connect::Connect;
-use crate::lifecycle::{Exit, Serve};
+use crate::lifecycle::Serve;
 use crate::signals::Signals;
 
 /// An example broker, and a client for it.
@@ -102,16 +92,7 @@ async fn main() -> Result<()> {
     let cluster = cluster("example", arguments.cluster);
     let center = arguments.connect.client()?;
     match arguments.command {
-        Command::Serve(options) => match lifecycle::run(center, cluster, options).await? {
-            Exit::Stop => Ok(()),
-            Exit::Restart => {
-                // Exec by the original name, so that a replaced binary takes effect.
-                let mut words = std::env::args_os();
-                let program = words.next().context("the name of this program")?;
-                let error = std::process::Command::new(program).args(words).exec();
-                Err(error).context("restart")
-            }
-        },
+        Command::Serve(options) => lifecycle::run(center, cluster, options).await,
         Command::Create {
             group,
             shards,

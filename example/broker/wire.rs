@@ -3,11 +3,9 @@
 use std::io::{Error, ErrorKind, Result};
 
 use bytes::Bytes;
-use placement_client::cluster::{IsrMember, ShardId};
+use placement_client::cluster::ShardId;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-
-use crate::log::{Record, Split};
 
 /// Maximum message size. Responses stay far below it.
 const MESSAGE_BYTES_MAX: u32 = 16 << 20;
@@ -41,7 +39,7 @@ pub async fn receive<M: Message + Default>(stream: &mut (impl AsyncRead + Unpin)
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Request {
     /// `None` for a request from a later protocol version.
-    #[prost(oneof = "Operation", tags = "1, 2, 3")]
+    #[prost(oneof = "Operation", tags = "1, 2")]
     pub operation: Option<Operation>,
 }
 
@@ -54,9 +52,6 @@ pub enum Operation {
     /// Read records.
     #[prost(message, tag = "2")]
     Consume(Consume),
-    /// Replicate shards that this broker leads.
-    #[prost(message, tag = "3")]
-    Fetch(Fetch),
 }
 
 /// Appends a record. The response is [`Produced`], sent once the whole ISR has the record on disk.
@@ -106,64 +101,13 @@ pub struct Consumed {
     pub rejection: String,
 }
 
-/// Reports a follower's durable positions and requests the next records. The response is [`Fetched`].
+/// A committed record.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Fetch {
-    /// The follower's broker id and registration epoch.
-    #[prost(message, required, tag = "1")]
-    pub follower: IsrMember,
-    /// One position per shard that it follows on this broker.
-    #[prost(message, repeated, tag = "2")]
-    pub positions: Vec<Position>,
-}
-
-/// The position of a replica's log.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Position {
-    /// The shard.
-    #[prost(message, required, tag = "1")]
-    pub shard: ShardId,
-    /// The leader epoch that the replica follows.
-    #[prost(uint64, tag = "2")]
-    pub leader_epoch: u64,
-    /// Epoch of the last record.
-    #[prost(uint64, tag = "3")]
-    pub last_epoch: u64,
-    /// Log end offset.
-    #[prost(uint64, tag = "4")]
-    pub end: u64,
-    /// The commit offset known to the replica.
-    #[prost(uint64, tag = "5")]
-    pub committed: u64,
-}
-
-/// The response to [`Fetch`].
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Fetched {
-    /// One update per shard; unchanged shards are omitted.
-    #[prost(message, repeated, tag = "1")]
-    pub news: Vec<ShardUpdate>,
-}
-
-/// The part of a fetch response for one shard.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ShardUpdate {
-    /// The shard.
-    #[prost(message, required, tag = "1")]
-    pub shard: ShardId,
-    /// The sender's leader epoch.
-    #[prost(uint64, tag = "2")]
-    pub leader_epoch: u64,
-    /// Set if the follower's log diverges: it must truncate and fetch again.
-    #[prost(message, optional, tag = "3")]
-    pub split: Option<Split>,
-    /// Offset of the first record, equal to the follower's log end.
-    #[prost(uint64, tag = "4")]
-    pub begin: u64,
-    /// The next records.
-    #[prost(message, repeated, tag = "5")]
-    pub records: Vec<Record>,
-    /// Records below this offset are committed.
-    #[prost(uint64, tag = "6")]
-    pub committed: u64,
+pub struct Record {
+    /// Leader epoch in which it was appended.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// The payload.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: Bytes,
 }

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
 /// Binaries that tests start, relative to the profile directory.
-const PROGRAMS: [&str; 7] = [
+const PROGRAMS: [&str; 8] = [
     "placement-agent",
     "placement-center",
     "placement-ctl",
@@ -17,6 +17,7 @@ const PROGRAMS: [&str; 7] = [
     "examples/broker",
     "examples/kv_quickstart",
     "examples/replicated_counter",
+    "examples/tiny_broker",
 ];
 
 /// The server: `PLACEMENT_SERVER_BIN` when set, else the build of this workspace.

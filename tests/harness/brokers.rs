@@ -30,6 +30,8 @@ pub struct Brokers {
     pub cluster: String,
     /// Extra flags for brokers started from now on.
     pub flags: Vec<String>,
+    /// The program of the brokers started from now on, if it is not this build's example.
+    pub program: Option<PathBuf>,
     dir: TempDir,
 }
 
@@ -42,6 +44,7 @@ impl Brokers {
             center: center.urls().join(","),
             cluster: CLUSTER.to_owned(),
             flags: Vec::new(),
+            program: None,
             dir: TempDir::new_in(binary::scratch()?).context("make a directory for brokers")?,
         })
     }
@@ -149,8 +152,10 @@ impl Brokers {
         })
     }
 
-    fn command(&self, name: &str) -> Result<Command> {
-        let mut command = Command::new(binary::example("broker")?);
+    /// A subcommand of the example, for this center and cluster.
+    pub fn command(&self, name: &str) -> Result<Command> {
+        let program = self.program.clone().filter(|_| name == "serve");
+        let mut command = Command::new(program.map_or_else(|| binary::example("broker"), Ok)?);
         command.args([name, "--center", &self.center, "--cluster", &self.cluster]);
         Ok(command)
     }

@@ -2,4 +2,5 @@
 
 mod brokers;
 mod disasters;
+mod library;
 mod scheduling;

@@ -5,7 +5,8 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
-const PURE: [&str; 7] = [
+const PURE: [&str; 8] = [
+    "src/broker/src/core",
     "src/agent/src/core",
     "src/state/src/kv/",
     "src/state/src/machine",

@@ -8,7 +8,11 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 18] = [
+const DIRECTION: [(&str, &[&str]); 19] = [
+    (
+        "placement-broker",
+        &["input", "network", "placement-client"],
+    ),
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),

@@ -1,0 +1,173 @@
+//! A complete replicated message broker behind HTTP. `docs/guides/build-a-broker.md` walks through it.
+//!
+//! ```sh
+//! curl -L 'localhost:9301/orders?key=customer-7' -d 'a record'    # {"offset":0,"shard":2}
+//! curl -L 'localhost:9301/orders/2?offset=0&wait_ms=5000'
+//! ```
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::extract::{Path, Query, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use clap::Parser;
+use placement_broker::client::broker::Registration;
+use placement_broker::client::cluster::cluster;
+use placement_broker::client::{self, Client, Tls};
+use placement_broker::{Broker, Bytes, Error, FileLog, Options};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+
+const RESPONSE_BYTES: usize = 1 << 20;
+
+/// A replicated message broker behind HTTP.
+#[derive(Parser)]
+struct Flags {
+    /// Broker id, from 1; stays with the data directory.
+    #[arg(long)]
+    node: u32,
+    /// Data directory.
+    #[arg(long)]
+    data: PathBuf,
+    /// HOST:PORT for clients.
+    #[arg(long)]
+    listen: String,
+    /// HOST:PORT for the other brokers.
+    #[arg(long)]
+    replication: String,
+    /// Listen for them here instead, behind a NAT.
+    #[arg(long)]
+    bind_replication: Option<String>,
+    /// Rack (failure domain).
+    #[arg(long, default_value = "")]
+    rack: String,
+    /// Name of the cluster, whose kind is `tiny`.
+    #[arg(long, default_value = "main")]
+    cluster: String,
+    /// Members of the placement center.
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:8871")]
+    center: Vec<String>,
+    /// Use TLS to the center and between brokers, and trust this authority.
+    #[arg(long)]
+    cacert: Option<PathBuf>,
+    /// Client certificate for the center.
+    #[arg(long, requires_all = ["cacert", "key"])]
+    cert: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, requires = "cert")]
+    key: Option<PathBuf>,
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
+    let flags = Flags::parse();
+    let center = connect(&flags)?;
+    let listener = TcpListener::bind(&flags.listen).await?;
+
+    let registration = Registration::new(cluster("tiny", flags.cluster), flags.node)?
+        .address(flags.listen)
+        .rack(flags.rack);
+    let options = Options::new(registration, flags.data)
+        .replication(&flags.replication)
+        .bind(flags.bind_replication.unwrap_or(flags.replication));
+    let (broker, running) = Broker::start(center, options, FileLog::open).await?;
+
+    let routes = Router::new()
+        .route("/{topic}", post(produce))
+        .route("/{topic}/{shard}", get(consume))
+        .with_state(broker);
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    Ok(running.until_signal().await?.finish()?)
+}
+
+fn connect(flags: &Flags) -> anyhow::Result<Client> {
+    let mut options = client::Options::new(&flags.center);
+    if let Some(authority) = &flags.cacert {
+        let identity = flags.cert.as_deref().zip(flags.key.as_deref());
+        options = options.tls(Tls::from_files(authority, identity)?);
+    }
+    Ok(options.client()?)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Produce {
+    /// Records with the same key go to the same shard, and so keep their order.
+    #[serde(default)]
+    key: String,
+}
+
+/// Responds once every in-sync replica has the record on disk.
+async fn produce(
+    State(broker): State<Broker>,
+    Path(topic): Path<String>,
+    Query(request): Query<Produce>,
+    uri: Uri,
+    value: String,
+) -> Response {
+    let result = async {
+        let shard = broker.shard_of(&topic, &request.key)?;
+        let offset = broker.append(shard, vec![Bytes::from(value)]).await?;
+        Ok(json!({ "shard": shard.number, "offset": offset }))
+    };
+    respond(result.await, &uri)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Consume {
+    /// By default, the first record that retention has left.
+    offset: Option<u64>,
+    /// How long to wait if there is no record there yet.
+    #[serde(default)]
+    wait_ms: u64,
+}
+
+/// Returns committed records, and the offset at which to go on.
+async fn consume(
+    State(broker): State<Broker>,
+    Path((topic, number)): Path<(String, u32)>,
+    Query(request): Query<Consume>,
+    uri: Uri,
+) -> Response {
+    let result = async {
+        let shard = broker.shard(&topic, number)?;
+        let offset = match request.offset {
+            Some(offset) => offset,
+            None => broker.committed(shard).await?.start,
+        };
+        let wait = Duration::from_millis(request.wait_ms);
+        let _ = timeout(wait, broker.wait_for(shard, offset)).await;
+        let records = broker.read(shard, offset, RESPONSE_BYTES).await?.records;
+        let values = records
+            .iter()
+            .map(|record| String::from_utf8_lossy(&record.value));
+        Ok(json!({ "records": Vec::from_iter(values), "next": offset + records.len() as u64 }))
+    };
+    respond(result.await, &uri)
+}
+
+fn respond(result: Result<Value, Error>, uri: &Uri) -> Response {
+    let error = match result {
+        Ok(value) => return Json(value).into_response(),
+        Err(error) => error,
+    };
+    let status = match &error {
+        Error::NotLeader(Some(leader)) => {
+            return Redirect::temporary(&format!("http://{leader}{uri}")).into_response();
+        }
+        Error::NotFound(_) => StatusCode::NOT_FOUND,
+        Error::Invalid(_) => StatusCode::BAD_REQUEST,
+        Error::OutOfRange(_) => StatusCode::RANGE_NOT_SATISFIABLE,
+        // The record may be committed, so a retry can duplicate it.
+        Error::OutcomeUnknown(_) => StatusCode::GATEWAY_TIMEOUT,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, format!("{error}\n")).into_response()
+}

@@ -1,0 +1,281 @@
+//! A test for implementations of [`Log`].
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+
+use crate::{Directory, Log, Record, Retention, ShardId};
+
+const STEPS: u64 = 2_000;
+const SHARDS: [ShardId; 3] = [
+    ShardId {
+        group: 1,
+        number: 0,
+    },
+    ShardId {
+        group: 1,
+        number: 1,
+    },
+    ShardId {
+        group: 70_000,
+        number: 1,
+    },
+];
+/// Real epochs and times need more than 32 bits.
+const LARGE: u64 = 1 << 40;
+const STEPS_PER_EPOCH: u64 = 10;
+
+/// Runs random appends, truncations, resets, commits, expiries, syncs and restarts on a log in a new `directory`, and
+/// compares it with a model. `value` makes a record's value from a number, in a form that the log accepts.
+///
+/// A restart here only drops the log. That finds a missing write, but not a missing `fsync`.
+///
+/// # Errors
+/// The first difference, with the step that caused it.
+pub fn check<L: Log>(
+    directory: impl AsRef<Path>,
+    open: impl Fn(&Directory) -> io::Result<L>,
+    value: impl Fn(u64) -> Bytes,
+) -> Result<(), String> {
+    let directory = Directory::open(directory.as_ref()).map_err(|error| error.to_string())?;
+    let open = || open(&directory).map_err(|error| format!("cannot open the log: {error}"));
+    let mut log = open()?;
+    let mut models = SHARDS.map(|id| Model {
+        id,
+        states: vec![Content::default()],
+        committed: 0,
+    });
+    for step in 0..STEPS {
+        let draw = |salt: u64, bound: u64| {
+            let mut hasher = std::hash::DefaultHasher::new();
+            std::hash::Hash::hash(&(step, salt), &mut hasher);
+            std::hash::Hasher::finish(&hasher) % bound
+        };
+        let model = &mut models[draw(0, SHARDS.len() as u64) as usize];
+        let uncommitted = model.committed + draw(1, model.content().end() - model.committed + 1);
+        let record = |index| {
+            Record::new(
+                LARGE + step / STEPS_PER_EPOCH,
+                LARGE + step,
+                value(step * STEPS + index),
+            )
+        };
+        let (action, result) = match draw(2, 40) {
+            0 => ("reset", model.reset(&mut log, draw(3, 2) * step)),
+            1..=3 => ("truncate", model.truncate(&mut log, uncommitted)),
+            4..=5 => (
+                "expire",
+                model.expire(&mut log, LARGE + step - draw(3, 100)),
+            ),
+            6..=9 => {
+                model.committed = uncommitted;
+                log.commit(model.id, uncommitted);
+                ("commit", Ok(()))
+            }
+            10..=13 => {
+                models.iter_mut().for_each(Model::sync);
+                (
+                    "sync",
+                    if draw(3, 2) == 0 {
+                        log.sync()
+                    } else {
+                        log.start_sync()()
+                    },
+                )
+            }
+            14 => {
+                drop(log);
+                log = open()?;
+                (
+                    "restart",
+                    models
+                        .iter_mut()
+                        .try_for_each(|model| model.recover(&mut log))
+                        .and_then(|()| log.sync()),
+                )
+            }
+            _ => (
+                "append",
+                model.append(&mut log, (0..draw(3, 4)).map(record).collect()),
+            ),
+        };
+        result
+            .and_then(|()| {
+                models
+                    .iter()
+                    .try_for_each(|model| model.compare(&mut log, draw(4, 300) as usize + 1))
+            })
+            .map_err(|error| format!("step {step}, {action}: {error}"))?;
+    }
+    Ok(())
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Content {
+    start: u64,
+    records: Vec<Record>,
+}
+
+impl Content {
+    fn end(&self) -> u64 {
+        self.start + self.records.len() as u64
+    }
+
+    fn read(log: &mut impl Log, id: ShardId, bytes: usize) -> io::Result<Content> {
+        let offsets = log.extent(id).offsets;
+        let mut content = Content {
+            start: offsets.start,
+            records: Vec::new(),
+        };
+        while content.end() < offsets.end {
+            let records = log.read(id, content.end(), bytes)?;
+            ensure(!records.is_empty(), "a read returns no record")?;
+            ensure(
+                log.epoch_at(id, content.end())? == records[0].epoch,
+                "epoch_at differs from the record's epoch",
+            )?;
+            content.records.extend(records);
+        }
+        ensure(
+            content.end() == offsets.end,
+            "a read returns records beyond the end",
+        )?;
+        Ok(content)
+    }
+}
+
+struct Model {
+    id: ShardId,
+    /// Every state since the last sync, to any of which a restart may lead.
+    states: Vec<Content>,
+    committed: u64,
+}
+
+fn ensure(holds: bool, otherwise: impl std::fmt::Display) -> io::Result<()> {
+    if holds {
+        Ok(())
+    } else {
+        Err(io::Error::other(otherwise.to_string()))
+    }
+}
+
+impl Model {
+    fn content(&self) -> &Content {
+        &self.states[self.states.len() - 1]
+    }
+
+    fn change(&mut self, change: impl FnOnce(&mut Content)) {
+        let mut content = self.content().clone();
+        change(&mut content);
+        self.states.push(content);
+    }
+
+    fn append(&mut self, log: &mut impl Log, records: Vec<Record>) -> io::Result<()> {
+        for record in &records {
+            self.change(|content| content.records.push(record.clone()));
+        }
+        log.append(self.id, &records)
+    }
+
+    fn truncate(&mut self, log: &mut impl Log, end: u64) -> io::Result<()> {
+        if end == self.content().end() {
+            return Ok(());
+        }
+        self.change(|content| content.records.truncate((end - content.start) as usize));
+        log.truncate(self.id, end)
+    }
+
+    fn reset(&mut self, log: &mut impl Log, start: u64) -> io::Result<()> {
+        self.states.push(Content {
+            start,
+            records: Vec::new(),
+        });
+        self.committed = start;
+        log.reset(self.id, start)?;
+        ensure(
+            start > 0 || !log.shards().contains(&self.id),
+            "a deleted shard is still listed",
+        )
+    }
+
+    fn expire(&mut self, log: &mut impl Log, oldest_ms: u64) -> io::Result<()> {
+        log.expire(
+            self.id,
+            Retention {
+                keep_from: self.committed,
+                oldest_ms,
+                bytes_max: u64::MAX,
+            },
+        )?;
+        let start = log.extent(self.id).offsets.start;
+        ensure(
+            (self.content().start..=self.committed).contains(&start),
+            "records from keep_from on were deleted",
+        )?;
+        let count = (start - self.content().start) as usize;
+        ensure(
+            self.content().records[..count]
+                .iter()
+                .all(|record| record.time_ms < oldest_ms),
+            "a record was deleted before it had expired",
+        )?;
+        self.change(|content| {
+            *content = Content {
+                start,
+                records: content.records.split_off(count),
+            }
+        });
+        Ok(())
+    }
+
+    fn sync(&mut self) {
+        self.states.drain(..self.states.len() - 1);
+    }
+
+    fn recover(&mut self, log: &mut impl Log) -> io::Result<()> {
+        let found = Content::read(log, self.id, crate::APPEND_BYTES_MAX)?;
+        ensure(
+            self.states.contains(&found),
+            format_args!(
+                "{:?} has the offsets {}..{}, in a state that it has not had since its last sync",
+                self.id,
+                found.start,
+                found.end()
+            ),
+        )?;
+        self.committed = self.committed.clamp(found.start, found.end());
+        self.states = vec![found];
+        Ok(())
+    }
+
+    fn compare(&self, log: &mut impl Log, bytes: usize) -> io::Result<()> {
+        let Model { id, .. } = *self;
+        let expected = self.content();
+        let extent = log.extent(id);
+        ensure(
+            extent.offsets == (expected.start..expected.end()),
+            format_args!(
+                "{id:?} has the offsets {:?} instead of {}..{}",
+                extent.offsets,
+                expected.start,
+                expected.end()
+            ),
+        )?;
+        ensure(
+            expected.end() == 0 || log.shards().contains(&id),
+            format_args!("{id:?} is not listed"),
+        )?;
+        let found = Content::read(log, id, bytes)?;
+        found
+            .records
+            .iter()
+            .zip(&expected.records)
+            .try_for_each(|(found, expected)| {
+                ensure(
+                    found == expected,
+                    format_args!("{id:?} has {found:?} instead of {expected:?}"),
+                )
+            })
+    }
+}

@@ -1,0 +1,269 @@
+//! The leader's commit offset, and its reports to the center on who is in sync.
+
+use placement_client::Outcome;
+use placement_client::broker::Broker;
+use placement_client::cluster::IsrMember;
+
+use super::leader::{Leader, Progress};
+use super::replica::Replica;
+use super::{Event, RETRY_MS, Shared, mistake};
+use crate::ShardId;
+
+/// Commits wait for a follower outside the ISR that is at most this far behind. Under steady load, one with a slower
+/// disk would otherwise never have all committed records, and so never join.
+const NEAR_MS: u64 = 200;
+/// A learner that is at most this far behind has caught up.
+const CAUGHT_UP_MS: u64 = 1_000;
+/// The pause after a proposal without a response. A center below data format 4 cannot void it, so it gets this time to
+/// take effect.
+const DOUBT_MS: u64 = 2_000;
+
+/// A leader's request to the center.
+#[derive(Clone, Debug)]
+pub struct Report {
+    pub(super) shard: ShardId,
+    pub(super) leader_epoch: u64,
+    pub(super) shard_epoch: u64,
+    pub(super) subject: Subject,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Subject {
+    Isr(Vec<IsrMember>),
+    CaughtUp(IsrMember),
+    Recovered,
+}
+
+/// The center's response to a [`Report`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// It took effect. For an ISR, this is the new shard epoch.
+    Accepted(u64),
+    /// It was refused or not sent.
+    NotApplied,
+    /// It may take effect at any time.
+    Unknown,
+}
+
+impl Report {
+    /// Sends the report, at most once.
+    pub async fn send(&self, broker: &Broker) -> Verdict {
+        let Report {
+            shard,
+            leader_epoch,
+            shard_epoch,
+            ..
+        } = *self;
+        if !broker.lease().is_exclusive() {
+            return Verdict::NotApplied;
+        }
+        let result = match &self.subject {
+            Subject::Isr(isr) => {
+                broker
+                    .replace_isr(shard, leader_epoch, shard_epoch, isr.clone())
+                    .await
+            }
+            Subject::CaughtUp(learner) => broker
+                .report_replica(shard, leader_epoch, *learner)
+                .await
+                .map(|()| 0),
+            Subject::Recovered => broker
+                .report_recovered(shard, leader_epoch)
+                .await
+                .map(|()| 0),
+        };
+        match result.map_err(|error| error.outcome()) {
+            Ok(shard_epoch) => Verdict::Accepted(shard_epoch),
+            Err(Outcome::NotApplied) => Verdict::NotApplied,
+            Err(Outcome::Unknown) => Verdict::Unknown,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Proposals {
+    is_in_flight: bool,
+    /// The members of the proposal in flight.
+    proposed: Vec<u32>,
+    /// Those of earlier ones whose outcome is unknown.
+    doubtful: Vec<u32>,
+    next_ms: u64,
+}
+
+impl Proposals {
+    /// In a new shard epoch, every earlier proposal has taken effect or is void.
+    pub(super) fn settle(&mut self) {
+        *self = Proposals {
+            is_in_flight: self.is_in_flight,
+            ..Proposals::default()
+        };
+    }
+}
+
+impl Progress {
+    fn is_within(&self, limit_ms: u64, now_ms: u64) -> bool {
+        let was_quick = self
+            .last_goal
+            .is_some_and(|(took_ms, reached_ms)| took_ms.max(now_ms - reached_ms) <= limit_ms);
+        self.matched.is_some() && (self.goal.is_none() || was_quick)
+    }
+
+    fn may_join(&self, shared: &Shared) -> bool {
+        let peer = shared.peer(self.member.node);
+        peer.is_live
+            && !peer.is_stopping
+            && peer.epoch == self.member.epoch
+            && !self.position.is_failing
+    }
+}
+
+impl Replica {
+    /// Whether the center may have a replica in the ISR, and so may elect it.
+    pub(super) fn counts_on(&self, node: u32) -> bool {
+        self.shard.isr.contains(&node)
+            || self.leader.as_ref().is_some_and(|leader| {
+                leader.proposals.proposed.contains(&node) && !mistake!(IgnoresProposal)
+                    || leader.proposals.doubtful.contains(&node)
+            })
+    }
+
+    /// Whether a follower may discard its log. Below `min_isr`, the center also counts on replicas outside the ISR.
+    pub(super) fn can_do_without(&self, node: u32) -> bool {
+        !self.counts_on(node) && self.shard.isr.len() >= self.min_isr && self.damage.is_none()
+    }
+
+    pub(super) fn advance_commit(&mut self, shared: &mut Shared) {
+        let Some(leader) = self
+            .leader
+            .as_ref()
+            .filter(|_| self.committed < self.tip.end)
+        else {
+            return;
+        };
+        if self.shard.isr.len() < self.min_isr && !mistake!(CommitsBelowMinIsr) {
+            return;
+        }
+        let is_joining = |progress: &Progress| {
+            self.shard.replicas.contains(&progress.member.node)
+                && progress.is_within(NEAR_MS, shared.now_ms)
+                && progress.may_join(shared)
+        };
+        let awaited = leader
+            .followers
+            .iter()
+            .filter(|progress| self.counts_on(progress.member.node) || is_joining(progress));
+        let end = awaited
+            .map(|progress| progress.matched)
+            .fold(self.synced.map(|tip| tip.end), Ord::min);
+        self.commit(end.unwrap_or(0), shared);
+    }
+
+    fn is_in_sync(&self, leader: &Leader, progress: &Progress, shared: &Shared) -> bool {
+        let node = progress.member.node;
+        if self.shard.isr.contains(&node) {
+            let lags = progress
+                .goal
+                .is_some_and(|(_, since_ms)| shared.now_ms > since_ms + shared.lag_ms);
+            return !lags && !progress.position.is_failing;
+        }
+        let needed = if mistake!(AdmitsIncomplete) {
+            0
+        } else {
+            self.committed.max(leader.inherited)
+        };
+        self.shard.replicas.contains(&node) && progress.matched >= Some(needed) && progress.may_join(shared)
+  // Below `min_isr` nothing commits, so a follower that has hung would have every committed record.
+  && progress.goal.is_none_or(|(_, since_ms)| shared.now_ms <= since_ms + shared.lag_ms)
+    }
+
+    fn due_subject(&self, leader: &Leader, shared: &Shared) -> Option<Subject> {
+        if self.shard.recovering {
+            return self.synced.map(|_| Subject::Recovered);
+        }
+        let in_sync = || {
+            leader
+                .followers
+                .iter()
+                .filter(|progress| self.is_in_sync(leader, progress, shared))
+        };
+        // A damaged follower still stores new records, so it stays if commits need it.
+        let spares_damaged = 1 + in_sync()
+            .filter(|progress| !progress.position.is_damaged)
+            .count()
+            >= self.min_isr
+            && self.damage.is_none();
+        let wanted = || {
+            in_sync()
+                .filter(|progress| !(spares_damaged && progress.position.is_damaged))
+                .map(|progress| progress.member.node)
+        };
+        if 1 + wanted().count() != self.shard.isr.len()
+            || wanted().any(|node| !self.shard.isr.contains(&node))
+            || !leader.proposals.doubtful.is_empty()
+        {
+            let members = wanted().map(|node| IsrMember {
+                node,
+                epoch: shared.peer(node).epoch,
+            });
+            return Some(Subject::Isr(members.chain([shared.me]).collect()));
+        }
+        let caught_up = leader.followers.iter().find(|progress| {
+            self.shard.learners.contains(&progress.member.node)
+                && progress.is_within(CAUGHT_UP_MS, shared.now_ms)
+                && progress.may_join(shared)
+                && !shared.copies.is_paused
+        });
+        caught_up.map(|learner| Subject::CaughtUp(learner.member))
+    }
+
+    /// Makes the report that is due, if any. A shard has one in flight at a time.
+    pub(super) fn report(&mut self, shared: &mut Shared) -> Option<()> {
+        let leader = self.leader.as_ref().filter(|leader| {
+            !leader.proposals.is_in_flight && leader.proposals.next_ms <= shared.now_ms
+        })?;
+        let subject = self.due_subject(leader, shared)?;
+        let proposals = &mut self.leader.as_mut()?.proposals;
+        proposals.is_in_flight = true;
+        if let Subject::Isr(members) = &subject {
+            proposals.proposed = members.iter().map(|member| member.node).collect();
+        }
+        shared.events.push(Event::Report(Report {
+            shard: self.id,
+            leader_epoch: self.shard.leader_epoch,
+            shard_epoch: self.shard.shard_epoch,
+            subject,
+        }));
+        Some(())
+    }
+
+    pub(super) fn resolve(&mut self, report: &Report, verdict: Verdict, shared: &mut Shared) {
+        let Some(leader) = self
+            .leader
+            .as_mut()
+            .filter(|_| report.leader_epoch == self.shard.leader_epoch)
+        else {
+            return;
+        };
+        let proposals = &mut leader.proposals;
+        proposals.is_in_flight = false;
+        if report.shard_epoch != self.shard.shard_epoch {
+            return;
+        }
+        let proposed = std::mem::take(&mut proposals.proposed);
+        match (verdict, &report.subject) {
+            (Verdict::Accepted(shard_epoch), Subject::Isr(_)) => {
+                proposals.settle();
+                self.shard.isr = proposed;
+                self.shard.shard_epoch = shard_epoch;
+            }
+            (Verdict::Unknown, Subject::Isr(_)) if !mistake!(ForgetsUnansweredProposal) => {
+                proposals.doubtful.retain(|node| !proposed.contains(node));
+                proposals.doubtful.extend(proposed);
+                proposals.next_ms = shared.now_ms + DOUBT_MS;
+            }
+            _ => proposals.next_ms = shared.now_ms + RETRY_MS,
+        }
+        self.advance_commit(shared);
+    }
+}

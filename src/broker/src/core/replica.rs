@@ -1,0 +1,359 @@
+//! One replica in any role: its log, what is synced and committed of it, and its faults.
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind};
+
+use input::quantity::Unit;
+use placement_client::cluster::{GroupSettings, Shard};
+
+use super::follower::Follower;
+use super::leader::Leader;
+use super::status::Traffic;
+use super::{Event, RETRY_MS, Shared, key, mistake};
+use crate::storage::{bytes_of, corrupt};
+use crate::{Error, Log, Record, Retention, ShardId};
+
+const RETENTION: &str = "retention";
+
+#[derive(Default)]
+pub(super) struct Replica {
+    pub(super) id: ShardId,
+    /// The latest state from the center, including accepted ISR proposals.
+    pub(super) shard: Shard,
+    pub(super) is_assigned: bool,
+    pub(super) min_isr: usize,
+    pub(super) leader: Option<Box<Leader>>,
+    pub(super) follower: Option<Follower>,
+    pub(super) start: u64,
+    pub(super) tip: Tip,
+    /// `None` until the next sync after records were removed, or the leader epoch has changed with some unsynced.
+    pub(super) synced: Option<Tip>,
+    syncing: Option<Tip>,
+    pub(super) committed: u64,
+    /// They outlast the leadership, because the successor usually commits them.
+    pub(super) appends: VecDeque<PendingAppend>,
+    /// Why it cannot write, and when it tries again.
+    pub(super) failure: Option<(String, u64)>,
+    /// Why it cannot read some of its records.
+    pub(super) damage: Option<String>,
+    pub(super) traffic: Traffic,
+    settings_version: u64,
+    limit: Option<Limit>,
+}
+
+/// The end of a log.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Tip {
+    pub(super) end: u64,
+    /// Of the last record. 0 if there is none, and [`UNREADABLE`] if it cannot be read.
+    pub(super) epoch: u64,
+}
+
+/// Below every real epoch, so that such a log matches no other, and wins no election.
+pub(super) const UNREADABLE: u64 = 1;
+
+pub(super) struct PendingAppend {
+    pub(super) ticket: u64,
+    pub(super) offsets: std::ops::Range<u64>,
+    pub(super) deadline_ms: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Limit {
+    AgeMs(u64),
+    Bytes(u64),
+}
+
+impl Limit {
+    /// Needs a unit. `M` could mean minutes, months or megabytes, and a wrong guess would delete records.
+    fn parse(text: &str) -> Option<Limit> {
+        match text.trim().chars().last()? {
+            'B' | 'b' => Unit::Bytes.parse(text.trim()).map(Limit::Bytes),
+            unit if unit.is_alphabetic() && !text.contains('M') => {
+                Unit::Milliseconds.parse(text.trim()).map(Limit::AgeMs)
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Replica {
+    pub(super) fn open(id: ShardId, shared: &mut Shared) -> Replica {
+        let mut replica = Replica {
+            id,
+            ..Replica::default()
+        };
+        replica.reload(shared);
+        if let Some(cause) = shared.log.extent(id).damage {
+            replica.note_error(&corrupt(cause), shared);
+        }
+        replica
+    }
+
+    /// Reads the bounds of a log that was opened or cut.
+    fn reload(&mut self, shared: &mut Shared) {
+        let offsets = shared.log.extent(self.id).offsets;
+        let epoch = if offsets.is_empty() {
+            0
+        } else {
+            self.epoch_at(offsets.end - 1, shared).unwrap_or(UNREADABLE)
+        };
+        self.start = offsets.start;
+        self.tip = Tip {
+            end: offsets.end,
+            epoch,
+        };
+        self.committed = self.committed.clamp(offsets.start, offsets.end);
+        self.await_sync(shared);
+    }
+
+    fn await_sync(&mut self, shared: &mut Shared) {
+        self.synced = None;
+        self.syncing = None;
+        shared.unsynced.insert(key(self.id));
+    }
+
+    pub(super) fn configure(&mut self, settings: Option<&GroupSettings>, shared: &mut Shared) {
+        let version = settings.map_or(0, |settings| settings.version);
+        if std::mem::replace(&mut self.settings_version, version) == version {
+            return;
+        }
+        let text = settings.and_then(|settings| settings.values.get(RETENTION));
+        self.limit = text.and_then(|text| Limit::parse(text));
+        if let Some(text) = text.filter(|_| self.limit.is_none()) {
+            shared.events.push(Event::Warning(self.id, format!("all records are kept, because retention={text:?} is neither a time such as 7d nor a size such as 10GiB")));
+        }
+    }
+
+    pub(super) fn assign(&mut self, shard: &Shard, min_isr: usize, shared: &mut Shared) {
+        self.min_isr = min_isr;
+        // The response to a proposal may arrive before the watch delivers the same change.
+        if self.is_assigned && shard.shard_epoch <= self.shard.shard_epoch {
+            return;
+        }
+        let is_new_epoch = !self.is_assigned || shard.leader_epoch != self.shard.leader_epoch;
+        self.is_assigned = true;
+        self.shard = shard.clone();
+        if is_new_epoch {
+            // The new leader must check the whole log, and not only its synced part.
+            if self.synced != Some(self.tip) {
+                self.await_sync(shared);
+            }
+            let leads =
+                (shard.leader, shard.leader_node_epoch) == (shared.me.node, shared.me.epoch);
+            self.leader = leads.then(|| Box::new(Leader::new(self.tip.end)));
+            self.follower = (![0, shared.me.node].contains(&shard.leader)).then(Follower::default);
+            self.ask_leader(shared);
+            shared.events.push(Event::Advanced(self.id));
+        }
+        self.lead(shared);
+    }
+
+    /// That the center does not list a replica is no reason to delete it.
+    pub(super) fn set_aside(&mut self, shared: &mut Shared) {
+        if !std::mem::take(&mut self.is_assigned) {
+            return;
+        }
+        self.leader = None;
+        self.follower = None;
+        self.abandon_appends(0, "the replica has left this broker", shared);
+        shared.events.push(Event::Advanced(self.id));
+    }
+
+    pub(super) fn tick(&mut self, shared: &mut Shared) {
+        while let Some(late) = self
+            .appends
+            .pop_front_if(|append| append.deadline_ms <= shared.now_ms)
+        {
+            shared.events.push(Event::Appended(
+                late.ticket,
+                Err(Error::unknown("timed out waiting for the in-sync replicas")),
+            ));
+        }
+        if self
+            .failure
+            .as_ref()
+            .is_some_and(|(_, retry_ms)| *retry_ms <= shared.now_ms)
+            && self.write(&[], shared).is_ok()
+        {
+            self.failure = None;
+            if self.tip.epoch == UNREADABLE {
+                self.reload(shared);
+            }
+            self.ask_leader(shared);
+        }
+        self.tick_follower(shared);
+        self.tick_leader(shared);
+    }
+
+    pub(super) fn expire(&mut self, time_ms: u64, shared: &mut Shared) {
+        let Some(limit) = self
+            .limit
+            .filter(|_| self.is_assigned && self.start < self.committed)
+        else {
+            return;
+        };
+        let mut retention = Retention {
+            keep_from: self.committed,
+            oldest_ms: 0,
+            bytes_max: u64::MAX,
+        };
+        match limit {
+            Limit::AgeMs(age_ms) => retention.oldest_ms = time_ms.saturating_sub(age_ms),
+            Limit::Bytes(bytes) => retention.bytes_max = bytes,
+        }
+        let _ = self.access(shared, |log, id| log.expire(id, retention));
+        let start = shared.log.extent(self.id).offsets.start;
+        if std::mem::replace(&mut self.start, start) != start {
+            shared.unsynced.insert(key(self.id));
+        }
+    }
+
+    /// Calls the log. An error fails only this replica.
+    pub(super) fn access<T>(
+        &mut self,
+        shared: &mut Shared,
+        call: impl FnOnce(&mut dyn Log, ShardId) -> io::Result<T>,
+    ) -> Result<T, Error> {
+        call(&mut *shared.log, self.id).map_err(|error| {
+            self.note_error(&error, shared);
+            Error::Unavailable(format!("the replica is failing: {error}"))
+        })
+    }
+
+    fn note_error(&mut self, error: &io::Error, shared: &mut Shared) {
+        if error.kind() != ErrorKind::InvalidData {
+            return self.fail(error.to_string(), shared);
+        }
+        let cause = format!("the replica is corrupt: {error}");
+        if self.damage.replace(cause.clone()).is_none() {
+            shared.events.push(Event::Warning(self.id, cause));
+        }
+    }
+
+    pub(super) fn fail(&mut self, cause: String, shared: &mut Shared) {
+        if self
+            .failure
+            .replace((cause.clone(), shared.now_ms + RETRY_MS))
+            .is_none()
+        {
+            shared.events.push(Event::Warning(self.id, cause));
+            self.ask_leader(shared);
+        }
+    }
+
+    pub(super) fn write(&mut self, records: &[Record], shared: &mut Shared) -> Result<(), Error> {
+        let refusal = shared.sync_failure.clone().map(io::Error::other);
+        self.access(shared, |log, id| {
+            refusal.map_or_else(|| log.append(id, records), Err)
+        })?;
+        let Some(last) = records.last() else {
+            return Ok(());
+        };
+        self.tip = Tip {
+            end: self.tip.end + records.len() as u64,
+            epoch: last.epoch,
+        };
+        self.traffic.bytes_in += bytes_of(records);
+        shared.unsynced_bytes += bytes_of(records);
+        shared.unsynced.insert(key(self.id));
+        Ok(())
+    }
+
+    pub(super) fn read(
+        &mut self,
+        offsets: std::ops::Range<u64>,
+        bytes: usize,
+        shared: &mut Shared,
+    ) -> Result<Vec<Record>, Error> {
+        if offsets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut records = self.access(shared, |log, id| {
+            match log.read(id, offsets.start, bytes.max(1))? {
+                records if records.is_empty() => Err(io::Error::other("a read returned no record")),
+                records => Ok(records),
+            }
+        })?;
+        records.truncate((offsets.end - offsets.start) as usize);
+        self.traffic.bytes_out += bytes_of(&records);
+        Ok(records)
+    }
+
+    pub(super) fn epoch_at(&mut self, offset: u64, shared: &mut Shared) -> Result<u64, Error> {
+        self.access(shared, |log, id| log.epoch_at(id, offset))
+    }
+
+    /// The offset of the first record with an epoch above `epoch`, or else the end.
+    pub(super) fn end_of_epoch(&mut self, epoch: u64, shared: &mut Shared) -> Result<u64, Error> {
+        let mut unknown = self.start..self.tip.end;
+        while !unknown.is_empty() {
+            let middle = unknown.start.midpoint(unknown.end);
+            if self.epoch_at(middle, shared)? <= epoch {
+                unknown.start = middle + 1;
+            } else {
+                unknown.end = middle;
+            }
+        }
+        Ok(unknown.start)
+    }
+
+    pub(super) fn truncate(&mut self, end: u64, shared: &mut Shared) -> Result<(), Error> {
+        if end <= self.start {
+            return self.restart(end, shared);
+        }
+        self.access(shared, |log, id| log.truncate(id, end))?;
+        self.abandon_appends(end, "the next leader lacks the records", shared);
+        self.reload(shared);
+        Ok(())
+    }
+
+    pub(super) fn restart(&mut self, start: u64, shared: &mut Shared) -> Result<(), Error> {
+        self.access(shared, |log, id| log.reset(id, start))?;
+        self.damage = None;
+        self.abandon_appends(0, "the leader has changed", shared);
+        self.reload(shared);
+        Ok(())
+    }
+
+    fn abandon_appends(&mut self, from: u64, reason: &str, shared: &mut Shared) {
+        while let Some(append) = self.appends.pop_back_if(|append| append.offsets.end > from) {
+            shared
+                .events
+                .push(Event::Appended(append.ticket, Err(Error::unknown(reason))));
+        }
+    }
+
+    pub(super) fn begin_sync(&mut self) {
+        self.syncing = Some(self.tip);
+    }
+
+    pub(super) fn finish_sync(&mut self, shared: &mut Shared) {
+        self.synced = self.syncing.take().map(|tip| {
+            if mistake!(AcknowledgesUnsynced) {
+                self.tip
+            } else {
+                tip
+            }
+        });
+        self.tell_leader(shared);
+        self.advance_commit(shared);
+    }
+
+    pub(super) fn commit(&mut self, end: u64, shared: &mut Shared) {
+        if end <= self.committed {
+            return;
+        }
+        self.committed = end;
+        shared.log.commit(self.id, end);
+        while let Some(append) = self
+            .appends
+            .pop_front_if(|append| append.offsets.end <= end)
+        {
+            shared
+                .events
+                .push(Event::Appended(append.ticket, Ok(append.offsets.start)));
+        }
+        shared.events.push(Event::Advanced(self.id));
+    }
+}

@@ -1,0 +1,121 @@
+//! What a broker tells the center periodically: the states, ends and load of its replicas.
+
+use placement_client::broker::CopyProgress;
+use placement_client::cluster::{Resources, ShardLogEnd, ShardState, ShardStatus};
+
+use super::replica::Replica;
+use super::{Core, key};
+use crate::ShardId;
+
+/// Counted since the last load report.
+#[derive(Default)]
+pub(super) struct Traffic {
+    pub(super) bytes_in: u64,
+    pub(super) bytes_out: u64,
+    pub(super) requests: u64,
+}
+
+/// The input of a [`ShardReporter`](placement_client::broker::ShardReporter).
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Status {
+    /// The leaders, the learners and the failing replicas. For the other followers, the ISR says everything.
+    pub shards: Vec<ShardStatus>,
+    /// The learners.
+    pub copies: Vec<CopyProgress>,
+}
+
+impl Replica {
+    /// A record that could still be lost must not decide an election.
+    fn log_end(&self) -> Option<ShardLogEnd> {
+        (self.synced == Some(self.tip)).then_some(ShardLogEnd {
+            shard: Some(self.id),
+            leader_epoch: self.shard.leader_epoch,
+            last_epoch: self.tip.epoch,
+            end: self.tip.end,
+        })
+    }
+}
+
+impl Core {
+    /// Which replicas work.
+    pub fn status(&self) -> Status {
+        let mut status = Status::default();
+        for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
+            let copy = replica.copy_progress(&self.shared);
+            let (state, detail) = match replica
+                .failure
+                .as_ref()
+                .map(|(cause, _)| cause)
+                .or(replica.damage.as_ref())
+            {
+                Some(cause) => (ShardState::Failing, cause.as_str()),
+                None if copy.is_some() => (ShardState::Starting, "copying"),
+                None if replica.leader.is_some() => (ShardState::Ready, ""),
+                None => continue,
+            };
+            status.copies.extend(copy);
+            status.shards.push(ShardStatus {
+                shard: Some(replica.id),
+                leader_epoch: replica.shard.leader_epoch,
+                state: state.into(),
+                detail: detail.to_owned(),
+                ..ShardStatus::default()
+            });
+        }
+        status
+    }
+
+    /// The logs of leaderless shards, for [`report_log_ends`](placement_client::broker::Broker::report_log_ends).
+    pub fn leaderless(&self) -> Vec<ShardLogEnd> {
+        self.replicas
+            .values()
+            .filter(|replica| replica.is_assigned && replica.shard.leader == 0)
+            .filter_map(Replica::log_end)
+            .collect()
+    }
+
+    /// The logs that the layout does not list, for
+    /// [`removed_replicas`](placement_client::broker::Broker::removed_replicas).
+    pub fn strays(&self) -> Vec<ShardLogEnd> {
+        let has_layout = !self.shared.peers.is_empty();
+        self.replicas
+            .values()
+            .filter(|replica| has_layout && !replica.is_assigned)
+            .filter_map(Replica::log_end)
+            .collect()
+    }
+
+    /// Deletes a stray that the center has removed, unless it was assigned again meanwhile. Returns whether it did.
+    pub fn delete(&mut self, id: ShardId) -> bool {
+        let stray = self
+            .replicas
+            .get_mut(&key(id))
+            .filter(|replica| !replica.is_assigned);
+        stray.is_some_and(|replica| replica.restart(0, &mut self.shared).is_ok())
+            && self.replicas.remove(&key(id)).is_some()
+    }
+
+    /// The load of each replica since the last call, which was `elapsed` ago.
+    pub fn take_loads(&mut self, elapsed: std::time::Duration) -> Vec<(ShardId, Resources)> {
+        let seconds = elapsed
+            .max(std::time::Duration::from_millis(1))
+            .as_secs_f64();
+        let rate = |count: u64| (count as f64 / seconds).round() as u64;
+        self.replicas
+            .values_mut()
+            .map(|replica| {
+                let traffic = std::mem::take(&mut replica.traffic);
+                (
+                    replica.id,
+                    Resources {
+                        disk_bytes: self.shared.log.extent(replica.id).bytes,
+                        bytes_in_per_second: rate(traffic.bytes_in),
+                        bytes_out_per_second: rate(traffic.bytes_out),
+                        requests_per_second: rate(traffic.requests),
+                    },
+                )
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,288 @@
+//! The real scheduler and controller, with every command committed at once.
+
+use std::collections::BTreeSet;
+
+use placement_client::cluster::{self as view, IsrMember, Layout};
+use scheduler::controller::liveness::Heartbeat;
+use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
+use scheduler::controller::{Core as Controller, Host, Settings};
+use scheduler::entity::*;
+use scheduler::{Command, IsrReport, Registration, ReplicaReport, Reply, Session, State};
+
+use crate::core::isr::Subject;
+use crate::core::{Report, Status, Verdict};
+
+pub(super) const CLUSTER: ClusterId = ClusterId(1);
+pub(super) const GROUP: GroupId = GroupId(1);
+
+#[derive(Default)]
+pub(super) struct Member {
+    pub(super) state: State,
+    pub(super) now_ms: u64,
+}
+
+impl Host for Member {
+    fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.state)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    fn log_time_ms(&self) -> Millis {
+        self.now_ms
+    }
+
+    fn take_restarted(&self) -> BTreeSet<NodeKey> {
+        BTreeSet::new()
+    }
+}
+
+pub(super) struct Center(pub(super) Controller<Member>);
+
+pub(super) fn node_key(node: u32) -> NodeKey {
+    NodeKey {
+        cluster: CLUSTER,
+        node: NodeId(node),
+    }
+}
+
+pub(super) fn session(member: IsrMember) -> Session {
+    Session {
+        node: node_key(member.node),
+        epoch: member.epoch,
+    }
+}
+
+pub(super) fn shard_id(number: u32) -> ShardId {
+    ShardId {
+        group: GROUP,
+        number,
+    }
+}
+
+impl Center {
+    pub(super) fn new() -> Center {
+        let mut center = Center(Controller::new(Member::default(), Settings::default()));
+        center.apply(Command::CreateCluster {
+            name: "main".to_owned(),
+            kind: "log".to_owned(),
+        });
+        center.elect();
+        center
+    }
+
+    pub(super) fn state(&self) -> &State {
+        &self.0.host.state
+    }
+
+    pub(super) fn elect(&self) {
+        self.0.promote(self.0.term().unwrap_or(0) + 1);
+    }
+
+    pub(super) fn apply(&mut self, command: Command) -> Reply {
+        let Member { state, now_ms } = &mut self.0.host;
+        state.apply(state.revision() + 1, *now_ms, command).reply
+    }
+
+    pub(super) fn pass(&mut self) {
+        for command in self
+            .0
+            .term()
+            .and_then(|term| self.0.pass(term))
+            .expect("it leads")
+            .commands
+        {
+            self.apply(command);
+        }
+    }
+
+    pub(super) fn register(&mut self, node: u32, is_intact: bool) -> Option<IsrMember> {
+        let last = self.state().node(node_key(node));
+        let registration = Registration {
+            node: node_key(node),
+            incarnation: last.map_or(1, |last| last.incarnation + 1),
+            weight: 100,
+            clean_shutdown_of: last.filter(|_| is_intact).map(|last| last.epoch),
+            ..Registration::default()
+        };
+        match self.apply(Command::RegisterNode(registration)) {
+            Reply::Registered { epoch, .. } => Some(IsrMember { node, epoch }),
+            _ => None,
+        }
+    }
+
+    /// Returns the length of the lease.
+    pub(super) fn heartbeat(&self, member: IsrMember, applied_revision: u64) -> u64 {
+        let heartbeat = Heartbeat {
+            session: session(member),
+            applied_revision,
+            config_version: 0,
+            load: Default::default(),
+        };
+        self.0
+            .record_heartbeats(&[heartbeat])
+            .expect("it leads")
+            .acks[0]
+            .map_or(0, |ack| ack.lease_ms)
+    }
+
+    pub(super) fn report_status(&self, member: IsrMember, revision: u64, status: Status) {
+        let shards = status.shards.into_iter().map(|status| {
+            let state = match status.state() {
+                view::ShardState::Ready => ShardState::Ready,
+                view::ShardState::Starting => ShardState::Starting,
+                _ => ShardState::Failing,
+            };
+            (
+                shard_id(status.shard.unwrap().number),
+                ShardStatus {
+                    leader_epoch: status.leader_epoch,
+                    state,
+                    detail: status.detail,
+                    needs_administrator: false,
+                    stopping_ms: 0,
+                },
+            )
+        });
+        let copies = status.copies.iter().map(|copy| {
+            (
+                shard_id(copy.shard.number),
+                scheduler::controller::readiness::CopyProgress {
+                    copied_bytes: copy.copied_bytes,
+                    total_bytes: copy.total_bytes,
+                    write_rate: copy.write_bytes_per_second,
+                },
+            )
+        });
+        let report = ShardReport {
+            sequence: self.0.host.now_ms,
+            revision,
+            shards: Some(shards.collect()),
+            copies: Some(copies.collect()),
+        };
+        let _ = self.0.record_shards(session(member), report);
+    }
+
+    pub(super) fn report(&mut self, member: IsrMember, report: &Report) -> Verdict {
+        let leader = session(member);
+        let shard = shard_id(report.shard.number);
+        let Report {
+            leader_epoch,
+            shard_epoch,
+            ..
+        } = *report;
+        let command = match &report.subject {
+            Subject::Isr(isr) => Command::ReplaceIsr(IsrReport {
+                leader,
+                shard,
+                leader_epoch,
+                shard_epoch,
+                isr: isr
+                    .iter()
+                    .map(|member| (NodeId(member.node), member.epoch))
+                    .collect(),
+            }),
+            Subject::CaughtUp(learner) => Command::ReportReplica(ReplicaReport {
+                leader,
+                shard,
+                leader_epoch,
+                replica: NodeId(learner.node),
+                replica_epoch: learner.epoch,
+            }),
+            Subject::Recovered => Command::Recovered {
+                leader,
+                shard,
+                leader_epoch,
+            },
+        };
+        match self.apply(command) {
+            Reply::Shard { shard_epoch, .. } => Verdict::Accepted(shard_epoch),
+            _ => Verdict::NotApplied,
+        }
+    }
+
+    /// What the watch of a broker shows.
+    pub(super) fn layout(&self, own: u32) -> Layout {
+        let state = self.state();
+        let mut layout = Layout::default();
+        layout.revision = state.revision();
+        for node in state.nodes(CLUSTER) {
+            let shown = if node.liveness == Liveness::Serving {
+                view::NodeState::Serving
+            } else {
+                view::NodeState::Fenced
+            };
+            layout.nodes.insert(
+                node.id.0,
+                view::Node {
+                    id: node.id.0,
+                    epoch: node.epoch,
+                    state: shown.into(),
+                    stopping: node.stopping,
+                    ..Default::default()
+                },
+            );
+        }
+        for node in [0, own] {
+            let config = state.config(ConfigScope {
+                cluster: CLUSTER,
+                node: (node > 0).then_some(NodeId(node)),
+            });
+            layout.configs.extend(config.map(|config| {
+                (
+                    node,
+                    view::Config {
+                        node,
+                        version: config.version,
+                        values: config.values.clone().into_iter().collect(),
+                    },
+                )
+            }));
+        }
+        if let Some(group) = state.group(GROUP) {
+            let policy = view::Policy {
+                min_isr: group.policy.min_isr.into(),
+                ..Default::default()
+            };
+            layout.groups.insert(
+                GROUP.0,
+                view::Group {
+                    policy: Some(policy),
+                    ..Default::default()
+                },
+            );
+            let settings = layout.settings.entry(GROUP.0).or_default();
+            settings.version = group.settings.version;
+            settings.values = group.settings.values.clone();
+        }
+        for (number, shard) in (0..)
+            .zip(state.shards(GROUP))
+            .filter(|(_, shard)| shard.slot(NodeId(own)).is_some())
+        {
+            let ids = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(|node| node.0).collect();
+            let (leader, leader_node_epoch) = shard
+                .acting_leader()
+                .map_or((0, 0), |leader| (leader.node.0, leader.epoch));
+            layout.shards.insert(
+                view::ShardId {
+                    group: GROUP.0,
+                    number,
+                },
+                view::Shard {
+                    replicas: ids(&mut shard.replicas()),
+                    learners: ids(&mut shard.learners()),
+                    isr: ids(&mut shard.isr()),
+                    leader,
+                    leader_node_epoch,
+                    leader_epoch: shard.leader_epoch,
+                    shard_epoch: shard.shard_epoch,
+                    recovering: shard.recovering,
+                    ..Default::default()
+                },
+            );
+        }
+        layout
+    }
+}

@@ -1,0 +1,159 @@
+//! A log in memory that loses unsynced changes in a crash, fills up, and corrupts records.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::core::{Key, key};
+use crate::storage::{bytes_of, corrupt};
+use crate::{Extent, Log, Record, Retention, ShardId, SyncJob};
+
+#[derive(Clone, Default)]
+pub(super) struct Stored {
+    pub(super) start: u64,
+    pub(super) records: Vec<Record>,
+    bytes: u64,
+}
+
+impl Stored {
+    pub(super) fn end(&self) -> u64 {
+        self.start + self.records.len() as u64
+    }
+
+    pub(super) fn get(&self, offset: u64) -> Option<&Record> {
+        self.records.get(offset.checked_sub(self.start)? as usize)
+    }
+}
+
+type Change = Box<dyn Fn(&mut Stored) + Send>;
+
+#[derive(Default)]
+pub(super) struct Platter {
+    pub(super) visible: BTreeMap<Key, Stored>,
+    pub(super) durable: BTreeMap<Key, Stored>,
+    unsynced: Vec<(Key, Change)>,
+    pub(super) is_full: bool,
+    /// The first record of this shard cannot be read.
+    pub(super) corrupt: Option<Key>,
+}
+
+impl Platter {
+    fn persist(&mut self, count: usize) {
+        for (key, change) in self.unsynced.drain(..count) {
+            change(self.durable.entry(key).or_default());
+        }
+    }
+
+    pub(super) fn crash(&mut self, draw: u64) {
+        self.persist(draw as usize % (self.unsynced.len() + 1));
+        self.unsynced.clear();
+        self.visible = self.durable.clone();
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Disk(pub(super) Arc<Mutex<Platter>>);
+
+impl Disk {
+    fn change(&self, id: ShardId, change: impl Fn(&mut Stored) + Send + 'static) -> io::Result<()> {
+        let mut platter = self.0.lock();
+        change(platter.visible.entry(key(id)).or_default());
+        platter.unsynced.push((key(id), Box::new(change)));
+        Ok(())
+    }
+}
+
+impl Log for Disk {
+    fn shards(&self) -> Vec<ShardId> {
+        self.0
+            .lock()
+            .visible
+            .keys()
+            .map(|&(group, number)| ShardId { group, number })
+            .collect()
+    }
+
+    fn extent(&self, id: ShardId) -> Extent {
+        self.0
+            .lock()
+            .visible
+            .get(&key(id))
+            .map(|stored| Extent::new(stored.start..stored.end(), stored.bytes))
+            .unwrap_or_default()
+    }
+
+    fn read(&mut self, id: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>> {
+        let platter = self.0.lock();
+        let stored = &platter.visible[&key(id)];
+        if platter.corrupt == Some(key(id)) && offset == stored.start {
+            return Err(corrupt("a wrong checksum"));
+        }
+        let records = &stored.records[(offset - stored.start) as usize..];
+        Ok(records
+            .iter()
+            .take(bytes.div_ceil(records[0].bytes() as usize).min(30))
+            .cloned()
+            .collect())
+    }
+
+    fn epoch_at(&mut self, id: ShardId, offset: u64) -> io::Result<u64> {
+        Ok(self.0.lock().visible[&key(id)]
+            .get(offset)
+            .expect("an offset within the log")
+            .epoch)
+    }
+
+    fn append(&mut self, id: ShardId, records: &[Record]) -> io::Result<()> {
+        if self.0.lock().is_full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        records.iter().cloned().try_for_each(|record| {
+            self.change(id, move |stored| {
+                stored.bytes += record.bytes();
+                stored.records.push(record.clone());
+            })
+        })
+    }
+
+    fn truncate(&mut self, id: ShardId, end: u64) -> io::Result<()> {
+        self.change(id, move |stored| {
+            stored.bytes -= bytes_of(&stored.records.split_off((end - stored.start) as usize))
+        })
+    }
+
+    fn reset(&mut self, id: ShardId, start: u64) -> io::Result<()> {
+        self.0.lock().corrupt.take_if(|shard| *shard == key(id));
+        self.change(id, move |stored| {
+            *stored = Stored {
+                start,
+                ..Stored::default()
+            }
+        })
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.start_sync()()
+    }
+
+    fn start_sync(&mut self) -> SyncJob {
+        let disk = self.clone();
+        let count = self.0.lock().unsynced.len();
+        Box::new(move || {
+            disk.0.lock().persist(count);
+            Ok(())
+        })
+    }
+
+    fn expire(&mut self, id: ShardId, retention: Retention) -> io::Result<()> {
+        self.change(id, move |stored| {
+            let count = stored
+                .records
+                .partition_point(|record| record.time_ms < retention.oldest_ms)
+                .min((retention.keep_from - stored.start) as usize);
+            stored.start += count as u64;
+            stored.bytes -= bytes_of(stored.records.drain(..count).as_slice());
+        })
+    }
+}

@@ -1,0 +1,181 @@
+//! A run: random faults that overlap, and then a time without any, in which every shard must recover.
+
+use scheduler::entity::{ConfigScope, Kind, NodeId, Policy};
+use scheduler::{Command, ConfigChange, GroupChange, MoveRequest};
+
+use super::Checked;
+use super::center::{CLUSTER, GROUP, shard_id};
+use super::disk::Disk;
+use super::world::{BROKERS, CENTER, SHARDS, World};
+
+const FAULTS: usize = 25;
+const RECOVERY_SECONDS: usize = 120;
+
+impl World {
+    pub(super) fn play(&mut self) -> Checked {
+        let min_isr = *self.random.pick(&[1, 2, 2, 2]);
+        self.history.expires = self.random.one_in(3);
+        self.begin(min_isr, self.history.expires.then_some("5s"))?;
+        self.noise = *self.random.pick(&[0, 10, 100]);
+        // Each record has two copies, so one may be destroyed.
+        let mut may_destroy = min_isr > 1;
+        for _ in 0..FAULTS {
+            let pause_ms = self.random.exponential(1_500);
+            self.run(pause_ms)?;
+            self.cause_fault(min_isr, &mut may_destroy);
+        }
+        self.recover()
+    }
+
+    pub(super) fn configure(&mut self, broker: Option<u32>, name: &str, value: Option<&str>) {
+        let scope = ConfigScope {
+            cluster: CLUSTER,
+            node: broker.map(NodeId),
+        };
+        self.center.apply(Command::SetConfig(ConfigChange {
+            scope,
+            expected: None,
+            values: vec![(name.to_owned(), value.map(str::to_owned))],
+        }));
+    }
+
+    fn crash(&mut self, node: u32, until_ms: u64) {
+        let draw = self.random.bits();
+        let machine = self.machine(node);
+        machine.process = None;
+        machine.resumes_ms = until_ms;
+        machine.disk.0.lock().crash(draw);
+    }
+
+    fn cause_fault(&mut self, min_isr: u8, may_destroy: &mut bool) {
+        let id = shard_id(self.random.below(SHARDS.into()) as u32);
+        let shard = self.center.state().shard(id).expect("a shard").clone();
+        let node = self.random.pick(shard.slots()).node.0;
+        let other = 1 + self.random.below(BROKERS.into()) as u32;
+        let until_ms = self.now() + self.random.below(8_000);
+        let name = match self.random.below(24) {
+            0..=1 => {
+                self.crash(node, until_ms);
+                "crash"
+            }
+            2 if self.random.one_in(3) => {
+                (1..=BROKERS).for_each(|node| self.crash(node, 0));
+                "power loss"
+            }
+            3..=4 => {
+                self.machine(node).resumes_ms = until_ms;
+                "pause"
+            }
+            5..=7 => {
+                self.cuts.insert((node, other), until_ms);
+                "cut"
+            }
+            8..=9 => {
+                self.cuts.insert((node, CENTER), until_ms);
+                "cut from the center"
+            }
+            10..=12 => {
+                self.center.apply(Command::StartMove(MoveRequest {
+                    shard: id,
+                    expected: shard.shard_epoch,
+                    kind: Kind::Manual,
+                    from: Some(NodeId(node)),
+                    to: Some(NodeId(other)),
+                    plan: None,
+                }));
+                "move"
+            }
+            13 => {
+                self.center.elect();
+                "election"
+            }
+            14..=15 => {
+                self.machine(node).sync_ms = *self.random.pick(&[0, 50, 400]);
+                "slow disk"
+            }
+            16 => {
+                self.machines.iter().for_each(|(id, machine)| {
+                    machine.disk.0.lock().is_full = *id == node && other > 2
+                });
+                "full disk"
+            }
+            17 => {
+                self.machine(node)
+                    .process
+                    .iter_mut()
+                    .for_each(|process| process.is_stopping = true);
+                "restart"
+            }
+            18 if std::mem::take(may_destroy) => {
+                self.crash(node, until_ms);
+                self.machine(node).disk = Disk::default();
+                self.machine(node).is_wiped = true;
+                "new disk"
+            }
+            19 if std::mem::take(may_destroy) => {
+                self.machine(node).disk.0.lock().corrupt = Some((GROUP.0, id.number));
+                "corruption"
+            }
+            20 => {
+                self.configure(Some(other), scheduler::COPY_RATE, Some("2000"));
+                "copy rate"
+            }
+            21 => {
+                let policy = Policy {
+                    min_isr: min_isr + self.random.below(2) as u8,
+                    replicas: 3 + self.random.below(2) as u8,
+                    ..Policy::default()
+                };
+                self.center.apply(Command::UpdateGroup(GroupChange {
+                    group: GROUP,
+                    policy: Some(policy),
+                    ..GroupChange::default()
+                }));
+                "policy"
+            }
+            _ => {
+                self.center.apply(Command::TransferLeader {
+                    shard: id,
+                    to: Some(NodeId(node)),
+                    expected: None,
+                });
+                "transfer"
+            }
+        };
+        self.trace.push(format!(
+            "{}: {name} {node}/{other} shard {} until {until_ms}",
+            self.now(),
+            id.number
+        ));
+    }
+
+    fn recover(&mut self) -> Checked {
+        self.noise = 0;
+        self.cuts.clear();
+        for machine in self.machines.values_mut() {
+            machine.resumes_ms = 0;
+            machine.sync_ms = 0;
+            machine.disk.0.lock().is_full = false;
+        }
+        let ends = Vec::from_iter((0..SHARDS).map(|shard| self.history.end(shard)));
+        for _ in 0..RECOVERY_SECONDS {
+            self.run(1_000)?;
+            if self.center.state().unhealthy_shards().len() == 0
+                && (0..)
+                    .zip(&ends)
+                    .all(|(shard, end)| self.history.end(shard) > end + 10)
+            {
+                return self.check_last(usize::MAX);
+            }
+        }
+        let state = self.center.state();
+        Err(format!(
+            "no recovery: {:?}",
+            Vec::from_iter(
+                state
+                    .unhealthy_shards()
+                    .map(|id| (id.number, state.shard(id)))
+            )
+        ))
+    }
+}

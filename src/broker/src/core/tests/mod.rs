@@ -1,0 +1,92 @@
+//! The core in a seeded simulation, against the real scheduler and its controller. `SIM_FIRST` and `SIM_SEEDS` select
+//! the seeds.
+
+mod center;
+mod checks;
+mod copies;
+mod disk;
+mod faults;
+mod world;
+
+use std::cell::Cell;
+
+use world::World;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mistake {
+    SkipsTruncation,
+    AcknowledgesUnsynced,
+    ReadsUncommitted,
+    IgnoresProposal,
+    ForgetsUnansweredProposal,
+    CommitsBelowMinIsr,
+    AdmitsIncomplete,
+    IgnoresLease,
+}
+
+thread_local! {
+    pub(super) static MISTAKE: Cell<Option<Mistake>> = const { Cell::new(None) };
+}
+
+type Checked = Result<(), String>;
+
+fn simulate(seed: u64) -> Checked {
+    let mut world = World::new(seed);
+    world.play().map_err(|violation| {
+        format!(
+            "seed {seed}, at {} ms: {violation}\n{}",
+            world.now(),
+            world.trace.join("; ")
+        )
+    })
+}
+
+fn check_seeds(default_count: u64) {
+    let variable = |name| {
+        std::env::var(name)
+            .ok()
+            .map(|text| text.parse().expect(name))
+    };
+    let first = variable("SIM_FIRST").unwrap_or(0);
+    let seeds = first..first + variable("SIM_SEEDS").unwrap_or(default_count);
+    let violations: Vec<String> = seeds.filter_map(|seed| simulate(seed).err()).collect();
+    assert!(
+        violations.is_empty(),
+        "{} seeds fail:\n{}",
+        violations.len(),
+        violations.join("\n")
+    );
+}
+
+#[test]
+fn no_record_is_lost_in_a_sample_of_seeds() {
+    check_seeds(50);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn no_record_is_lost_in_thousands_of_seeds() {
+    check_seeds(5_000);
+}
+
+#[test]
+fn every_mistake_is_found() {
+    use Mistake::*;
+    for mistake in [
+        SkipsTruncation,
+        AcknowledgesUnsynced,
+        ReadsUncommitted,
+        IgnoresProposal,
+        ForgetsUnansweredProposal,
+        CommitsBelowMinIsr,
+        AdmitsIncomplete,
+        IgnoresLease,
+    ] {
+        MISTAKE.set(Some(mistake));
+        let found = (0..500).find_map(|seed| Some((seed, simulate(seed).err()?)));
+        let (seed, violation) = found.unwrap_or_else(|| panic!("{mistake:?} survives"));
+        println!("{mistake:?}: {:.120}", violation);
+        MISTAKE.set(None);
+        assert_eq!(simulate(seed), Ok(()));
+    }
+}

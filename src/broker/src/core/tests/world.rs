@@ -1,0 +1,372 @@
+//! Brokers with their disks, a network that loses, delays and repeats messages, and clients.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use placement_client::cluster::{IsrMember, Layout};
+use scheduler::entity::{NodeId, Policy};
+use scheduler::{Command, NewGroup, Reply, StrayAction};
+use test_random::Random;
+
+use super::Checked;
+use super::center::{CLUSTER, Center, GROUP, node_key, session, shard_id};
+use super::checks::History;
+use super::disk::Disk;
+use crate::core::{Core, Event, Link, Message, Report, Verdict};
+use crate::{ShardId, SyncJob};
+
+pub(super) const BROKERS: u32 = 5;
+pub(super) const SHARDS: u32 = 3;
+/// Stands for the center among the ends of a link.
+pub(super) const CENTER: u32 = 0;
+const STEP_MS: u64 = 20;
+const PASS_MS: u64 = 100;
+const STATUS_MS: u64 = 500;
+const LAG_MS: u64 = 2_000;
+const CALL_TIMEOUT_MS: u64 = 1_000;
+
+#[derive(Default)]
+pub(super) struct Machine {
+    pub(super) disk: Disk,
+    pub(super) process: Option<Process>,
+    /// It is paused or dead until then.
+    pub(super) resumes_ms: u64,
+    /// It has lost its disk, which the center does not know yet.
+    pub(super) is_wiped: bool,
+    pub(super) sync_ms: u64,
+}
+
+pub(super) struct Process {
+    pub(super) member: IsrMember,
+    pub(super) core: Core,
+    pub(super) is_stopping: bool,
+    started_ms: u64,
+    lease_end_ms: u64,
+    sent_revision: u64,
+    revision: u64,
+    sync: Option<(u64, SyncJob)>,
+    /// By the time of their arrival.
+    inbox: BTreeMap<(u64, u64), Input>,
+    appends: BTreeMap<u64, (u32, Vec<Bytes>)>,
+}
+
+enum Input {
+    Message(IsrMember, Message),
+    Layout(Box<Layout>),
+    Verdict(Report, Verdict),
+}
+
+pub(super) struct World {
+    pub(super) center: Center,
+    pub(super) machines: BTreeMap<u32, Machine>,
+    pub(super) history: History,
+    pub(super) random: Random,
+    pub(super) trace: Vec<String>,
+    /// Until when messages from one end to another are lost.
+    pub(super) cuts: BTreeMap<(u32, u32), u64>,
+    /// How many of a thousand messages are lost, how many are late, and how many are repeated.
+    pub(super) noise: u64,
+    /// The chance in a thousand that a broker gets an append in a step.
+    pub(super) load: u64,
+    pub(super) value_bytes: usize,
+    /// Reports whose caller has given up, each with the time at which it reaches the center.
+    late_reports: Vec<(u64, IsrMember, Report)>,
+    serial: u64,
+}
+
+impl World {
+    pub(super) fn new(seed: u64) -> World {
+        World {
+            center: Center::new(),
+            machines: (1..=BROKERS)
+                .map(|node| (node, Machine::default()))
+                .collect(),
+            history: History::default(),
+            random: Random::scrambled(seed),
+            trace: Vec::new(),
+            cuts: BTreeMap::new(),
+            noise: 0,
+            load: 200,
+            value_bytes: 0,
+            late_reports: Vec::new(),
+            serial: 0,
+        }
+    }
+
+    /// Starts the brokers, and creates the group on the first three.
+    pub(super) fn begin(&mut self, min_isr: u8, retention: Option<&str>) -> Checked {
+        self.run(1_000)?;
+        let group = NewGroup {
+            cluster: CLUSTER,
+            name: "orders".to_owned(),
+            shards: SHARDS,
+            policy: Policy {
+                min_isr,
+                ..Policy::default()
+            },
+            assignment: Some(
+                (0..SHARDS)
+                    .map(|shard| (0..3).map(|turn| NodeId(1 + (shard + turn) % 3)).collect())
+                    .collect(),
+            ),
+            settings: retention
+                .map(|time| ("retention".to_owned(), time.to_owned()))
+                .into_iter()
+                .collect(),
+            ..NewGroup::default()
+        };
+        assert_eq!(
+            self.center.apply(Command::CreateGroup(group)),
+            Reply::Group(GROUP)
+        );
+        Ok(())
+    }
+
+    pub(super) fn now(&self) -> u64 {
+        self.center.0.host.now_ms
+    }
+
+    pub(super) fn machine(&mut self, node: u32) -> &mut Machine {
+        self.machines.get_mut(&node).expect("a broker")
+    }
+
+    pub(super) fn run(&mut self, time_ms: u64) -> Checked {
+        for _ in 0..time_ms / STEP_MS {
+            self.center.0.host.now_ms += STEP_MS;
+            let now = self.now();
+            for (_, member, report) in self
+                .late_reports
+                .extract_if(.., |(due_ms, ..)| *due_ms <= now)
+            {
+                self.center.report(member, &report);
+            }
+            for node in 1..=BROKERS {
+                if self.machine(node).resumes_ms <= now
+                    && let Some(mut process) = self
+                        .machine(node)
+                        .process
+                        .take()
+                        .or_else(|| self.start(node))
+                {
+                    self.step(&mut process)?;
+                    let may_stop = process.is_stopping
+                        && self
+                            .center
+                            .apply(Command::RequestShutdown(session(process.member)))
+                            == Reply::Shutdown {
+                                leaders: 0,
+                                in_sync: 0,
+                            };
+                    self.machine(node).process = (!may_stop).then_some(process);
+                }
+            }
+            if now.is_multiple_of(PASS_MS) {
+                self.center.pass();
+            }
+            self.check_electable()?;
+        }
+        Ok(())
+    }
+
+    fn is_cut(&self, from: u32, to: u32) -> bool {
+        self.cuts.get(&(from, to)) > Some(&self.now())
+    }
+
+    fn start(&mut self, node: u32) -> Option<Process> {
+        let member = self.center.register(node, !self.machines[&node].is_wiped)?;
+        self.machine(node).is_wiped = false;
+        Some(Process {
+            member,
+            core: Core::new(member, Box::new(self.machine(node).disk.clone()), LAG_MS),
+            is_stopping: false,
+            started_ms: self.now(),
+            lease_end_ms: 0,
+            sent_revision: 0,
+            revision: 0,
+            sync: None,
+            inbox: BTreeMap::new(),
+            appends: BTreeMap::new(),
+        })
+    }
+
+    fn arrival(&mut self, least_ms: u64) -> (u64, u64) {
+        self.serial += 1;
+        let delay_ms = if self.random.chance(self.noise) {
+            self.random.exponential(1_500)
+        } else {
+            0
+        };
+        (self.now() + least_ms + delay_ms, self.serial)
+    }
+
+    fn step(&mut self, process: &mut Process) -> Checked {
+        let now = self.now();
+        let node = process.member.node;
+        // First, so that a process that resumes serves a client before it learns what it has missed.
+        self.serve_clients(process)?;
+        process.core.tick(now - process.started_ms);
+        if !self.is_cut(node, CENTER) {
+            self.talk_to_center(process);
+        }
+        while let Some(arrived) = process
+            .inbox
+            .first_entry()
+            .filter(|first| first.key().0 <= now)
+        {
+            match arrived.remove() {
+                Input::Message(from, message) => process.core.receive(from, message),
+                Input::Verdict(report, verdict) => process.core.resolve(&report, verdict),
+                Input::Layout(layout) if layout.revision > process.revision => {
+                    process.core.apply(&layout);
+                    process.revision = layout.revision;
+                }
+                Input::Layout(_) => {}
+            }
+        }
+        if let Some((_, job)) = process.sync.take_if(|(due_ms, _)| *due_ms <= now) {
+            let fails = self.machine(node).disk.0.lock().is_full && self.random.one_in(2);
+            process.core.finish_sync(if fails {
+                Err(std::io::ErrorKind::StorageFull.into())
+            } else {
+                job()
+            });
+        }
+        if let Some(job) = process.core.start_sync() {
+            process.sync = Some((
+                now + self.random.exponential(self.machines[&node].sync_ms),
+                job,
+            ));
+        }
+        for link in process.core.ready_links().collect::<Vec<_>>() {
+            while let Some(message) = process.core.take_message(link) {
+                self.send(process.member, link, message);
+            }
+        }
+        for event in process.core.take_events() {
+            match event {
+                Event::Report(report) => self.send_report(process, report),
+                Event::Appended(ticket, result) => {
+                    let (shard, values) = process
+                        .appends
+                        .remove(&ticket)
+                        .expect("one answer for each append");
+                    if let Ok(offset) = result {
+                        self.history.note(shard, offset, values)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, from: IsrMember, link: Link, message: Message) {
+        let (Link::ToLeader(to) | Link::ToFollower(to)) = link;
+        if self.is_cut(from.node, to) || self.random.chance(self.noise) {
+            return;
+        }
+        for message in std::iter::repeat_n(message, 1 + usize::from(self.random.chance(self.noise)))
+        {
+            let arrival = self.arrival(0);
+            if let Some(process) = &mut self.machine(to).process {
+                process.inbox.insert(arrival, Input::Message(from, message));
+            }
+        }
+    }
+
+    fn send_report(&mut self, process: &mut Process, report: Report) {
+        let is_cut = self.is_cut(process.member.node, CENTER);
+        let (wait_ms, verdict) = if is_cut || self.random.chance(3 * self.noise) {
+            let due_ms = self.now() + self.random.exponential(3_000);
+            self.late_reports.extend(
+                self.random
+                    .one_in(2)
+                    .then(|| (due_ms, process.member, report.clone())),
+            );
+            (CALL_TIMEOUT_MS, Verdict::Unknown)
+        } else {
+            (0, self.center.report(process.member, &report))
+        };
+        process
+            .inbox
+            .insert(self.arrival(wait_ms), Input::Verdict(report, verdict));
+    }
+
+    fn talk_to_center(&mut self, process: &mut Process) {
+        let now = self.now();
+        let node = process.member.node;
+        if process.sent_revision < self.center.state().revision() {
+            process.sent_revision = self.center.state().revision();
+            process.inbox.insert(
+                self.arrival(0),
+                Input::Layout(self.center.layout(node).into()),
+            );
+        }
+        if now.is_multiple_of(PASS_MS) {
+            process.lease_end_ms = now + self.center.heartbeat(process.member, process.revision);
+        }
+        if !now.is_multiple_of(STATUS_MS) {
+            return;
+        }
+        process.core.expire(now);
+        self.center
+            .report_status(process.member, process.revision, process.core.status());
+        for stray in process.core.strays() {
+            let id = stray.shard.unwrap();
+            if self.center.state().classify_stray(
+                node_key(node),
+                shard_id(id.number),
+                stray.leader_epoch.max(stray.last_epoch),
+            ) == StrayAction::Removed
+            {
+                process.core.delete(id);
+            }
+        }
+    }
+
+    fn serve_clients(&mut self, process: &mut Process) -> Checked {
+        let has_lease = self.now() < process.lease_end_ms;
+        let number = self.random.below(SHARDS.into()) as u32;
+        let id = ShardId {
+            group: GROUP.0,
+            number,
+        };
+        if self.random.chance(self.load) {
+            self.serial += 1;
+            let values: Vec<Bytes> = (0..=self.random.below(2))
+                .map(|index| {
+                    format!("{}.{index}{}", self.serial, " ".repeat(self.value_bytes)).into()
+                })
+                .collect();
+            match process
+                .core
+                .append(id, values.clone(), self.now(), has_lease)
+            {
+                Ok(ticket) => drop(process.appends.insert(ticket, (number, values))),
+                Err(_) => self.history.refused.extend(values),
+            }
+        }
+        let Ok(committed) = process.core.committed(id, has_lease) else {
+            return Ok(());
+        };
+        if committed.end < self.history.end(number) {
+            return Err(format!(
+                "broker {} reads shard {number} only up to {}",
+                process.member.node, committed.end
+            ));
+        }
+        let offset = if self.random.one_in(20) {
+            committed.start
+        } else {
+            self.history.end(number).max(committed.start)
+        };
+        match process.core.read(id, offset, 100, has_lease) {
+            Ok(batch) => self.history.note(
+                number,
+                offset,
+                batch.records.into_iter().map(|record| record.value),
+            ),
+            Err(_) => Ok(()),
+        }
+    }
+}

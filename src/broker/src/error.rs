@@ -1,0 +1,62 @@
+//! The errors of a broker. Each says whether an append took effect.
+
+use placement_client::Outcome;
+
+/// Why a request failed. Only after [`Error::OutcomeUnknown`] can an append have taken effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// This broker does not lead the shard. Has the leader's default address, if there is a leader and it is known.
+    #[error("not applied: this broker does not lead the shard")]
+    NotLeader(Option<String>),
+    /// The shard cannot serve the request now, but may soon.
+    #[error("not applied: {0}")]
+    Unavailable(String),
+    /// The broker knows no such group or shard. A new one reaches it within milliseconds.
+    #[error("not applied: there is no {0}")]
+    NotFound(String),
+    /// The request would fail again.
+    #[error("not applied: {0}")]
+    Invalid(String),
+    /// The offset is outside this range of committed records, and is not its end.
+    #[error("the offset is outside the committed records {0:?}")]
+    OutOfRange(std::ops::Range<u64>),
+    /// All of the records, or the first ones, may be committed now or later. A retry can duplicate them.
+    #[error("outcome unknown: {0}")]
+    OutcomeUnknown(String),
+    /// The broker cannot start or go on.
+    #[error("{0}")]
+    Fatal(String),
+}
+
+impl Error {
+    /// Whether an append took effect.
+    pub fn outcome(&self) -> Outcome {
+        match self {
+            Error::OutcomeUnknown(_) => Outcome::Unknown,
+            _ => Outcome::NotApplied,
+        }
+    }
+
+    /// Whether the request can safely be sent to the shard's leader again, and may then succeed.
+    pub fn may_retry(&self) -> bool {
+        matches!(
+            self,
+            Error::NotLeader(_) | Error::Unavailable(_) | Error::NotFound(_)
+        )
+    }
+
+    pub(crate) fn unavailable(reason: &str) -> Error {
+        Error::Unavailable(reason.to_owned())
+    }
+
+    pub(crate) fn unknown(reason: &str) -> Error {
+        Error::OutcomeUnknown(reason.to_owned())
+    }
+
+    pub(crate) fn cannot<E: std::fmt::Display>(
+        action: impl std::fmt::Display,
+    ) -> impl FnOnce(E) -> Error {
+        move |cause| Error::Fatal(format!("cannot {action}: {cause}"))
+    }
+}

@@ -1,0 +1,147 @@
+//! Writes records to their segments, and then replaces the manifest, which frees a generation of the write-ahead log.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::{Builder, JoinHandle};
+
+use crc32c::crc32c;
+use prost::Message;
+
+use super::segment::{self, Chunk};
+use super::shard::StoredShard;
+use super::wal::Wal;
+use crate::storage::{corrupt, sync_path};
+
+const FILE: &str = "manifest";
+const FORMAT: u32 = 1;
+/// Every shard depends on the manifest, so the file has it twice, each followed by its checksum.
+const COPIES: usize = 2;
+/// This many segments are written before the first is synced, so that they share a commit of the file system's journal.
+const OPEN_FILES_MAX: usize = 64;
+
+/// The state of the log when a generation of the write-ahead log began.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Manifest {
+    #[prost(uint32, tag = "1")]
+    pub(super) format: u32,
+    /// Random, so that no value of a record can pass for a batch of the write-ahead log.
+    #[prost(uint64, tag = "2")]
+    pub(super) salt: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) generation: u64,
+    #[prost(uint64, tag = "4")]
+    pub(super) last_segment: u64,
+    #[prost(message, repeated, tag = "5")]
+    pub(super) shards: Vec<StoredShard>,
+}
+
+impl Manifest {
+    pub(super) fn create() -> io::Result<Manifest> {
+        Ok(Manifest {
+            salt: getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?,
+            ..Manifest::default()
+        })
+    }
+
+    pub(super) fn of(wal: &Wal, last_segment: u64, shards: Vec<StoredShard>) -> Manifest {
+        Manifest {
+            format: FORMAT,
+            salt: wal.salt,
+            generation: wal.generation,
+            last_segment,
+            shards,
+        }
+    }
+
+    /// `None` for a new log.
+    pub(super) fn read(directory: &Path) -> io::Result<Option<Manifest>> {
+        let path = directory.join(FILE);
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                if !directory.exists() || segment::list(directory)?.is_empty() {
+                    return Ok(None);
+                }
+                Vec::new()
+            }
+            read => read?,
+        };
+        let intact = bytes
+            .chunks((bytes.len() / COPIES).max(1))
+            .find_map(|copy| {
+                let (body, checksum) = copy.split_last_chunk()?;
+                Manifest::decode(body)
+                    .ok()
+                    .filter(|_| crc32c(body).to_be_bytes() == *checksum)
+            });
+        match intact {
+            Some(manifest) if manifest.format == FORMAT => Ok(Some(manifest)),
+            Some(Manifest { format, .. }) => Err(io::Error::other(format!(
+                "{} has format {format}, but this version reads only {FORMAT}",
+                path.display()
+            ))),
+            None => Err(corrupt(format!(
+                "{} is missing or corrupt; move its directory away to copy the replicas from other brokers",
+                path.display()
+            ))),
+        }
+    }
+}
+
+pub(super) struct Checkpoint {
+    pub(super) path: PathBuf,
+    pub(super) chunks: Vec<Chunk>,
+    pub(super) manifest: Manifest,
+}
+
+impl Checkpoint {
+    /// Can be repeated after a failure, because it writes everything again.
+    pub(super) fn write(&self) -> io::Result<()> {
+        for chunks in self.chunks.chunks(OPEN_FILES_MAX) {
+            let files: Vec<_> = chunks
+                .iter()
+                .map(|chunk| chunk.write(&self.path))
+                .collect::<io::Result<_>>()?;
+            files.iter().try_for_each(fs::File::sync_data)?;
+        }
+        let mut copy = self.manifest.encode_to_vec();
+        copy.extend(crc32c(&copy).to_be_bytes());
+        let temporary = self.path.join(FILE).with_extension("new");
+        fs::write(&temporary, copy.repeat(COPIES))?;
+        sync_path(&temporary)?;
+        sync_path(&self.path)?;
+        fs::rename(temporary, self.path.join(FILE))?;
+        sync_path(&self.path)
+    }
+}
+
+pub(super) struct Running {
+    checkpoint: Arc<Checkpoint>,
+    thread: io::Result<JoinHandle<io::Result<()>>>,
+}
+
+impl Running {
+    pub(super) fn start(checkpoint: Arc<Checkpoint>) -> Running {
+        let written = Arc::clone(&checkpoint);
+        Running {
+            checkpoint,
+            thread: Builder::new()
+                .name("checkpoint".to_owned())
+                .spawn(move || written.write()),
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.thread.as_ref().map_or(true, JoinHandle::is_finished)
+    }
+
+    pub(super) fn join(self) -> (Arc<Checkpoint>, io::Result<()>) {
+        let result = self.thread.and_then(|thread| {
+            thread
+                .join()
+                .unwrap_or_else(|_| Err(io::Error::other("the checkpoint has panicked")))
+        });
+        (self.checkpoint, result)
+    }
+}

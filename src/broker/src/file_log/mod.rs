@@ -1,0 +1,346 @@
+//! The included [`Log`]: one write-ahead log for all shards, so that they share each sync, and segment files for each
+//! shard, so that retention can delete them.
+//!
+//! ```text
+//! logs/
+//!   manifest             the segments of every shard, as of the last checkpoint
+//!   wal-0, wal-1         the changes since then
+//!   GROUP-SHARD-N.log    a segment
+//! ```
+//!
+//! New records stay in memory until a checkpoint has appended them to their segments, in the background. Bytes that the
+//! manifest covers never change, so recovery needs only the manifest and the write-ahead log. No segment stays open.
+
+mod checkpoint;
+mod segment;
+mod shard;
+#[cfg(test)]
+mod tests;
+mod wal;
+
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+
+use crate::storage::{bytes_of, corrupt, sync_path};
+use crate::{Directory, Extent, Log, Record, Retention, ShardId, SyncJob};
+use checkpoint::{Checkpoint, Manifest, Running};
+use segment::{Reader, Segment};
+use shard::ShardLog;
+use wal::{Change, Wal};
+
+const SUBDIRECTORY: &str = "logs";
+/// A checkpoint begins when the write-ahead log has this size, and as much again for this many shards.
+const CHECKPOINT_BYTES: u64 = 8 << 20;
+const CHECKPOINT_SHARDS: u64 = 1_000;
+/// Appends leave this much of the disk free, besides what the next checkpoint needs.
+const RESERVED_BYTES: u64 = 8 << 20;
+/// The free space is checked again after this many appended bytes.
+const SPACE_CHECK_BYTES: u64 = 1 << 20;
+
+/// A [`Log`] in files, with checksums. It survives a torn write, deletes expired segments, and refuses appends shortly
+/// before the disk is full.
+pub struct FileLog {
+    path: PathBuf,
+    shards: HashMap<ShardId, ShardLog>,
+    wal: Wal,
+    reader: Reader,
+    checkpoint: Option<Running>,
+    /// Why the last attempt at the checkpoint failed.
+    checkpoint_failure: Option<String>,
+    checkpoint_bytes: u64,
+    last_segment: u64,
+    /// Bytes that can be appended before the free space is checked.
+    unchecked_bytes: u64,
+    /// The size of the last append that did not fit.
+    refused_bytes: u64,
+}
+
+impl FileLog {
+    /// Opens or creates the log in the subdirectory `logs`.
+    pub fn open(directory: &Directory) -> io::Result<FileLog> {
+        let path = directory.path().join(SUBDIRECTORY);
+        let stored = Manifest::read(&path)?;
+        let is_new = stored.is_none();
+        if is_new {
+            directory.report_loss()?;
+        }
+        let manifest = stored.map_or_else(Manifest::create, Ok)?;
+        let mut shards: HashMap<ShardId, ShardLog> = manifest
+            .shards
+            .into_iter()
+            .map(|stored| (stored.id, stored.into()))
+            .collect();
+        if !is_new
+            && !wal::replay(&path, manifest.salt, manifest.generation, |id, change| {
+                drop(apply(&mut shards, id, change))
+            })?
+        {
+            log::error!(
+                "{}: the write-ahead log is corrupt, so the replicas must catch up before they lead",
+                path.display()
+            );
+            directory.report_loss()?;
+        }
+        fs::create_dir_all(&path)?;
+        sync_path(directory.path())?;
+        let mut unlisted: HashSet<PathBuf> = segment::list(&path)?.into_iter().collect();
+        for shard in shards.values_mut() {
+            shard.check_segments(&path);
+            for segment in &shard.segments {
+                unlisted.remove(&segment.path(&path, shard.id));
+            }
+        }
+        let mut log = FileLog {
+            wal: Wal::open(&path, manifest.salt, manifest.generation + 1)?,
+            path,
+            shards,
+            reader: Reader::default(),
+            checkpoint: None,
+            checkpoint_failure: None,
+            checkpoint_bytes: CHECKPOINT_BYTES,
+            last_segment: manifest.last_segment,
+            unchecked_bytes: 0,
+            refused_bytes: 0,
+        };
+        unlisted.iter().try_for_each(fs::remove_file)?;
+        // A generation that neither file has seen, so that nothing behind a torn write can count later.
+        log.wal.next_generation();
+        log.plan_checkpoint().write()?;
+        log.shards.values_mut().for_each(ShardLog::release_memory);
+        Ok(log)
+    }
+
+    fn change(&mut self, id: ShardId, change: Change) {
+        self.wal.push(id, &change);
+        let dropped = apply(&mut self.shards, id, change);
+        self.wal
+            .garbage
+            .extend(dropped.iter().map(|segment| segment.path(&self.path, id)));
+    }
+
+    fn plan_checkpoint(&mut self) -> Checkpoint {
+        let chunks: Vec<_> = self
+            .shards
+            .values_mut()
+            .flat_map(|shard| shard.plan(&mut self.last_segment))
+            .collect();
+        for chunk in &chunks {
+            self.reader
+                .remember(chunk.segment.number, chunk.segment.end, chunk.segment.bytes);
+        }
+        let shards = self.shards.values().map(ShardLog::stored).collect();
+        Checkpoint {
+            path: self.path.clone(),
+            chunks,
+            manifest: Manifest::of(&self.wal, self.last_segment, shards),
+        }
+    }
+
+    /// Takes the result of a checkpoint that has ended, and repeats one that has failed.
+    fn poll_checkpoint(&mut self, waits: bool) {
+        let Some(running) = self
+            .checkpoint
+            .take_if(|running| waits || running.has_ended())
+        else {
+            return;
+        };
+        let (checkpoint, result) = running.join();
+        self.checkpoint_failure = result
+            .err()
+            .map(|error| format!("cannot write the segments: {error}"));
+        if self.checkpoint_failure.is_some() {
+            self.checkpoint = Some(Running::start(checkpoint));
+            return;
+        }
+        self.shards.values_mut().for_each(ShardLog::release_memory);
+        // It may have created a file again that was deleted meanwhile.
+        for chunk in &checkpoint.chunks {
+            let is_listed = |shard: &ShardLog| {
+                shard
+                    .segments
+                    .iter()
+                    .rev()
+                    .any(|segment| segment.number == chunk.segment.number)
+            };
+            if !self.shards.get(&chunk.shard).is_some_and(is_listed) {
+                self.wal
+                    .garbage
+                    .push(chunk.segment.path(&self.path, chunk.shard));
+            }
+        }
+    }
+
+    fn checkpoint_size(&self) -> u64 {
+        self.checkpoint_bytes + self.checkpoint_bytes * self.shards.len() as u64 / CHECKPOINT_SHARDS
+    }
+
+    /// A full disk must not stop checkpoints and deletions, so appends end earlier.
+    fn admit(&mut self, bytes: u64) -> io::Result<()> {
+        self.poll_checkpoint(false);
+        if let Some(cause) = &self.checkpoint_failure {
+            return Err(io::Error::other(cause.clone()));
+        }
+        if bytes >= self.unchecked_bytes {
+            let disk = rustix::fs::statvfs(&self.path)?;
+            let free = disk.f_bavail * disk.f_frsize;
+            let wanted = if bytes == 0 {
+                self.refused_bytes
+            } else {
+                bytes
+            };
+            let unwritten = self.wal.bytes()
+                + self
+                    .checkpoint
+                    .as_ref()
+                    .map_or(0, |_| self.checkpoint_size());
+            // Each record is written twice, and each shard may need another block.
+            let needed =
+                RESERVED_BYTES + unwritten + 2 * wanted + self.shards.len() as u64 * disk.f_frsize;
+            if free < needed {
+                self.unchecked_bytes = 0;
+                self.refused_bytes = wanted;
+                return Err(io::Error::new(
+                    ErrorKind::StorageFull,
+                    format!("the disk of {} is full", self.path.display()),
+                ));
+            }
+            self.unchecked_bytes = bytes + SPACE_CHECK_BYTES;
+        }
+        self.unchecked_bytes -= bytes;
+        Ok(())
+    }
+}
+
+/// Changes a shard in memory, and returns the segments that it has lost.
+fn apply(shards: &mut HashMap<ShardId, ShardLog>, id: ShardId, change: Change) -> Vec<Segment> {
+    let shard = shards.entry(id).or_insert_with(|| ShardLog::empty(id, 0));
+    let dropped = match change {
+        Change::Append(record) => {
+            shard.push(record);
+            return Vec::new();
+        }
+        Change::Truncate(end) => shard.truncate(end),
+        Change::Trim(start) => shard.trim(start),
+        Change::Reset(start) => std::mem::replace(shard, ShardLog::empty(id, start)).segments,
+    };
+    if shard.end == 0 {
+        shards.remove(&id);
+    }
+    dropped
+}
+
+impl Log for FileLog {
+    fn shards(&self) -> Vec<ShardId> {
+        self.shards.keys().copied().collect()
+    }
+
+    fn extent(&self, shard: ShardId) -> Extent {
+        self.shards
+            .get(&shard)
+            .map(ShardLog::extent)
+            .unwrap_or_default()
+    }
+
+    fn read(&mut self, shard: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>> {
+        let log = holding(&self.shards, shard, offset)?;
+        let memory_start = log.memory_start();
+        if offset >= memory_start {
+            return Ok(log.read_memory(offset, bytes as u64));
+        }
+        let segment = log
+            .segments
+            .get(
+                log.segments
+                    .partition_point(|segment| segment.end <= offset),
+            )
+            .ok_or_else(|| corrupt("a segment is not listed"))?;
+        self.reader.read(
+            &segment.path(&self.path, shard),
+            segment,
+            offset..segment.end.min(memory_start),
+            bytes as u64,
+        )
+    }
+
+    fn append(&mut self, shard: ShardId, records: &[Record]) -> io::Result<()> {
+        self.admit(bytes_of(records))?;
+        for record in records {
+            // A slice would keep its whole network buffer in memory until the checkpoint.
+            self.change(
+                shard,
+                Change::Append(Record::new(
+                    record.epoch,
+                    record.time_ms,
+                    record.value.to_vec(),
+                )),
+            );
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self, shard: ShardId, end: u64) -> io::Result<()> {
+        if end != self.extent(shard).offsets.end {
+            holding(&self.shards, shard, end)?;
+            self.change(shard, Change::Truncate(end));
+        }
+        Ok(())
+    }
+
+    fn reset(&mut self, shard: ShardId, start: u64) -> io::Result<()> {
+        self.change(shard, Change::Reset(start));
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.start_sync()()
+    }
+
+    fn start_sync(&mut self) -> SyncJob {
+        // Waiting for a checkpoint that has fallen behind bounds the memory.
+        self.poll_checkpoint(self.wal.bytes() >= 4 * self.checkpoint_size());
+        let begins_checkpoint = self.checkpoint.is_none()
+            && self.wal.bytes() >= self.checkpoint_size()
+            && self.wal.is_written();
+        let job = self.wal.seal_batch(begins_checkpoint);
+        if begins_checkpoint {
+            self.checkpoint = Some(Running::start(self.plan_checkpoint().into()));
+        }
+        job
+    }
+
+    fn epoch_at(&mut self, shard: ShardId, offset: u64) -> io::Result<u64> {
+        Ok(holding(&self.shards, shard, offset)?.epoch_at(offset))
+    }
+
+    fn expire(&mut self, shard: ShardId, retention: Retention) -> io::Result<()> {
+        if let Some(start) = self
+            .shards
+            .get_mut(&shard)
+            .and_then(|log| log.expired_until(retention))
+        {
+            self.change(shard, Change::Trim(start));
+        }
+        Ok(())
+    }
+}
+
+fn holding(shards: &HashMap<ShardId, ShardLog>, id: ShardId, offset: u64) -> io::Result<&ShardLog> {
+    let found = shards
+        .get(&id)
+        .filter(|shard| (shard.start..shard.end).contains(&offset));
+    found.ok_or_else(|| {
+        io::Error::new(
+            ErrorKind::InvalidInput,
+            format!("there is no record at offset {offset}"),
+        )
+    })
+}
+
+impl Drop for FileLog {
+    /// The checkpoint must not outlive the lock on the directory.
+    fn drop(&mut self) {
+        self.checkpoint.take().map(Running::join);
+    }
+}

@@ -1,0 +1,191 @@
+//! Segment files. Each record is `checksum: u32, length: u32, epoch: u64, time: u64, value`, in big-endian. The
+//! checksum begins from the offset, so a record in the wrong place is corrupt too.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use bytes::{Buf, BufMut};
+use crc32c::crc32c_append;
+
+use crate::storage::{HEADER_BYTES, bytes_of, corrupt};
+use crate::{Record, ShardId};
+
+const EXTENSION: &str = "log";
+const CHECKSUM_BYTES: usize = size_of::<u32>();
+/// The distance between remembered positions, and the size of the read buffer.
+const STRIDE_BYTES: usize = 64 << 10;
+/// About 4 MiB of them.
+const POSITIONS_MAX: usize = 100_000;
+
+/// The part of a file that counts.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Segment {
+    /// Unique among all shards.
+    #[prost(uint64, tag = "1")]
+    pub(super) number: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) start: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) end: u64,
+    #[prost(uint64, tag = "4")]
+    pub(super) bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub(super) first_ms: u64,
+    /// The greatest time of its records.
+    #[prost(uint64, tag = "6")]
+    pub(super) last_ms: u64,
+    /// It gets no more records.
+    #[prost(bool, tag = "7")]
+    pub(super) is_closed: bool,
+}
+
+impl Segment {
+    pub(super) fn path(&self, directory: &Path, shard: ShardId) -> PathBuf {
+        directory.join(format!(
+            "{}-{}-{}.{EXTENSION}",
+            shard.group, shard.number, self.number
+        ))
+    }
+}
+
+pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths: Vec<PathBuf> = directory
+        .read_dir()?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<_>>()?;
+    paths.retain(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == EXTENSION)
+    });
+    Ok(paths)
+}
+
+/// Records that a checkpoint appends to a segment.
+pub(super) struct Chunk {
+    pub(super) shard: ShardId,
+    /// As it is without them.
+    pub(super) segment: Segment,
+    pub(super) records: Vec<Record>,
+}
+
+impl Chunk {
+    /// Returns the file, which is not synced yet.
+    pub(super) fn write(&self, directory: &Path) -> io::Result<File> {
+        let mut bytes = Vec::with_capacity(bytes_of(&self.records) as usize);
+        for (offset, record) in (self.segment.end..).zip(&self.records) {
+            let start = bytes.len();
+            bytes.put_u32(0);
+            bytes.put_u32(record.value.len() as u32);
+            bytes.put_u64(record.epoch);
+            bytes.put_u64(record.time_ms);
+            bytes.put_slice(&record.value);
+            let (checksum, covered) = bytes[start..].split_at_mut(CHECKSUM_BYTES);
+            checksum.copy_from_slice(&crc32c_append(offset as u32, covered).to_be_bytes());
+        }
+        let file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.segment.path(directory, self.shard))?;
+        file.write_all_at(&bytes, self.segment.bytes)?;
+        Ok(file)
+    }
+}
+
+/// Reads segments. It remembers where it has seen records, by segment and offset, in place of an index on disk.
+#[derive(Default)]
+pub(super) struct Reader(BTreeMap<(u64, u64), u64>);
+
+impl Reader {
+    pub(super) fn remember(&mut self, segment: u64, offset: u64, position: u64) {
+        if self.0.len() >= POSITIONS_MAX {
+            self.0.clear();
+        }
+        self.0.insert((segment, offset), position);
+    }
+
+    pub(super) fn read(
+        &mut self,
+        path: &Path,
+        segment: &Segment,
+        offsets: Range<u64>,
+        bytes: u64,
+    ) -> io::Result<Vec<Record>> {
+        let mut records = Vec::new();
+        match self.scan(path, segment, offsets, bytes, &mut records) {
+            Err(error) if records.is_empty() => {
+                let is_lost =
+                    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
+                        || rustix::io::Errno::from_io_error(&error) == Some(rustix::io::Errno::IO);
+                Err(io::Error::new(
+                    if is_lost {
+                        ErrorKind::InvalidData
+                    } else {
+                        error.kind()
+                    },
+                    format!("{}: {error}", path.display()),
+                ))
+            }
+            _ => Ok(records),
+        }
+    }
+
+    fn scan(
+        &mut self,
+        path: &Path,
+        segment: &Segment,
+        offsets: Range<u64>,
+        mut bytes: u64,
+        records: &mut Vec<Record>,
+    ) -> io::Result<()> {
+        let known = self
+            .0
+            .range((segment.number, 0)..=(segment.number, offsets.start))
+            .next_back();
+        let (first, mut position) = known.map_or((segment.start, 0), |((_, offset), position)| {
+            (*offset, *position)
+        });
+        let mut remembered = position;
+        let mut file = BufReader::with_capacity(STRIDE_BYTES, File::open(path)?);
+        file.seek(SeekFrom::Start(position))?;
+        for offset in first..offsets.end {
+            let mut header = [0; HEADER_BYTES];
+            file.read_exact(&mut header)?;
+            let mut fields = &header[..];
+            let checksum = fields.get_u32();
+            let length = fields.get_u32();
+            position += HEADER_BYTES as u64 + u64::from(length);
+            if position > segment.bytes {
+                return Err(corrupt(format!("record {offset} has a wrong length")));
+            }
+            if offset < offsets.start {
+                file.seek_relative(length.into())?;
+            } else {
+                let mut value = vec![0; length as usize];
+                file.read_exact(&mut value)?;
+                if crc32c_append(
+                    crc32c_append(offset as u32, &header[CHECKSUM_BYTES..]),
+                    &value,
+                ) != checksum
+                {
+                    return Err(corrupt(format!("record {offset} has a wrong checksum")));
+                }
+                let record = Record::new(fields.get_u64(), fields.get_u64(), value);
+                bytes = bytes.saturating_sub(record.bytes());
+                records.push(record);
+            }
+            if position >= remembered + STRIDE_BYTES as u64 {
+                remembered = position;
+                self.remember(segment.number, offset + 1, position);
+            }
+            if bytes == 0 && !records.is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,52 @@
+//! Replication, failover and moves for a message broker. You write the protocol and, if you wish, the storage.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! use placement_broker::client::{Client, broker::Registration, cluster::cluster};
+//! use placement_broker::{Broker, FileLog, Options};
+//!
+//! let center = Client::new(["127.0.0.1:8871"])?;
+//! let registration = Registration::new(cluster("log", "main"), 1)?.address("10.0.0.1:9092");
+//! let options = Options::new(registration, "/var/lib/broker").replication("10.0.0.1:9093");
+//! let (broker, running) = Broker::start(center, options, FileLog::open).await?;
+//! tokio::spawn(async move {
+//!     // Your protocol's handlers:
+//!     let shard = broker.shard_of("orders", b"customer-7")?;
+//!     let offset = broker.append(shard, vec!["a record".into()]).await?;
+//!     broker.read(shard, offset, 1 << 20).await
+//! });
+//! running.until_signal().await?.finish()?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A *group* is a topic, and a *shard* one of its partitions. [`Log`] is the storage, [`Producer`] helps your clients,
+//! and [`core`] has the rules without the runtime. `docs/guides/build-a-broker.md` walks through a complete broker.
+
+mod clock;
+pub mod conformance;
+pub mod core;
+mod error;
+mod file_log;
+mod producer;
+mod runtime;
+mod storage;
+
+pub use bytes::Bytes;
+pub use error::Error;
+pub use file_log::FileLog;
+pub use placement_client as client;
+pub use placement_client::cluster::ShardId;
+pub use producer::{Delivery, Producer, Written};
+pub use runtime::{Broker, Exit, Options, Running};
+pub use storage::{Directory, Extent, Log, Record, Retention, SyncJob};
+
+pub use crate::core::Batch;
+
+/// The most bytes in one append, with 24 counted for each record's header.
+pub const APPEND_BYTES_MAX: usize = 32 << 20;
+
+/// Compiles the examples of the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/guides/build-a-broker.md")]
+pub struct Guide;

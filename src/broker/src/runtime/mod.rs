@@ -1,0 +1,230 @@
+//! The broker on tokio. One thread of its own runs the core, the log and the replication, so that a log that blocks
+//! delays neither the heartbeats nor the caller's tasks.
+
+mod driver;
+mod lifecycle;
+mod options;
+mod peers;
+mod reports;
+mod tls;
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use placement_client::Client;
+use placement_client::broker::{Broker as Session, ShardWriter};
+use placement_client::cluster::{
+    ClusterName, ClusterView, LeaderTables, Leaders, is_assignment_group, shard_of,
+};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+pub use lifecycle::{Exit, Running};
+pub use options::Options;
+
+use crate::{APPEND_BYTES_MAX, Batch, Error, ShardId, clock};
+use driver::Calls;
+
+/// The listener at which other brokers replicate. Without it they use the default address.
+const REPLICATION_LISTENER: &str = "replication";
+/// How long an error waits for the leader of a shard that has no replica here.
+const LOOKUP_TIME: Duration = Duration::from_millis(500);
+/// The groups whose leaders are followed for that.
+const LOOKUPS_MAX: usize = 10_000;
+
+/// A running broker, for the handlers of your protocol. Cheap to clone. See [`Broker::start`].
+#[derive(Clone)]
+pub struct Broker(Arc<Handle>);
+
+struct Handle {
+    calls: Calls,
+    connections: mpsc::Sender<std::net::TcpStream>,
+    view: ClusterView,
+    /// Weak, so that the heartbeats end with [`Running`].
+    session: Weak<Session>,
+    center: Client,
+    cluster: ClusterName,
+    tables: OnceLock<LeaderTables>,
+    leaders: Mutex<HashMap<u32, Leaders>>,
+}
+
+impl Broker {
+    /// The shard of a group with this number.
+    pub fn shard(&self, group: &str, number: u32) -> Result<ShardId, Error> {
+        self.find(group, |_| number)
+    }
+
+    /// The shard of a group that has this key.
+    pub fn shard_of(&self, group: &str, key: impl AsRef<[u8]>) -> Result<ShardId, Error> {
+        self.find(group, |shards| shard_of(key.as_ref(), shards).unwrap_or(0))
+    }
+
+    fn find(&self, name: &str, choose: impl FnOnce(u32) -> u32) -> Result<ShardId, Error> {
+        let layout = self.0.view.layout();
+        let group = layout
+            .group(name)
+            .ok_or_else(|| Error::NotFound(format!("group {name:?}")))?;
+        match choose(group.shards) {
+            _ if is_assignment_group(group) => Err(Error::Invalid(format!(
+                "{name:?} is an assignment group, which has no logs"
+            ))),
+            number if number < group.shards => Ok(ShardId {
+                group: group.id,
+                number,
+            }),
+            number => Err(Error::NotFound(format!("shard {name}/{number}"))),
+        }
+    }
+
+    /// Appends records, and returns the offset of the first one once all in-sync replicas have synced them. Concurrent
+    /// calls share messages and syncs. Dropping the future abandons the reply, not the records.
+    pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
+        let (reply, result) = oneshot::channel();
+        let time_ms = clock::unix_ms();
+        self.0
+            .calls
+            .send(move |state| {
+                match state
+                    .core
+                    .append(shard, values, time_ms, state.lease.holds())
+                {
+                    Ok(ticket) => drop(state.appends.insert(ticket, reply)),
+                    Err(error) => drop(reply.send(Err(error))),
+                }
+            })
+            .await?;
+        self.with_leader(
+            shard,
+            result
+                .await
+                .unwrap_or_else(|_| Err(Error::unknown("the broker has stopped"))),
+        )
+        .await
+    }
+
+    /// Reads up to about `bytes` of committed records, and at least one unless `offset` is their end. Only the leader
+    /// reads.
+    pub async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
+        let read = self.0.calls.ask(move |state| {
+            state.core.read(
+                shard,
+                offset,
+                bytes.min(APPEND_BYTES_MAX),
+                state.lease.holds(),
+            )
+        });
+        self.with_leader(shard, read.await?).await
+    }
+
+    /// The offsets of the committed records. They include every record that was acknowledged before the call, and
+    /// [`Log::commit`](crate::Log::commit) has seen them, so a state of your own can be read linearizably afterwards.
+    pub async fn committed(&self, shard: ShardId) -> Result<Range<u64>, Error> {
+        let offsets = self
+            .0
+            .calls
+            .ask(move |state| state.core.committed(shard, state.lease.holds()));
+        self.with_leader(shard, offsets.await?).await
+    }
+
+    /// Waits while a [`read`](Broker::read) at `offset` would return no records and no error. Use a timeout for a long
+    /// poll.
+    pub async fn wait_for(&self, shard: ShardId, offset: u64) {
+        let subscribe = move |state: &mut driver::State| {
+            let is_at_end = state
+                .core
+                .committed(shard, state.lease.holds())
+                .is_ok_and(|committed| committed.end == offset);
+            is_at_end.then(|| state.readers.entry(shard).or_default().subscribe())
+        };
+        while let Ok(Some(mut advanced)) = self.0.calls.ask(subscribe).await {
+            let _ = advanced.changed().await;
+        }
+    }
+
+    /// The brokers, the groups with their settings, and the shards that have a replica here.
+    pub fn view(&self) -> ClusterView {
+        self.0.view.clone()
+    }
+
+    /// Writes keys in the center only while this broker leads the shard, such as its consumers' offsets. Take a new one
+    /// for each write.
+    pub fn writer(&self, shard: ShardId) -> Result<ShardWriter, Error> {
+        let session = self.0.session.upgrade().ok_or_else(driver::stopped)?;
+        let layout = self.0.view.layout();
+        let led = layout
+            .shards
+            .get(&shard)
+            .filter(|known| known.leader == session.member().node);
+        let (group, led) = layout
+            .groups
+            .get(&shard.group)
+            .zip(led)
+            .ok_or(Error::NotLeader(None))?;
+        Ok(session.shard_writer(&group.name, shard.number, led.leader_epoch))
+    }
+
+    /// Takes a connection of another broker; see [`Options::shared_port`].
+    pub fn serve_peer(&self, connection: TcpStream) {
+        // The peer connects again.
+        let _ = connection
+            .into_std()
+            .map(|connection| self.0.connections.try_send(connection));
+    }
+
+    async fn with_leader<T>(&self, shard: ShardId, result: Result<T, Error>) -> Result<T, Error> {
+        match result {
+            Err(Error::NotLeader(_)) => {
+                Err(Error::NotLeader(Box::pin(self.leader_address(shard)).await))
+            }
+            result => result,
+        }
+    }
+
+    async fn leader_address(&self, shard: ShardId) -> Option<String> {
+        let handle = &self.0;
+        let hosted = handle
+            .view
+            .layout()
+            .shards
+            .get(&shard)
+            .map(|known| known.leader);
+        let leader = match hosted {
+            Some(leader) => leader,
+            None => self.leaders(shard.group).await?.shard(shard.number)?.node,
+        };
+        // A client that is sent back to this broker would not pause.
+        let me = handle.session.upgrade()?.member().node;
+        handle
+            .view
+            .layout()
+            .nodes
+            .get(&leader)
+            .filter(|_| leader != me)?
+            .addresses
+            .first()
+            .cloned()
+    }
+
+    async fn leaders(&self, group: u32) -> Option<Leaders> {
+        let handle = &self.0;
+        if let Some(known) = handle.leaders.lock().get(&group) {
+            return Some(known.clone());
+        }
+        let name = handle.view.layout().groups.get(&group)?.name.clone();
+        let tables = handle
+            .tables
+            .get_or_init(|| handle.center.leader_tables(handle.cluster.clone(), None));
+        let leaders = timeout(LOOKUP_TIME, tables.group(&name)).await.ok()?.ok()?;
+        let mut known = handle.leaders.lock();
+        if known.len() >= LOOKUPS_MAX {
+            known.clear();
+        }
+        known.insert(group, leaders.clone());
+        Some(leaders)
+    }
+}

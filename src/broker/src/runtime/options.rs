@@ -1,0 +1,110 @@
+//! What a builder tells the runtime.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use placement_client::broker::Registration;
+use placement_client::cluster::Resources;
+
+const LAG: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) type OnBroadcast = Arc<dyn Fn(&str, &str) -> Result<String, String> + Send + Sync>;
+
+/// How to run a broker. It needs [`replication`](Options::replication) or [`shared_port`](Options::shared_port).
+#[derive(Clone)]
+#[must_use]
+pub struct Options {
+    pub(super) registration: Registration,
+    pub(super) directory: PathBuf,
+    pub(super) replication: Option<String>,
+    pub(super) bind: Option<String>,
+    pub(super) shares_port: bool,
+    pub(super) is_durable: bool,
+    pub(super) lag: Duration,
+    pub(super) shutdown_timeout: Duration,
+    pub(super) capacity: Resources,
+    /// `None` ignores fleet commands.
+    pub(super) on_broadcast: Option<OnBroadcast>,
+}
+
+impl Options {
+    /// The `registration` has the broker's id, the address for your clients, and its labels.
+    pub fn new(registration: Registration, directory: impl Into<PathBuf>) -> Options {
+        Options {
+            registration,
+            directory: directory.into(),
+            replication: None,
+            bind: None,
+            shares_port: false,
+            is_durable: true,
+            lag: LAG,
+            shutdown_timeout: SHUTDOWN_TIMEOUT,
+            capacity: Resources::default(),
+            on_broadcast: Some(Arc::new(|_, _| {
+                Err("declined: the broker handles no broadcasts".to_owned())
+            })),
+        }
+    }
+
+    /// The `host:port` at which the other brokers reach this one, and on which it listens for them.
+    pub fn replication(mut self, address: impl Into<String>) -> Options {
+        self.replication = Some(address.into());
+        self
+    }
+
+    /// Listens for replication here instead, such as on `0.0.0.0:9093` behind a NAT.
+    pub fn bind(mut self, address: impl Into<String>) -> Options {
+        self.bind = Some(address.into());
+        self
+    }
+
+    /// Replicates over the port of your own protocol. Pass the connections that begin with a TLS handshake or with
+    /// HTTP/2's preface to [`Broker::serve_peer`](crate::Broker::serve_peer).
+    pub fn shared_port(mut self) -> Options {
+        self.shares_port = true;
+        self
+    }
+
+    /// How far a follower may be behind before it leaves the ISR. 10 seconds by default.
+    pub fn lag(mut self, lag: Duration) -> Options {
+        self.lag = lag;
+        self
+    }
+
+    /// How long a shutdown waits for the leaderships to move. 10 seconds by default.
+    pub fn shutdown_timeout(mut self, limit: Duration) -> Options {
+        self.shutdown_timeout = limit;
+        self
+    }
+
+    /// What the broker can sustain, by which the center balances it. A rate of 0, the default, is not balanced. With 0
+    /// for the disk, the broker reports its file system; otherwise its logs and the files beside them.
+    pub fn capacity(mut self, capacity: Resources) -> Options {
+        self.capacity = capacity;
+        self
+    }
+
+    /// Declares that a crash can lose synced records, as with a log in memory. The replicas must then catch up before
+    /// they lead, and after a crash of all of them, an administrator has to recover the shards.
+    pub fn not_durable(mut self) -> Options {
+        self.is_durable = false;
+        self
+    }
+
+    /// Answers broadcasts, given their subject and payload. It may block.
+    pub fn on_broadcast(
+        mut self,
+        answer: impl Fn(&str, &str) -> Result<String, String> + Send + Sync + 'static,
+    ) -> Options {
+        self.on_broadcast = Some(Arc::new(answer));
+        self
+    }
+
+    /// Ignores broadcasts and rolling restarts, for a broker whose supervisor handles them.
+    pub fn without_fleet_commands(mut self) -> Options {
+        self.on_broadcast = None;
+        self
+    }
+}

@@ -1,0 +1,209 @@
+//! What a broker needs from its storage.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use placement_client::broker::DataDirectory;
+
+use crate::ShardId;
+
+/// What a record takes besides its value.
+pub(crate) const HEADER_BYTES: usize = 24;
+/// Holds the broker epoch of the last run, if that run closed its log.
+const CLEAN_SHUTDOWN_FILE: &str = "stopped";
+
+/// An entry of a shard's log. A [`Log`] must return it exactly as it got it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Record {
+    /// The leader epoch in which it was appended, by which replicas find where they diverge.
+    pub epoch: u64,
+    /// When the leader appended it, in Unix milliseconds.
+    pub time_ms: u64,
+    /// What was passed to [`Broker::append`](crate::Broker::append).
+    pub value: Bytes,
+}
+
+impl Record {
+    /// A record that was read from storage.
+    pub fn new(epoch: u64, time_ms: u64, value: impl Into<Bytes>) -> Record {
+        Record {
+            epoch,
+            time_ms,
+            value: value.into(),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        (HEADER_BYTES + self.value.len()) as u64
+    }
+}
+
+pub(crate) fn bytes_of(records: &[Record]) -> u64 {
+    records.iter().map(Record::bytes).sum()
+}
+
+/// What a [`Log`] has of one shard. The default is an empty log at offset 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Extent {
+    /// From the first record to the one that is appended next.
+    pub offsets: Range<u64>,
+    /// About how much space the records take.
+    pub bytes: u64,
+    /// Set if some of them are known to be unreadable. It counts when the broker starts.
+    pub damage: Option<String>,
+}
+
+impl Extent {
+    /// An undamaged log.
+    pub fn new(offsets: Range<u64>, bytes: u64) -> Extent {
+        Extent {
+            offsets,
+            bytes,
+            damage: None,
+        }
+    }
+}
+
+/// Which records [`Log::expire`] may delete, by the group's setting `retention`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Retention {
+    /// The records from this offset on must stay, whatever the other fields say.
+    pub keep_from: u64,
+    /// Records with an earlier time have expired. 0 if there is no limit on their age.
+    pub oldest_ms: u64,
+    /// Older records have expired if the newer ones take this much. `u64::MAX` if there is no such limit.
+    pub bytes_max: u64,
+}
+
+/// The part of a sync that runs on another thread.
+pub type SyncJob = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
+/// The logs of all shards of one broker. Test an implementation with [`conformance::check`](crate::conformance::check).
+///
+/// One thread calls it, and all shards wait while a call blocks. A shard that it does not have is empty at offset 0.
+///
+/// * A change is visible at once, and durable after the next sync. A crash may undo each shard's latest unsynced
+///   changes, but not an earlier one alone.
+/// * A change that fails has no effect. Its replica is reported as failing until an `append` without records succeeds.
+/// * A read of corrupt data fails with [`ErrorKind::InvalidData`]. The replica is then copied anew from another broker.
+pub trait Log: Send + 'static {
+    /// The shards that it has.
+    fn shards(&self) -> Vec<ShardId>;
+
+    /// The offsets and the size of a shard. It is called often, so answer from memory.
+    fn extent(&self, shard: ShardId) -> Extent;
+
+    /// Reads at least the record at `offset`, which exists, and the following ones until they have about `bytes`.
+    fn read(&mut self, shard: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>>;
+
+    /// Adds records at the end. They are not committed yet.
+    fn append(&mut self, shard: ShardId, records: &[Record]) -> io::Result<()>;
+
+    /// Removes the records from `end` on, which is within the shard's offsets.
+    fn truncate(&mut self, shard: ShardId, end: u64) -> io::Result<()>;
+
+    /// Removes all records of a shard, whose next one gets the offset `start`. With 0, the shard is deleted.
+    fn reset(&mut self, shard: ShardId, start: u64) -> io::Result<()>;
+
+    /// Makes all changes so far durable, and also what was found when the log was opened. It is retried after a
+    /// failure, and must not succeed unless the changes before that are durable too: a repeated `fsync` does not prove
+    /// that.
+    fn sync(&mut self) -> io::Result<()>;
+
+    /// Like [`Log::sync`], but leaves the waiting to a job, during which the other methods are called. One job runs at
+    /// a time.
+    fn start_sync(&mut self) -> SyncJob {
+        let result = self.sync();
+        Box::new(|| result)
+    }
+
+    /// The epoch of the record at `offset`, which exists.
+    fn epoch_at(&mut self, shard: ShardId, offset: u64) -> io::Result<u64> {
+        let records = self.read(shard, offset, 1)?;
+        records
+            .first()
+            .map(|record| record.epoch)
+            .ok_or_else(|| corrupt("a read returned no record"))
+    }
+
+    /// Says that the records below `end` are committed, before any of them is acknowledged. Apply them to a state of
+    /// your own here. After a restart, `end` begins anew. Only a `reset`, or a `truncate` after an unclean election,
+    /// takes such records back.
+    fn commit(&mut self, _shard: ShardId, _end: u64) {}
+
+    /// May delete the first records of a shard, as far as they have expired. Called every second if its group has a
+    /// retention.
+    fn expire(&mut self, _shard: ShardId, _retention: Retention) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(crate) fn corrupt(cause: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, cause.into())
+}
+
+/// A broker's data directory, locked against other processes. The names `placement-identity*` and `stopped` are taken.
+#[derive(Clone, Debug)]
+pub struct Directory {
+    path: PathBuf,
+    pub(crate) identity: DataDirectory,
+}
+
+impl Directory {
+    /// Opens a directory, and creates it if necessary. [`Broker::start`](crate::Broker::start) does that itself.
+    pub fn open(path: impl Into<PathBuf>) -> io::Result<Directory> {
+        let path = std::path::absolute(path.into())?;
+        let missing = path
+            .ancestors()
+            .take_while(|ancestor| !ancestor.exists())
+            .count();
+        fs::create_dir_all(&path)?;
+        path.ancestors()
+            .skip(1)
+            .take(missing)
+            .try_for_each(sync_path)?;
+        let identity = DataDirectory::open(&path).map_err(io::Error::other)?;
+        Ok(Directory { path, identity })
+    }
+
+    /// Where it is.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Records that synced changes may be missing, so that no replica leads before it has caught up. Call it while you
+    /// open a log whose files are absent or corrupt, before you create or repair them.
+    pub fn report_loss(&self) -> io::Result<()> {
+        self.identity.mark_incomplete().map_err(io::Error::other)?;
+        self.set_clean_shutdown(0)
+    }
+
+    /// The broker epoch of the last run if it shut down cleanly, and otherwise 0.
+    pub(crate) fn clean_shutdown(&self) -> u64 {
+        fs::read_to_string(self.path.join(CLEAN_SHUTDOWN_FILE))
+            .unwrap_or_default()
+            .trim()
+            .parse()
+            .unwrap_or(0)
+    }
+
+    pub(crate) fn set_clean_shutdown(&self, epoch: u64) -> io::Result<()> {
+        if self.clean_shutdown() == epoch {
+            return Ok(());
+        }
+        let path = self.path.join(CLEAN_SHUTDOWN_FILE);
+        fs::write(&path, epoch.to_string())?;
+        sync_path(&path)?;
+        sync_path(&self.path)
+    }
+}
+
+pub(crate) fn sync_path(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}

@@ -1,0 +1,98 @@
+//! Kills, a partition, drains, corruption and retention.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use harness::{binary, wait};
+use tempfile::TempDir;
+
+use super::DEADLINE;
+use super::tiny::Fleet;
+
+#[test]
+fn records_survive_a_kill_a_partition_and_a_drain() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    client.during(|| {
+        let killed = fleet.leader()?;
+        fleet.kill(killed)?;
+        client.writes_everywhere()?;
+        fleet.spawn(killed)?;
+        fleet.healthy()?;
+
+        fleet.network.isolate(fleet.leader()?);
+        fleet.shows("broker list", "fenced")?;
+        client.writes_everywhere()?;
+        fleet.network.heal();
+        fleet.healthy()?;
+
+        let drained = fleet.leader()?;
+        let ctl = fleet.center.ctl();
+        ctl.run("cluster limits --copy-rate 10")?;
+        ctl.run(&format!("broker drain {drained}"))?;
+        fleet.shows("cluster health", "can never finish")?;
+        ctl.run("cluster pause-moves")?;
+        ctl.run("cluster limits --copy-rate none")?;
+        fleet.shows("cluster health", "moves are paused")?;
+        ctl.run("cluster resume-moves")?;
+        ctl.run(&format!("broker drain {drained} --wait"))?;
+        fleet.kill(drained)?;
+        client.writes_everywhere()
+    })
+}
+
+#[test]
+fn corrupt_replica_is_copied_anew() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, client) = Fleet::start(data.path())?;
+    client.writes_everywhere()?;
+    // A start writes the segments.
+    fleet.center.ctl().run("restart start --wait")?;
+    fleet.healthy()?;
+    let victim = fleet.leader()?;
+    let mut files = data
+        .path()
+        .join(format!("{victim}/logs"))
+        .read_dir()?
+        .flatten();
+    let segment = files
+        .find(|file| file.file_name().to_string_lossy().starts_with("1-0-"))
+        .context("a segment")?
+        .path();
+    let mut bytes = fs::read(&segment)?;
+    *bytes.last_mut().context("a record")? ^= 1;
+    fs::write(&segment, bytes)?;
+
+    client.check()?;
+    wait::until("the repair", DEADLINE, || (!segment.exists()).then_some(()))?;
+    fleet.healthy()?;
+    fleet
+        .center
+        .ctl()
+        .retry(&format!("shard transfer orders/0 --to {victim}"), DEADLINE)?;
+    client.check()?;
+    ensure!(fleet.leader()? == victim);
+    Ok(())
+}
+
+#[test]
+fn follower_starts_over_behind_the_retention() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    let ctl = fleet.center.ctl();
+    client.writes_everywhere()?;
+    fleet.kill(3)?;
+    client.writes_everywhere()?;
+    ctl.run("group settings orders retention=1s")?;
+    let read = || client.request("/0", None).ok();
+    let emptied = wait::until("the expiry", DEADLINE, || {
+        read().filter(|batch| batch["records"][0].is_null())
+    })?;
+    ctl.run("group settings orders --remove retention")?;
+    fleet.spawn(3)?;
+    fleet.healthy()?;
+    ctl.retry("shard transfer orders/0 --to 3", DEADLINE)?;
+    ensure!(emptied["next"].as_u64() > Some(1));
+    assert_eq!(wait::until("a read", DEADLINE, read)?, emptied);
+    client.writes_everywhere()
+}

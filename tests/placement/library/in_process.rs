@@ -1,0 +1,170 @@
+//! The library's API: the producer, long polls, and who may replicate under TLS.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::future::{join_all, try_join_all};
+use harness::{Ctl, Kind, Server, binary, ports, wait};
+use placement_broker::{Broker, Delivery, FileLog, Options, Producer, Running};
+use placement_client::broker::Registration;
+use placement_client::cluster::{NewGroup, NodeState, cluster};
+use placement_client::{Client, Tls};
+use tempfile::TempDir;
+use tokio::time::timeout;
+use tonic::metadata::MetadataValue;
+
+use super::DEADLINE;
+
+/// Three brokers by their addresses, with a group of one shard.
+async fn start(center: &Client, data: &Path) -> Result<(BTreeMap<String, Broker>, Vec<Running>)> {
+    let starts = (1..).zip(ports::several::<3>()?).map(async |(node, port)| {
+        let address = format!("127.0.0.1:{port}");
+        let registration = Registration::new(cluster("log", "main"), node)?.address(&address);
+        let options = Options::new(registration, data.join(node.to_string())).replication(&address);
+        let (broker, running) = Broker::start(center.clone(), options, FileLog::open).await?;
+        wait::until_async("it serves", DEADLINE, || {
+            broker.view().layout().nodes[&node].state() == NodeState::Serving
+        })
+        .await?;
+        anyhow::Ok(((address, broker), running))
+    });
+    let started = try_join_all(starts).await?.into_iter().unzip();
+    center
+        .create(&cluster("log", "main"), NewGroup::new("orders", 1))
+        .await?;
+    Ok(started)
+}
+
+async fn producer(center: &Client, brokers: BTreeMap<String, Broker>) -> Result<Producer> {
+    let deliver = move |delivery: Delivery| {
+        let broker = brokers[&delivery.address].clone();
+        async move {
+            broker
+                .append(broker.shard("orders", delivery.shard)?, delivery.values)
+                .await
+        }
+    };
+    Ok(Producer::new(
+        center.leaders(cluster("log", "main"), "orders").await?,
+        DEADLINE,
+        deliver,
+    ))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producer_keeps_its_order_through_a_failover() -> Result<()> {
+    let server = Server::center()?;
+    let center = Client::new([server.url()])?;
+    let (brokers, mut running) = start(&center, &server.dir().join("brokers")).await?;
+    let producer = producer(&center, brokers.clone()).await?;
+    let leaders = center.leaders(cluster("log", "main"), "orders").await?;
+    let first = leaders.shard(0).unwrap();
+    drop(running.remove(first.node as usize - 1));
+    wait::until_async("its end", DEADLINE, || {
+        brokers[&first.address]
+            .writer(Default::default())
+            .is_err_and(|error| error.to_string().contains("stopped"))
+    })
+    .await?;
+
+    let written = join_all((0..3_000).map(|number| producer.send("key", number.to_string()))).await;
+    ensure!(
+        written
+            .into_iter()
+            .map(|result| result.map(|written| written.offset))
+            .eq((0..3_000).map(Ok))
+    );
+    let leader = &brokers[&leaders.shard(0).unwrap().address];
+    let shard = leader.shard("orders", 0)?;
+    let mut poll = std::pin::pin!(leader.wait_for(shard, 3_000));
+    ensure!(
+        timeout(Duration::from_millis(200), &mut poll)
+            .await
+            .is_err()
+    );
+    producer.send("key", "last").await?;
+    timeout(DEADLINE, poll).await?;
+    ensure!(
+        leader
+            .read(shard, 2_999, 100)
+            .await?
+            .records
+            .iter()
+            .map(|record| &record.value)
+            .eq(["2999", "last"])
+    );
+    leader.writer(shard)?.put("offset", "3001").await?;
+    Ok(())
+}
+
+/// Whether a caller without TLS that names itself as broker 2 gets a stream from broker 1.
+async fn may_follow(broker: &Broker) -> Result<bool> {
+    let nodes = broker.view().layout().nodes.clone();
+    let mut grpc = tonic::client::Grpc::new(
+        tonic::transport::Endpoint::new(format!("http://{}", nodes[&1].addresses[0]))?
+            .connect_lazy(),
+    );
+    let mut request = tonic::Request::new(futures::stream::pending::<()>());
+    request.metadata_mut().insert_bin(
+        "follower-bin",
+        MetadataValue::from_bytes(&nodes[&2].incarnation),
+    );
+    grpc.ready().await?;
+    let codec = tonic_prost::ProstCodec::<(), ()>::default();
+    Ok(grpc
+        .streaming(
+            request,
+            "/placement.broker.v1.Replication/Follow".parse()?,
+            codec,
+        )
+        .await
+        .is_ok())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_of_a_center_with_tls_replicate_only_over_tls() -> Result<()> {
+    let directory = TempDir::new_in(binary::scratch()?)?;
+    let file = |name| directory.path().join("certificates").join(name);
+    for line in [
+        "cert init --dir certificates",
+        "cert issue --dir certificates member 1",
+    ] {
+        Ctl::default().in_directory(&directory).run(line)?;
+    }
+    let config = format!(
+        "[tls]\ncert = {:?}\nkey = {:?}",
+        file("node-1.crt"),
+        file("node-1.key")
+    );
+    let secure = Server::start(
+        Kind::Center,
+        harness::Options {
+            config,
+            ..Default::default()
+        },
+    )?;
+    let plain = Server::center()?;
+    let tls = Tls::from_files(&file("client-ca.crt"), None)?;
+    for (server, center) in [
+        (&plain, Client::new([plain.url()])?),
+        (
+            &secure,
+            placement_client::Options::new([secure.endpoint()])
+                .tls(tls)
+                .client()?,
+        ),
+    ] {
+        let (brokers, _running) = start(&center, &server.dir().join("brokers")).await?;
+        producer(&center, brokers.clone())
+            .await?
+            .send("key", "value")
+            .await?;
+        assert_eq!(
+            may_follow(brokers.values().next().unwrap()).await?,
+            !center.uses_tls()
+        );
+    }
+    Ok(())
+}

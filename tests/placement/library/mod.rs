@@ -1,0 +1,10 @@
+//! The crate `placement-broker` with real processes and default settings, mostly as `tiny_broker`.
+
+mod disks;
+mod faults;
+mod in_process;
+mod tiny;
+
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(120);

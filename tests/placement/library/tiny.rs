@@ -1,0 +1,224 @@
+//! Processes of `tiny_broker`, whose connections to each other and to the center can be cut, and a client.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::network::Network;
+use harness::process::Process;
+use harness::{Server, binary, ports, wait};
+use serde_json::Value;
+
+use super::DEADLINE;
+
+const CENTER: u64 = 100;
+pub const BROKERS: u64 = 4;
+pub const SHARDS: u64 = 4;
+const WRITERS: usize = 3;
+const REQUEST_TIME: Duration = Duration::from_secs(3);
+
+pub struct Fleet {
+    pub processes: BTreeMap<u64, Process>,
+    pub center: Server,
+    pub network: Network,
+    data: PathBuf,
+    ports: BTreeMap<u64, [u16; 2]>,
+}
+
+pub struct Client {
+    ports: Vec<u16>,
+    requests: AtomicU64,
+    /// By shard and offset.
+    acknowledged: Mutex<BTreeMap<(u64, u64), String>>,
+}
+
+impl Fleet {
+    /// Broker N has its data in `data/N`. The first three have the group `orders`, and the fourth is empty.
+    pub fn start(data: &Path) -> Result<(Fleet, Client)> {
+        let ports: BTreeMap<u64, [u16; 2]> = (1..=BROKERS)
+            .map(|node| Ok((node, ports::several()?)))
+            .collect::<Result<_>>()?;
+        let client = Client {
+            ports: ports.values().map(|[port, _]| *port).collect(),
+            requests: AtomicU64::new(0),
+            acknowledged: Mutex::default(),
+        };
+        let mut fleet = Fleet {
+            processes: BTreeMap::new(),
+            center: Server::center()?,
+            network: Network::new((1..=BROKERS).chain([CENTER]))?,
+            data: data.to_owned(),
+            ports,
+        };
+        fleet.network.register(
+            CENTER,
+            fleet.center.pid(),
+            fleet
+                .center
+                .endpoint()
+                .rsplit(':')
+                .next()
+                .context("a port")?
+                .parse()?,
+        );
+        (1..BROKERS).try_for_each(|node| fleet.spawn(node))?;
+        fleet
+            .center
+            .ctl()
+            .retry(&format!("group create orders --shards {SHARDS}"), DEADLINE)?;
+        fleet.center.ctl().run("cluster balance manual")?;
+        fleet.spawn(BROKERS)?;
+        fleet.shows(&format!("broker show {BROKERS}"), "serving")?;
+        fleet.healthy()?;
+        Ok((fleet, client))
+    }
+
+    pub fn spawn(&mut self, node: u64) -> Result<()> {
+        let [http, replication] = self.ports[&node];
+        let proxies = self.network.addresses();
+        let flags = format!(
+            "--node {node} --listen 127.0.0.1:{http} --bind-replication 127.0.0.1:{replication} --replication {} --center {}",
+            proxies[&node], proxies[&CENTER]
+        );
+        let mut command = Command::new(binary::example("tiny_broker")?);
+        command
+            .args(flags.split(' '))
+            .arg("--data")
+            .arg(self.data.join(node.to_string()));
+        let process = Process::spawn(
+            &format!("broker {node}"),
+            command,
+            &self.center.dir().join(format!("tiny{node}.out")),
+        )?;
+        self.network.register(node, process.pid(), replication);
+        self.processes.insert(node, process);
+        Ok(())
+    }
+
+    pub fn kill(&mut self, node: u64) -> Result<()> {
+        self.processes.remove(&node).context("a broker")?.kill()
+    }
+
+    pub fn leader(&self) -> Result<u64> {
+        serde_json::from_str::<Value>(&self.center.ctl().run("shard show orders/0 -o json")?)?["leader"].as_u64().context("a leader")
+    }
+
+    pub fn shows(&self, command: &str, text: &str) -> Result<()> {
+        let run = || self.center.ctl().run(command);
+        wait::until(text, DEADLINE, || run().ok()?.contains(text).then_some(()))
+            .with_context(|| format!("{:?}", run()))
+    }
+
+    /// Repeated faults make brokers suspect, which is beside the point here.
+    pub fn healthy(&self) -> Result<()> {
+        let ctl = self.center.ctl();
+        let is_whole = |health: &Value| {
+            health["writable"] == SHARDS
+                && health["under_replicated"] == 0
+                && health["failing"] == 0
+        };
+        wait::until("full replication", DEADLINE, || {
+            serde_json::from_str(&ctl.run("cluster health -o json").ok()?)
+                .ok()
+                .filter(is_whole)
+        })
+        .map(drop)
+        .with_context(|| format!("{:?}", ctl.run("cluster health")))
+    }
+}
+
+impl Client {
+    /// Asks the next broker, and follows its redirect.
+    pub fn request(&self, path: &str, body: Option<&str>) -> Result<Value> {
+        let agent = ureq::Agent::config_builder()
+            .max_redirects(0)
+            .timeout_global(Some(REQUEST_TIME))
+            .build()
+            .new_agent();
+        let send = |url: &str| {
+            body.map_or_else(|| agent.get(url).call(), |body| agent.post(url).send(body))
+        };
+        let port = self.ports[self.requests.fetch_add(1, Relaxed) as usize % self.ports.len()];
+        let mut response = send(&format!("http://127.0.0.1:{port}/orders{path}"))?;
+        if let Some(leader) = response.headers().get("location") {
+            response = send(leader.to_str()?)?;
+        }
+        Ok(response.body_mut().read_json()?)
+    }
+
+    /// Writes a record that is padded with `bytes`, and returns its shard.
+    pub fn write(&self, bytes: usize) -> Option<u64> {
+        let key = self.requests.load(Relaxed);
+        let value = format!(
+            "record-{key}-{:?}{}",
+            std::thread::current().id(),
+            " ".repeat(bytes)
+        );
+        let written = self.request(&format!("?key={key}"), Some(&value)).ok()?;
+        let place = (written["shard"].as_u64()?, written["offset"].as_u64()?);
+        assert_eq!(
+            self.acknowledged.lock().unwrap().insert(place, value),
+            None,
+            "{place:?} was acknowledged twice"
+        );
+        Some(place.0)
+    }
+
+    pub fn writes_everywhere(&self) -> Result<()> {
+        (0..SHARDS).try_for_each(|shard| {
+            wait::until("a write", DEADLINE, || {
+                self.write(0).filter(|written| *written == shard)
+            })
+            .map(drop)
+        })
+    }
+
+    /// Writes while `faults` runs, and checks the records afterwards.
+    pub fn during(&self, faults: impl FnOnce() -> Result<()>) -> Result<()> {
+        let has_ended = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            for _ in 0..WRITERS {
+                scope.spawn(|| {
+                    wait::until("the faults", 4 * DEADLINE, || {
+                        self.write(0);
+                        has_ended.load(Relaxed).then_some(())
+                    })
+                });
+            }
+            let result = self.writes_everywhere().and_then(|()| faults());
+            has_ended.store(true, Relaxed);
+            result
+        })?;
+        self.check()
+    }
+
+    pub fn check(&self) -> Result<()> {
+        let acknowledged = self.acknowledged.lock().unwrap();
+        let mut logs: BTreeMap<u64, Vec<Value>> = BTreeMap::new();
+        for ((shard, offset), value) in acknowledged.iter() {
+            let log = logs.entry(*shard).or_default();
+            while log.len() <= *offset as usize {
+                let batch = wait::until("a read", DEADLINE, || {
+                    self.request(&format!("/{shard}?offset={}", log.len()), None)
+                        .ok()
+                })?;
+                let records = batch["records"]
+                    .as_array()
+                    .filter(|records| !records.is_empty());
+                log.extend_from_slice(
+                    records.with_context(|| format!("shard {shard} lacks offset {offset}"))?,
+                );
+            }
+            ensure!(
+                log[*offset as usize] == *value,
+                "shard {shard} has another record at {offset}"
+            );
+        }
+        println!("{} acknowledged records, all there", acknowledged.len());
+        Ok(())
+    }
+}
