@@ -280,6 +280,9 @@ impl StateMachine for Machine {
         let newest = self.published.kv.revision();
         let changes = self.kv.take_changes();
         self.published.recent.committed(newest, changes);
+        self.published
+            .recent
+            .compacted(self.published.kv.compacted_revision());
     }
 
     fn replacing(&mut self) {

@@ -94,6 +94,8 @@ impl Dispatcher {
         let mut turn = self.catch_up(steps_max);
         turn.has_more |= distributes;
         self.core.serve_progress_requests();
+        self.core
+            .pass_compaction(self.sources.published.compacted_revision());
         turn
     }
 

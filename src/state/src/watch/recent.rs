@@ -5,7 +5,7 @@ use crate::kv::Revision;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering, fence};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -15,6 +15,7 @@ pub struct RevisionBuffer {
     revisions_max: usize,
     bytes_max: usize,
     is_watched: AtomicBool,
+    compacted: AtomicI64,
     buffer: Mutex<Buffer>,
     changed: Notify,
 }
@@ -46,6 +47,7 @@ impl RevisionBuffer {
             revisions_max: tuning.recent_revisions_max,
             bytes_max: tuning.recent_bytes_max,
             is_watched: AtomicBool::new(false),
+            compacted: AtomicI64::new(0),
             buffer: Mutex::default(),
             changed: Notify::new(),
         }
@@ -75,6 +77,13 @@ impl RevisionBuffer {
         buffer.trim(self.revisions_max, self.bytes_max);
         drop(buffer);
         self.changed.notify_one();
+    }
+
+    /// Wakes the hub after a compaction, which adds no revision.
+    pub(crate) fn compacted(&self, revision: i64) {
+        if self.compacted.swap(revision, Ordering::Relaxed) != revision {
+            self.changed.notify_one();
+        }
     }
 
     /// Clears the buffer after the whole store was replaced by one at revision `newest`.

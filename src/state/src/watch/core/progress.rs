@@ -18,6 +18,8 @@ pub(super) struct Progress {
     /// Next tick of each stream, as time since the hub started.
     due: BTreeSet<(Duration, StreamId)>,
     due_of: BTreeMap<StreamId, Duration>,
+    /// The last compaction that idle watchers were moved past.
+    compacted: i64,
 }
 
 impl Progress {
@@ -101,6 +103,28 @@ impl Core {
                 .max()
                 .unwrap_or(0),
         )
+    }
+
+    /// Notifies the watchers that want progress of a revision from which they can still resume after a reconnect.
+    pub(crate) fn pass_compaction(&mut self, compacted: i64) {
+        if compacted == self.progress.compacted || compacted > self.distributed {
+            return;
+        }
+        self.progress.compacted = compacted;
+        for (stream, open) in &self.streams {
+            for watcher in open
+                .watchers
+                .values()
+                .filter_map(|id| self.watchers.get(id))
+            {
+                if watcher.spec.progress
+                    && watcher.state == SyncState::Synced
+                    && watcher.min_progress() < compacted
+                {
+                    self.send_progress(*stream, Some(watcher.watch_id));
+                }
+            }
+        }
     }
 
     /// When [`Core::tick`] is next due, as time since the hub started.

@@ -121,3 +121,20 @@ async fn long_history_arrives_complete_and_in_order() {
         }
     }
 }
+
+#[tokio::test]
+async fn idle_watcher_can_resume_after_a_compaction() {
+    let node = Fixture::start().await;
+    let mut stream = Stream::open(&node).await;
+    stream
+        .create(WatchCreateRequest {
+            progress_notify: true,
+            ..key("idle")
+        })
+        .await;
+    for value in ["1", "2", "3"] {
+        write(&node, "busy", value).await;
+    }
+    compact(&node, 4, true).await;
+    assert_eq!(revision(&stream.next().await), 4);
+}
