@@ -160,6 +160,7 @@ impl State {
         cluster: ClusterId,
         down: &DownNodes,
         figures: &Figures,
+        failed_replicas: &BTreeSet<(ShardId, NodeId)>,
         now: Millis,
     ) -> Vec<Intent> {
         let Some(cluster) = self.cluster(cluster) else {
@@ -184,7 +185,12 @@ impl State {
             now,
         };
         let nodes = self.node_entries(cluster.id);
-        let nodes = nodes.flat_map(|it| [context.evacuation(it), context.maintenance(it)]);
+        let nodes = nodes.flat_map(|entry| {
+            let evacuation = context
+                .evacuation(entry)
+                .or_else(|| context.replacement(&entry.node, failed_replicas));
+            [evacuation, context.maintenance(entry)]
+        });
         let mut intents: Vec<Intent> = nodes.flatten().collect();
         intents.extend(context.replica_counts());
         intents.extend(context.rules());
@@ -220,6 +226,33 @@ impl IntentContext<'_> {
         let blocker = self.first_if_all_blocked(running, why, shards.map(|(it, _)| (it, Some(id))));
         let is_moving = self.operators().any(|it| it.from == Some(id));
         let blocker = blocker.or_else(|| self.grace_period(node).filter(|_| !is_moving));
+        Some(intent.blocked_by(blocker))
+    }
+
+    /// The repair of the replicas that have failed for good on a broker that serves.
+    fn replacement(
+        &self,
+        node: &Node,
+        failed_replicas: &BTreeSet<(ShardId, NodeId)>,
+    ) -> Option<Intent> {
+        let failed = failed_replicas
+            .iter()
+            .filter(|(id, broker)| *broker == node.id && self.shard(*id).is_some());
+        let remaining = failed.clone().count();
+        if remaining == 0 || !node.may_lead() {
+            return None;
+        }
+        let title = format!("replace the failed replicas of broker {}", node.id);
+        let mut intent = Intent::new(IntentKind::Repair, node.id.0.into(), title, remaining);
+        intent.node = Some(node.id);
+        let running = self
+            .operators()
+            .filter(|operator| operator.from == intent.node);
+        let blocker = self.first_if_all_blocked(
+            running,
+            Kind::Repair,
+            failed.map(|(id, _)| (*id, intent.node)),
+        );
         Some(intent.blocked_by(blocker))
     }
 

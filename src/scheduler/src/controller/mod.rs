@@ -4,6 +4,7 @@
 //! Every pass starts from the current state, so a new leader continues where the old one stopped. The parts have
 //! separate locks, so that a heartbeat waits neither for a pass nor for a plan.
 
+mod churn;
 mod copies;
 mod failures;
 pub mod liveness;
@@ -105,6 +106,7 @@ pub struct Core<H> {
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
     fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
+    churn: Mutex<BTreeMap<ClusterId, churn::Churn>>,
     /// Since when each cluster has had an unstable broker.
     unstable_since: Mutex<BTreeMap<ClusterId, u64>>,
     successions: Mutex<succession::Successions>,
@@ -125,6 +127,7 @@ impl<H: Host> Core<H> {
             copies: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
+            churn: Mutex::default(),
             unstable_since: Mutex::default(),
             successions: Mutex::default(),
             suspects: Mutex::default(),
@@ -165,6 +168,7 @@ impl<H: Host> Core<H> {
         *self.copies.lock() = copies::Copies::default();
         self.loads.lock().clear();
         self.fingerprints.lock().clear();
+        self.churn.lock().clear();
         self.unstable_since.lock().clear();
     }
 
@@ -262,7 +266,11 @@ impl<H: Host> Core<H> {
                 state,
                 cluster,
             );
-            let mut intents = state.intents(cluster, &down, &figures, now);
+            let failed = self
+                .shard_reports
+                .lock()
+                .failed_replicas(state, self.host.now_ms());
+            let mut intents = state.intents(cluster, &down, &figures, &failed, now);
             self.copies
                 .lock()
                 .annotate(state, cluster, &figures, &mut intents);
@@ -306,12 +314,21 @@ impl<H: Host> Core<H> {
             let has_changed = known.as_ref() != Some(&fingerprint);
             has_changed.then(|| (fingerprint, state.planner_inputs_of(cluster, only, now)))
         })?;
+        let mut churn = self.churn.lock().remove(&cluster).unwrap_or_default();
+        self.host.read(|state| churn.observe(state, cluster, now));
         // With an avoided broker among the unstable ones, the fingerprint does not show when it has become stable.
         let mut is_restricted = !unstable.is_disjoint(&avoided);
         let plan = inputs.into_iter().find_map(|mut input| {
             input.leave_out(&left_out);
             for attempt in 0..REPLANS_MAX {
                 let mut plan = input.rebalance()?;
+                if self
+                    .host
+                    .read(|state| churn.holds_back(state, cluster, plan.moves.len(), now))
+                {
+                    is_restricted = true;
+                    return None;
+                }
                 let restrict = |state: &State| {
                     Targets::new(state, cluster, &figures).restrict(&mut plan, false)
                 };
@@ -339,6 +356,7 @@ impl<H: Host> Core<H> {
             }
             None
         });
+        self.churn.lock().insert(cluster, churn);
         // Room and reports change without a change of the state.
         if !is_restricted {
             self.fingerprints.lock().insert(cluster, fingerprint);

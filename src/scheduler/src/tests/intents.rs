@@ -12,6 +12,7 @@ fn intent(center: &mut Fixture, kind: IntentKind, expired: &[u32]) -> Intent {
         CLUSTER,
         &down,
         &crate::load::Figures::Unmeasured,
+        &Default::default(),
         center.now,
     );
     intents.retain(|intent| intent.kind == kind);

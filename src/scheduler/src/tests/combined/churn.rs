@@ -57,3 +57,29 @@ fn manual_plan_survives_churn_but_not_a_move_of_its_shards() {
         Reply::Refused(Rejection::StalePlan { .. })
     ));
 }
+
+#[test]
+fn churn_alone_rarely_moves_lasting_shards() {
+    let (mut fleet, first) = grown();
+    fleet.balances_counts = true;
+    let mut temporary = [
+        first,
+        fleet.add_group(GroupOptions::default(), &[requests(1)]),
+    ];
+    let mut churn = |fleet: &mut Fleet| {
+        for _ in 0..200 {
+            temporary = [temporary[1], replace(fleet, temporary[0])];
+            fleet.run(1);
+        }
+        fleet
+            .state
+            .plans()
+            .next_back()
+            .expect("a plan for the new broker")
+            .id
+            .0
+    };
+    let settled = churn(&mut fleet);
+    let plans = churn(&mut fleet) - settled;
+    assert!(plans <= 1, "{plans} plans");
+}

@@ -130,6 +130,21 @@ fn replicas_on_a_failed_disk_are_replaced_unless_the_shard_fails_everywhere() {
     let state = |id, node| failing_if(id == broken[0] || node == FIRST && broken.contains(&id));
     run(&mut fleet, 55, state);
     assert_eq!(fleet.copies(), 0);
+    let cordon = |fleet: &mut Fleet, on| {
+        for id in 2..=6 {
+            let node = fleet.session(NodeId(id)).node;
+            fleet.apply(Command::Cordon { node, on });
+        }
+    };
+    cordon(&mut fleet, true);
+    run(&mut fleet, 10, state);
+    let repair = fleet.intent(crate::IntentKind::Repair).expect("a repair");
+    assert!(
+        repair
+            .remedy
+            .is_some_and(|remedy| remedy.contains("uncordon"))
+    );
+    cordon(&mut fleet, false);
     run(&mut fleet, 60, state);
     let hosted: Vec<bool> = broken.iter().map(|id| is_hosted(&fleet, *id)).collect();
     assert_eq!(hosted, [true, false, false, false]);

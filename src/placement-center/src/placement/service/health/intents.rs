@@ -36,7 +36,15 @@ pub(super) async fn of(
         .as_ref()
         .is_some_and(|(_, restart)| restart.is_forced);
     let mut intents = store.local().read(|state| {
-        let by_counts = || state.intents(cluster, &expired.down(state), &Figures::Unmeasured, now);
+        let by_counts = || {
+            state.intents(
+                cluster,
+                &expired.down(state),
+                &Figures::Unmeasured,
+                &Default::default(),
+                now,
+            )
+        };
         let mut intents = with_load.unwrap_or_else(by_counts);
         let restart = newest.map(|(id, restart)| {
             let blocker = restart_blocker(state, cluster, &restart, &intents, now)
