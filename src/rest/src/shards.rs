@@ -70,6 +70,9 @@ pub struct Transfer {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = TransferredShard)]
 pub struct Transferred {
+    /// The previous leader, if the new one still waits for it to stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<NodeId>,
     pub leader_epoch: u64,
     pub shard_epoch: u64,
     pub revision: u64,

@@ -31,16 +31,19 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
                 to: to.map(NodeId),
                 expected_shard_epoch: None,
             };
-            let response = client.post(&path, &body)?;
+            let response: Response<serde_json::Value> = client.post(&path, &body)?;
             let leader = to.map_or_else(
                 || "its preferred broker".to_owned(),
                 |to| format!("broker {to}"),
             );
             let ShardName { group, number } = shard;
-            cluster_api.done(
-                &response,
-                &format!("shard {group}/{number} is led by {leader}"),
-            )
+            let message = match response["waits_for"].as_u64() {
+                Some(old) => format!(
+                    "shard {group}/{number} has no leader until broker {old} has stopped it"
+                ),
+                None => format!("shard {group}/{number} is led by {leader}"),
+            };
+            Ok(output.message(&response, &message)?)
         }
         ShardCommand::Move {
             shard,
