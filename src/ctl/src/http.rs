@@ -277,6 +277,14 @@ fn read_text(response: &mut Response<Body>) -> Result<String, ureq::Error> {
     body.lossy_utf8(true).read_to_string()
 }
 
+/// Whether an older member would respond so to a request that it does not know.
+fn is_too_new(failure: &ErrorBody) -> bool {
+    failure.code == "route_not_found"
+        || ["unknown field", "unknown parameter"]
+            .iter()
+            .any(|text| failure.message.contains(text))
+}
+
 fn declined(endpoint: &Endpoint, response: &mut Response<Body>) -> Error {
     let outcome = response.headers().get(OUTCOME_HEADER);
     let outcome_unknown = outcome.is_some_and(|outcome| outcome == "unknown");
@@ -285,9 +293,15 @@ fn declined(endpoint: &Endpoint, response: &mut Response<Body>) -> Error {
     match serde_json::from_str::<ErrorBody>(&text) {
         Ok(failure) => Error::Http {
             endpoint: endpoint.to_string(),
+            hint: match is_too_new(&failure) {
+                true => format!(
+                    "if the member is older than this placement-ctl, upgrade it; {}",
+                    failure.hint
+                ),
+                false => failure.hint,
+            },
             message: failure.message,
             code: failure.code,
-            hint: failure.hint,
             outcome_unknown,
         },
         Err(_) => Error::UnexpectedResponse {

@@ -122,6 +122,15 @@ class Groups:
         """Raises `RefusedError` with the code NOT_FOUND if the group does not exist."""
         return group_of(self._read(name))
 
+    def __contains__(self, name: str) -> bool:
+        try:
+            self._read(name)
+        except RefusedError as error:
+            if error.code != "NOT_FOUND":
+                raise
+            return False
+        return True
+
     def __iter__(self) -> Iterator[Group]:
         request = pb.ListGroupsRequest(cluster=self._cluster)
         while True:

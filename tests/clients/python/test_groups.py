@@ -39,6 +39,7 @@ class Administration(unittest.TestCase):
         with self.assertRaisesRegex(RefusedError, "version"):
             client.groups.update("jobs", shards=3, if_version=version)
         self.assertEqual(list(client.groups), [changed])
+        self.assertEqual([name in client.groups for name in ("jobs", "other")], [True, False])
         self.assertRaises(InvalidError, client.groups.delete_many, "jobs")
         client.groups.delete("jobs")
         self.assertRaisesRegex(RefusedError, "no group", client.locate, "jobs", "a")

@@ -24,6 +24,11 @@ impl Config {
                 !host.is_empty() && (port.parse::<u16>().is_ok() || self.ports.is_some())
             }) && !address.contains(char::is_whitespace)
         };
+        let is_unreachable = |address: &String| {
+            matches!(address.split(':').next(), Some("" | "0.0.0.0"))
+                || address.starts_with("[::]")
+                || address.contains(char::is_whitespace)
+        };
         let ClusterName { kind, name } = self.cluster_name();
         let has_directory = !self.data.as_os_str().is_empty();
         let has_data_hooks = [Kind::Follow, Kind::Drop, Kind::Offline]
@@ -55,6 +60,8 @@ impl Config {
                 .any(|host| host.contains(':') && !host.ends_with(']'))
         {
             "with a range of ports in `address`, a listener is a HOST without a port"
+        } else if self.listeners.values().any(is_unreachable) {
+            "a listener must be a HOST or HOST:PORT that clients can connect to"
         } else if self.address.is_none() && !self.listeners.values().all(has_port) {
             "without `address`, a listener must be HOST:PORT"
         } else if self.listen.is_some() && self.listen == self.health_listen {
