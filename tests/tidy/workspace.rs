@@ -11,7 +11,8 @@ use crate::tree::Tree;
 const DIRECTION: [(&str, &[&str]); 19] = [
     (
         "placement-broker",
-        &["input", "network", "placement-client"],
+        // The scheduler is for its simulation.
+        &["input", "network", "placement-client", "scheduler"],
     ),
     ("storage", &[]),
     ("protocol", &[]),

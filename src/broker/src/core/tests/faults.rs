@@ -9,7 +9,8 @@ use super::disk::Disk;
 use super::world::{BROKERS, CENTER, SHARDS, World};
 
 const FAULTS: usize = 25;
-const RECOVERY_SECONDS: usize = 120;
+/// A move waits out the probation if every other replica is on a suspect broker.
+const RECOVERY_SECONDS: usize = 600;
 
 impl World {
     pub(super) fn play(&mut self) -> Checked {
@@ -170,7 +171,8 @@ impl World {
         }
         let state = self.center.state();
         Err(format!(
-            "no recovery: {:?}",
+            "no recovery: {:?}, {:?}",
+            self.center.0.intents(CLUSTER),
             Vec::from_iter(
                 state
                     .unhealthy_shards()

@@ -98,7 +98,7 @@ features! {
     LASTING_PLANS: Format(4), AUTO_RAISE;
     /// Creating or growing a group while brokers that it needs are away; this never raises the format. Without it: The
     /// request is refused.
-INCOMPLETE_GROUPS: Format(4), ALWAYS;
+    INCOMPLETE_GROUPS: Format(4), ALWAYS;
     /// Settings of a group. Without it: The request is refused.
     GROUP_SETTINGS: Format(4), ALWAYS;
     /// Named listeners, and TLS between brokers. Without it: The broker waits.

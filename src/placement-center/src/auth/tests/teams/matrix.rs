@@ -230,7 +230,12 @@ fn filled(
             ("ClusterName", "kind", _) => Value::String("log".to_owned()),
             ("ClusterName", "name", _) => Value::String(cluster.to_owned()),
             // These would make the request invalid before its cluster is looked up.
-            (_, "after" | "page_token" | "directory" | "owners" | "maintenance_ms", _) => continue,
+            (
+                _,
+                "after" | "page_token" | "directory" | "owners" | "maintenance_ms" | "adopt_from"
+                | "recover_id",
+                _,
+            ) => continue,
             (.., Kind::Message(inner)) => Value::Message(filled(&inner, case)),
             (.., Kind::String) => Value::String(user.to_owned()),
             (.., Kind::Bytes) => Value::Bytes(Bytes::from_static(&[1; 16])),
@@ -271,8 +276,8 @@ async fn call(teams: &Teams, rpc: Rpc, user: &str, message: Vec<u8>) -> Result<(
         .server_streaming(request, path, Opaque)
         .await?
         .into_inner();
-    // Its cluster is named inside the stream.
-    if rpc == Rpc::Heartbeat {
+    // Their cluster is named inside the stream.
+    if matches!(rpc, Rpc::Heartbeat | Rpc::FollowLeaders) {
         responses.message().await?;
     }
     Ok(())
