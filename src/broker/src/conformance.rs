@@ -38,9 +38,25 @@ pub fn check<L: Log>(
     open: impl Fn(&Directory) -> io::Result<L>,
     value: impl Fn(u64) -> Bytes,
 ) -> Result<(), String> {
+    if directory
+        .as_ref()
+        .read_dir()
+        .is_ok_and(|mut entries| entries.next().is_some())
+    {
+        return Err(format!("{} is not empty", directory.as_ref().display()));
+    }
     let directory = Directory::open(directory.as_ref()).map_err(|error| error.to_string())?;
     let open = || open(&directory).map_err(|error| format!("cannot open the log: {error}"));
+    // Reporting a loss removes this mark.
+    directory
+        .set_clean_shutdown(1)
+        .map_err(|error| error.to_string())?;
     let mut log = open()?;
+    if directory.clean_shutdown() != 0 {
+        return Err(
+            "the log has found no files, and has not called `Directory::report_loss`".to_owned(),
+        );
+    }
     let mut models = SHARDS.map(|id| Model {
         id,
         states: vec![Content::default()],

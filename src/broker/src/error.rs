@@ -7,7 +7,7 @@ use placement_client::Outcome;
 #[non_exhaustive]
 pub enum Error {
     /// This broker does not lead the shard. Has the leader's default address, if there is a leader and it is known.
-    #[error("not applied: this broker does not lead the shard")]
+    #[error("not applied: this broker does not lead the shard{}", if .0.is_none() { ", and knows of no leader" } else { "" })]
     NotLeader(Option<String>),
     /// The shard cannot serve the request now, but may soon.
     #[error("not applied: {0}")]

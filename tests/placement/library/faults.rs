@@ -31,6 +31,7 @@ fn records_survive_a_kill_a_partition_and_a_drain() -> Result<()> {
         ctl.run("cluster limits --copy-rate 10")?;
         ctl.run(&format!("broker drain {drained}"))?;
         fleet.shows("cluster health", "can never finish")?;
+        ensure!(!ctl.run("cluster health")?.contains("--only starting"));
         ctl.run("cluster pause-moves")?;
         ctl.run("cluster limits --copy-rate none")?;
         fleet.shows("cluster health", "moves are paused")?;
@@ -95,4 +96,31 @@ fn follower_starts_over_behind_the_retention() -> Result<()> {
     ensure!(emptied["next"].as_u64() > Some(1));
     assert_eq!(wait::until("a read", DEADLINE, read)?, emptied);
     client.writes_everywhere()
+}
+
+#[test]
+fn leader_that_returns_with_an_older_disk_is_not_elected() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    let victim = fleet.leader()?;
+    let files = data
+        .path()
+        .join(format!("{victim}/logs"))
+        .read_dir()?
+        .flatten();
+    let image: Vec<_> = files
+        .map(|file| (file.path(), fs::read(file.path())))
+        .collect();
+    client.writes_everywhere()?;
+    (1..=3).try_for_each(|node| fleet.kill(node))?;
+    (1..=3).try_for_each(|node| fleet.shows(&format!("broker show {node}"), "fenced"))?;
+    image
+        .into_iter()
+        .try_for_each(|(path, bytes)| fs::write(path, bytes?))?;
+    fleet.spawn(victim)?;
+    (1..=3)
+        .filter(|node| *node != victim)
+        .try_for_each(|node| fleet.spawn(node))?;
+    fleet.healthy()?;
+    client.check()
 }

@@ -96,6 +96,13 @@ impl Replica {
                     _ => self.restart(update.offset, shared),
                 };
                 if cut.is_ok() {
+                    if self.tip.end < update.begin {
+                        let text = format!(
+                            "removed the offsets {}..{} to match broker {}",
+                            self.tip.end, update.begin, from.node
+                        );
+                        shared.events.push(super::Event::Warning(self.id, text));
+                    }
                     self.ask_leader(shared);
                 }
             }

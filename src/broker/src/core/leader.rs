@@ -182,7 +182,8 @@ impl Replica {
         let bytes = bytes_of(&records);
         if records.is_empty() || bytes > APPEND_BYTES_MAX as u64 {
             return Err(Error::Invalid(format!(
-                "an append needs a record, and has at most {APPEND_BYTES_MAX} bytes"
+                "an append needs a record, and has at most {APPEND_BYTES_MAX} bytes, counting {} more for each record",
+                crate::storage::HEADER_BYTES
             )));
         }
         if self.shard.isr.len() < self.min_isr {

@@ -5,6 +5,7 @@
 //! logs/
 //!   manifest             the segments of every shard, as of the last checkpoint
 //!   wal-0, wal-1         the changes since then
+//!   synced               how far those are known to be durable
 //!   GROUP-SHARD-N.log    a segment
 //! ```
 //!

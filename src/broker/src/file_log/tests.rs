@@ -75,16 +75,38 @@ fn conformance_finds_a_log_that_forgets() {
 }
 
 #[test]
-fn torn_tail_is_no_loss_but_a_corrupt_batch_is() {
-    for is_torn in [true, false] {
-        let (_kept, directory) = written(&["first", "second"]);
-        edit(&directory.path().join("logs/wal-0"), "second", |rest| {
-            if is_torn { rest.fill(0) } else { rest[0] ^= 1 }
+fn torn_tail_is_no_loss_but_damage_to_a_synced_batch_is() {
+    let damages: [fn(&mut [u8]); 2] = [|rest| rest.fill(0), |rest| rest[0] ^= 1];
+    for (is_torn, damage) in [true, false]
+        .into_iter()
+        .flat_map(|is_torn| damages.map(|damage| (is_torn, damage)))
+    {
+        let (_kept, directory) = written(&[]);
+        let mut log = FileLog::open(&directory).unwrap();
+        let synced = log.path.join("synced");
+        let [stamp, _] = ["first", "second"].map(|value| {
+            log.append(ONE, &[Record::new(5, 0, value)]).unwrap();
+            log.sync().unwrap();
+            fs::read(&synced).unwrap()
         });
-        let log = FileLog::open(&directory).unwrap();
-        assert_eq!(log.extent(ONE).offsets, 0..1);
+        edit(&log.path.join("wal-0"), "second", damage);
+        if is_torn {
+            fs::write(synced, stamp).unwrap();
+        }
+        assert_eq!(FileLog::open(&directory).unwrap().extent(ONE).offsets, 0..1);
         assert_eq!(has_reported_loss(&directory), !is_torn);
     }
+}
+
+#[test]
+fn conformance_finds_a_log_that_reports_no_loss() {
+    let (_kept, other) = written(&[]);
+    let result = conformance::check(
+        TempDir::new().unwrap(),
+        |_| FileLog::open(&other),
+        |_| "x".into(),
+    );
+    assert!(result.unwrap_err().contains("report_loss"));
 }
 
 #[test]

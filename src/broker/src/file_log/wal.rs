@@ -1,8 +1,9 @@
 //! The write-ahead log. Its generations overwrite two files in turn, so a sync changes no metadata and needs no space.
 //!
-//! Each sync writes one batch: `mark: u64, checksum: u32, length: u32, changes`. The mark names the generation. An
-//! empty batch follows once the sync is done, and the next one replaces it. A bad batch is therefore a torn write if it
-//! is the last one, and otherwise corruption.
+//! Each sync writes one batch: `mark: u64, checksum: u32, length: u32, changes`. The mark names the generation.
+//! Afterwards the file `synced` gets the end of the batch. That file is not synced itself, so it can be behind but
+//! never ahead. A bad batch is a torn write if it is the last one and begins at or after that end, and otherwise
+//! corruption.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -24,6 +25,8 @@ const UNCOVERED_BYTES: usize = MARK_BYTES + size_of::<u32>();
 const HEADER_BYTES: usize = UNCOVERED_BYTES + size_of::<u32>();
 /// A file grows by this many zeros at a time.
 const GROWTH_BYTES: usize = 256 << 10;
+
+const SYNCED_FILE: &str = "synced";
 
 const APPEND: u8 = 1;
 const TRUNCATE: u8 = 2;
@@ -53,6 +56,7 @@ pub(super) struct Wal {
 struct Writer {
     /// Each with its length.
     files: [(File, u64); 2],
+    synced: File,
     /// A batch stays until it is synced. After a failed sync, only writing it again makes it durable.
     pending: VecDeque<Batch>,
 }
@@ -78,19 +82,20 @@ fn fill_header(batch: &mut [u8], mark: u64) {
 
 impl Wal {
     pub(super) fn open(directory: &Path, salt: u64, generation: u64) -> io::Result<Wal> {
-        let open = |generation| {
+        let open = |path: PathBuf| {
             let file = File::options()
                 .write(true)
                 .create(true)
                 .truncate(false)
-                .open(path(directory, generation))?;
+                .open(path)?;
             let length = file.metadata()?.len().max(HEADER_BYTES as u64);
             file.set_len(length)?;
             file.sync_all()?;
             io::Result::Ok((file, length))
         };
         let writer = Writer {
-            files: [open(0)?, open(1)?],
+            files: [open(path(directory, 0))?, open(path(directory, 1))?],
+            synced: open(directory.join(SYNCED_FILE))?.0,
             pending: VecDeque::new(),
         };
         Ok(Wal {
@@ -168,14 +173,16 @@ impl Writer {
             let end = batch.position + batch.bytes.len() as u64;
             fill_header(&mut batch.bytes, mark);
             file.write_all_at(&batch.bytes, batch.position)?;
-            if end + HEADER_BYTES as u64 > *length {
+            if end > *length {
                 file.write_all_at(&vec![0; GROWTH_BYTES], end)?;
                 *length = end + GROWTH_BYTES as u64;
             }
             file.sync_data()?;
-            let mut stamp = [0; HEADER_BYTES];
-            fill_header(&mut stamp, mark);
-            file.write_all_at(&stamp, end)?;
+            let mut stamp = vec![0; HEADER_BYTES];
+            stamp.put_u64(batch.generation);
+            stamp.put_u64(end);
+            fill_header(&mut stamp, salt);
+            self.synced.write_all_at(&stamp, 0)?;
             // The next start deletes any that are left.
             for segment in &batch.garbage {
                 let _ = fs::remove_file(segment);
@@ -195,6 +202,7 @@ pub(super) fn replay(
     mut apply: impl FnMut(ShardId, Change),
 ) -> io::Result<bool> {
     let mut is_reached = true;
+    let mut replayed = (first, 0);
     for generation in [first, first + 1] {
         let mut rest = match fs::read(path(directory, generation)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
@@ -205,8 +213,10 @@ pub(super) fn replay(
         }
         let mark = salt ^ generation;
         let mut has_ended = false;
+        let length = rest.len();
         while is_reached && let Some(changes) = batch_at(rest.clone(), mark) {
             rest.advance(HEADER_BYTES + changes.len());
+            replayed = (generation, (length - rest.len()) as u64);
             has_ended |= decode(changes, &mut apply)
                 .ok_or_else(|| corrupt("the write-ahead log has an unknown change"))?;
         }
@@ -217,7 +227,13 @@ pub(super) fn replay(
         }
         is_reached = has_ended;
     }
-    Ok(true)
+    Ok(Some(replayed) >= synced_end(directory, salt))
+}
+
+/// A generation, and a position in it up to which it was certainly synced.
+fn synced_end(directory: &Path, salt: u64) -> Option<(u64, u64)> {
+    let mut stamp = batch_at(fs::read(directory.join(SYNCED_FILE)).ok()?.into(), salt)?;
+    stamp.try_get_u64().ok().zip(stamp.try_get_u64().ok())
 }
 
 /// The changes of the batch with which `bytes` begin, if it is intact.

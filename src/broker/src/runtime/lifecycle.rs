@@ -228,12 +228,18 @@ async fn register(
     if let Some(identity) = identity {
         registration = registration.peer_key(&identity.key);
     }
+    log::info!("registering with the center");
     let session = center
         .register(&registration, |reason| {
             log::warn!("not registered yet: {reason}")
         })
         .await
-        .map_err(Error::cannot("register"))?;
+        .map_err(|error| match error.code() {
+            Some(tonic::Code::PermissionDenied) => {
+                Error::cannot("register, which needs `broker` access to the cluster")(error)
+            }
+            _ => Error::cannot("register")(error),
+        })?;
     let me = session.member();
     log::info!(
         "node {}: registered, epoch {}, {replicas} replicas found",
@@ -301,7 +307,7 @@ impl Running {
 
     async fn run(mut self, stops: impl Stream<Item = ()> + Unpin) -> Result<Exit, Error> {
         let exit = tokio::select! {
-            reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended: {reason}"))),
+            reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
             ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
             exit = hand_over(&self.session, &self.restart, stops, self.shutdown_timeout) => Ok(exit?),
         };

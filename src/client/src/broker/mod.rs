@@ -138,7 +138,7 @@ impl Client {
                 {
                     Level::TWO
                         .require(
-                            "a named listener or a peer key",
+                            "a named listener, a replication address or TLS between brokers",
                             &channel,
                             request.metadata(),
                         )

@@ -68,7 +68,7 @@ impl Successions {
         if !state
             .nodes
             .iter()
-            .any(|(_, entry)| entry.node.is_asynchronous)
+            .any(|(_, entry)| is_compared(&entry.node))
             && before.is_empty()
             && state.deposed_leaders().next().is_none()
         {
@@ -140,6 +140,13 @@ impl Successions {
     }
 }
 
+/// Whether the logs of a broker's leaderless shards are compared. A synchronous one asks for that with this listener,
+/// which implies data format 4: after an outage, its disk may have lost records without its knowledge.
+fn is_compared(broker: &Node) -> bool {
+    const LISTENER: &str = "replication";
+    broker.is_asynchronous || broker.listeners.contains_key(LISTENER)
+}
+
 /// Whether a checker's command may take a leadership from one of the brokers.
 pub(super) fn deposes(state: &State, command: &Command, brokers: &BTreeSet<NodeKey>) -> bool {
     brokers.iter().any(|broker| {
@@ -207,8 +214,7 @@ impl Contest<'_> {
     fn has_begun(&self) -> bool {
         let Some(handover) = &self.shard.handover else {
             let mut eligible = self.shard.elr().filter_map(|node| self.broker(node));
-            return eligible.any(|broker| broker.is_asynchronous)
-                && self.candidates().next().is_some();
+            return eligible.any(is_compared) && self.candidates().next().is_some();
         };
         let from = Session {
             node: self.key(handover.from.node),
