@@ -42,12 +42,14 @@ async fn cost(is_fenced: bool, seconds: f64) -> Result<f64> {
     let center = member(String::new())?;
     let client = Client::new(center.urls())?;
     let name = cluster("log", "main");
+    let broker = client
+        .register(&Registration::new(name.clone(), 1)?, |_| {})
+        .await?;
+    harness::wait::until_async("it serves", CATCH_UP, || broker.lease().holds()).await?;
     client
         .create_assignment_group(&name, "orders", 1, Rules::default())
         .await?;
-    let broker = client
-        .register(&Registration::new(name, 1)?, |_| {})
-        .await?;
+
     let Assignment::Start(shard) = broker.assignments()?.next().await? else {
         bail!("the shard does not start")
     };

@@ -101,7 +101,7 @@ features! {
     INCOMPLETE_GROUPS: Format(4), ALWAYS;
     /// Settings of a group. Without it: The request is refused.
     GROUP_SETTINGS: Format(4), ALWAYS;
-    /// Named listeners, and TLS between brokers. Without it: The broker waits.
+    /// Named listeners, and the broker library's replication address and TLS. Without it: The broker waits.
     LISTENERS: Format(4), ALWAYS;
     /// A copy rate, or a pause of moves. Without it: The request is refused, and statuses show no bytes.
     COPY_LIMITS: Format(4), ALWAYS;

@@ -14,8 +14,21 @@ use tokio_util::sync::CancellationToken;
 
 /// How often a new member asks whether all others have started.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How many of those a request waits for.
+const POLLS_MAX: u32 = 5;
 
 impl Gate {
+    /// Like [`Gate::is_enabled`], but gives a cluster that has just started the time to take its initial format.
+    pub(crate) async fn is_soon_enabled(&self, feature: Feature) -> bool {
+        for _ in 0..POLLS_MAX {
+            if self.is_enabled(feature) || !self.raft.state.is_directory_new() {
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        self.is_enabled(feature)
+    }
+
     pub(crate) async fn run(
         self: Arc<Self>,
         stop: CancellationToken,
@@ -53,7 +66,8 @@ impl Gate {
         {
             if self.raft.handle.status().role != Role::Leader
                 // The first server of a set bootstraps alone.
-|| statuses.len() < self.config.set_size || statuses.iter().any(|(_, status)| status.is_err())
+                || statuses.len() < self.config.set_size
+                || statuses.iter().any(|(_, status)| status.is_err())
             {
                 return Ok(());
             }

@@ -101,7 +101,11 @@ impl Groups<'_> {
             (Err(ServiceError::NotFound(_)), Some((kind, name)))
                 if group.options.is_assignment()
                     && group.assignment.is_none()
-                    && self.store.gate.is_enabled(Feature::INCOMPLETE_GROUPS) =>
+                    && self
+                        .store
+                        .gate
+                        .is_soon_enabled(Feature::INCOMPLETE_GROUPS)
+                        .await =>
             {
                 group.validated(0)?;
                 let id = self
@@ -264,7 +268,12 @@ impl Groups<'_> {
             _ => return Err(rejection.into()),
         }
         // Released scripts repeat this request until their brokers are up, which must not end downgrades.
-        if !self.store.gate.is_enabled(Feature::INCOMPLETE_GROUPS) {
+        if !self
+            .store
+            .gate
+            .is_soon_enabled(Feature::INCOMPLETE_GROUPS)
+            .await
+        {
             self.store.dry_run(command)?;
             return Err(Rejection::Waiting(format!(
                 "{rejection}; doing without absent brokers needs `placement-ctl data-format raise 4`"
