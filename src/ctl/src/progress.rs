@@ -59,7 +59,7 @@ impl Progress {
     pub fn copied(&mut self, done: u64, total: u64, detail: String) {
         if let (Some(bar), Ok(style)) = (
             &self.bar,
-            ProgressStyle::with_template("{msg} [{bar:20}] {prefix}"),
+            ProgressStyle::with_template("{msg} [{bar:40}]\n{prefix}"),
         ) {
             bar.set_style(style);
             bar.set_length(total);

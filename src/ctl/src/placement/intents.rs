@@ -147,12 +147,17 @@ fn bytes(copy: &CopyStatus) -> Vec<String> {
         copy.seconds_left.map(|seconds| {
             format!(
                 "about {}",
-                HumanDuration(Duration::from_secs(seconds.min(u32::MAX.into())))
+                HumanDuration(Duration::from_secs(seconds.clamp(1, u32::MAX.into())))
             )
         }),
         (!copy.not_enforced_by.is_empty()).then(|| {
             format!(
-                "the limit is not enforced by brokers {}",
+                "the limit is not enforced by broker{} {}",
+                if copy.not_enforced_by.len() > 1 {
+                    "s"
+                } else {
+                    ""
+                },
                 cell(&copy.not_enforced_by)
             )
         }),

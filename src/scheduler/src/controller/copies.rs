@@ -86,9 +86,11 @@ fn waiting(state: &State, (cluster, kind, id): Work) -> Option<Vec<ShardId>> {
     };
     Some(match kind {
         IntentKind::Drain | IntentKind::Repair => {
+            // A broker that has only some failed replicas keeps the others.
+            let is_leaving = |slot: &Slot| kind == IntentKind::Drain || slot.sync != InSync::Yes;
             let hosted = state
                 .walk(cluster, None)
-                .filter(|(_, shard)| shard.slot(NodeId(id as u32)).is_some());
+                .filter(|(_, shard)| shard.slot(NodeId(id as u32)).is_some_and(is_leaving));
             hosted
                 .map(|(cursor, _)| cursor.shard)
                 .filter(is_idle)
@@ -275,13 +277,17 @@ impl Copies {
                         .try_fold(0_u64, |sum, size| sum.checked_add(size?))
                 });
                 let bytes_per_second = tally.and_then(Tally::rate);
+                let growth = running
+                    .iter()
+                    .filter_map(|copy| copy.progress?.write_rate)
+                    .fold(0, u64::saturating_add);
                 intent.copy = Some(CopyStatus {
                     copied_bytes: tally.map(|tally| tally.bytes),
                     remaining_bytes,
                     bytes_per_second,
                     seconds_left: remaining_bytes
                         .zip(bytes_per_second)
-                        .and_then(|(bytes, rate)| bytes.checked_div(rate)),
+                        .and_then(|(bytes, rate)| bytes.checked_div(rate.saturating_sub(growth))),
                     not_enforced_by: silent()
                         .filter(|broker| is_limited(broker))
                         .map(|broker| broker.node)

@@ -8,7 +8,7 @@ use state::placement::PlacementReader;
 use std::collections::BTreeSet;
 
 /// The problems that have a series while they are absent.
-const PROBLEMS: [&str; 16] = [
+const PROBLEMS: [&str; 17] = [
     "unavailable",
     "under_min_isr",
     "stalled",
@@ -25,6 +25,7 @@ const PROBLEMS: [&str; 16] = [
     "starting",
     "spread_broken",
     "no_capacity",
+    "paused",
 ];
 
 pub(super) fn write(page: &mut Page, placement: &PlacementReader, history: &History) {

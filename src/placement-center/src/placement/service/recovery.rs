@@ -190,7 +190,12 @@ impl Recovery<'_> {
             let mut reported = Vec::new();
             if election.candidates.is_empty() {
                 reported = self.leader.log_ends(id).await?;
-                if let Some(broker) = local.read(|state| state.unreported_replica(id, &reported)) {
+                let is_led =
+                    local.read(|state| state.shard(id).is_some_and(|shard| shard.leader.is_some()));
+                if !is_led
+                    && let Some(broker) =
+                        local.read(|state| state.unreported_replica(id, &reported))
+                {
                     return Err(Rejection::ReportMissing(broker).into());
                 }
             }

@@ -155,7 +155,12 @@ pub(super) fn check_settled(fleet: &Fleet, stopped: Millis) -> Result<(), String
             "unfinished: {intent:?}"
         );
         if intent.state == IntentState::Blocked {
-            check_impossible(fleet, &intent, |_| true)?;
+            let failed_disk = intent
+                .node
+                .filter(|node| intent.kind == IntentKind::Repair && fleet.serves(*node));
+            check_impossible(fleet, &intent, |id| {
+                failed_disk.is_none_or(|node| fleet.broken.contains(&(id, node)))
+            })?;
             check_reason(fleet, &intent)?;
         }
     }

@@ -180,7 +180,15 @@ impl Fleet {
     ) -> Result<GroupId, Reply> {
         let new = NewGroup {
             cluster: CLUSTER,
-            name: format!("g{}", self.state.groups().count() + 1),
+            name: format!(
+                "g{}",
+                self.state
+                    .groups()
+                    .map(|group| group.id.0)
+                    .max()
+                    .unwrap_or(0)
+                    + 1
+            ),
             policy,
             shards: loads.len() as u32,
             assignment,

@@ -171,7 +171,37 @@ pub(super) fn of_suspects(state: &State, cluster: ClusterId) -> Vec<Problem> {
     problems.collect()
 }
 
-pub(super) fn of_readiness(placement: &State, readiness: &Readiness) -> Vec<Problem> {
+pub(super) fn of_pause(placement: &State, cluster: ClusterId) -> Option<Problem> {
+    let message = "moves are paused, so lost replicas are not replaced";
+    placement.are_moves_paused(cluster).then(|| {
+        warning(
+            "paused",
+            message.to_owned(),
+            "`placement-ctl cluster resume-moves`",
+        )
+    })
+}
+
+pub(super) fn of_readiness(
+    placement: &State,
+    readiness: &Readiness,
+    intents: &[Intent],
+) -> Vec<Problem> {
+    // A copy is no problem while its progress is shown with its work.
+    let has_progress = intents.iter().any(|intent| {
+        intent
+            .copy
+            .as_ref()
+            .is_some_and(|copy| copy.copied_bytes.is_some())
+    });
+    let is_copy = |unready: &Unready| {
+        has_progress
+            && unready.state == ShardState::Starting
+            && placement
+                .operator_of(unready.shard)
+                .is_some_and(|operator| operator.to == Some(unready.node))
+            && !unready.leads
+    };
     let states = [
         (ShardState::Failing, "failing"),
         (ShardState::Starting, "starting"),
@@ -180,6 +210,7 @@ pub(super) fn of_readiness(placement: &State, readiness: &Readiness) -> Vec<Prob
         let message = listed(
             readiness
                 .shards(state)
+                .filter(|unready| !is_copy(unready))
                 .map(|it| describe(placement, it))
                 .collect(),
         )?;
