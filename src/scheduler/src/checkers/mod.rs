@@ -45,6 +45,10 @@ pub struct Observations {
     pub refusals: BTreeSet<(ShardId, NodeId)>,
     /// Replicas that a serving broker has reported as failing for `replace_after`, as on a broken disk.
     pub failed_replicas: BTreeSet<(ShardId, NodeId)>,
+    /// Assignment shards that fail on their owner and have found no room, each with the brokers that are worth a try.
+    pub stranded: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    /// Brokers on which shards fail, or have failed and then worked elsewhere.
+    pub avoided: BTreeSet<NodeKey>,
 }
 
 impl Observations {
@@ -90,7 +94,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
     commands.extend(served.map(Command::ServeNode));
     routine::propose_due(state, observed, &mut targets, now, &mut commands);
     for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
-        pool::propose(state, cluster, targets, &mut commands);
+        pool::propose(state, cluster, observed, targets, &mut commands);
         if state.are_moves_paused(cluster.id) {
             continue;
         }

@@ -1,27 +1,39 @@
 //! Keeps the owners of assignment shards within their caps, and gives the room to the groups of the highest priority.
+//!
+//! Caps and rules make this a bipartite matching. A shard without a place searches for an augmenting path: a chain of
+//! running shards that can each make way for the one before. A pass takes only the last step of a path, so that no
+//! broker exceeds its cap.
 
+use super::Observations;
 use crate::command::Command;
 use crate::constraints::{Candidate, Duty, Targets, Urgency};
 use crate::entity::*;
 use crate::state::{NodeEntry, State};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Most commands per call; the next call proposes the rest.
 const COMMANDS_MAX: usize = 512;
 
-struct Pool<'a> {
+/// The numbers of one broker's shards, by priority and group.
+type Owned = BTreeMap<(u8, GroupId), Vec<u32>>;
+
+struct Pool<'a, 't> {
     state: &'a State,
     cluster: ClusterId,
+    observed: &'a Observations,
+    targets: &'a mut Targets<'t>,
     /// What the caps of each live broker leave, once it has stopped the shards that it has lost.
     rooms: BTreeMap<NodeId, i64>,
-    preempted: BTreeSet<ShardId>,
+    /// The shards for which this call has no plans yet. Filled on first use.
+    owned: Option<BTreeMap<NodeId, Owned>>,
     commands: Vec<Command>,
 }
 
 pub(super) fn propose(
     state: &State,
     cluster: &Cluster,
+    observed: &Observations,
     targets: &mut Targets<'_>,
     commands: &mut Vec<Command>,
 ) {
@@ -31,117 +43,212 @@ pub(super) fn propose(
     let is_live =
         |entry: &&NodeEntry| entry.node.may_follow() && !targets.down.contains(&entry.node.id);
     let live = state.node_entries(cluster.id).filter(is_live);
+    let rooms = live.map(|entry| (entry.node.id, entry.room())).collect();
     let mut pool = Pool {
         state,
         cluster: cluster.id,
-        rooms: live.map(|entry| (entry.node.id, entry.room())).collect(),
-        preempted: BTreeSet::new(),
+        observed,
+        targets,
+        rooms,
+        owned: None,
         commands: Vec::new(),
     };
-    if pool.rooms.values().any(|room| *room < 0) {
-        pool.preempt(None, usize::MAX, |_, room| room < 0);
+    for (broker, room) in pool.rooms.clone() {
+        for _ in (room..0).take(COMMANDS_MAX.saturating_sub(pool.commands.len())) {
+            pool.preempt_lowest(broker);
+        }
     }
-    pool.assign_waiting(targets);
+    pool.place_all();
     commands.append(&mut pool.commands);
 }
 
-impl Pool<'_> {
-    fn assign_waiting(&mut self, targets: &mut Targets<'_>) {
+impl Pool<'_, '_> {
+    fn place_all(&mut self) {
         let state = self.state;
-        let waiting: Vec<ShardId> = state.ownerless(self.cluster).collect();
-        let groups = waiting.chunk_by(|one, next| one.group == next.group);
-        let mut groups: Vec<_> = groups
-            .filter_map(|shards| Some((state.group(shards[0].group)?, shards)))
-            .collect();
-        groups.sort_by_key(|(group, _)| Reverse(group.policy.priority));
-        for (group, shards) in groups {
-            self.assign(group, shards, targets);
+        let stranded = &self.observed.stranded;
+        let homeless = stranded
+            .keys()
+            .copied()
+            .chain(state.ownerless(self.cluster));
+        let mut homeless = Vec::from_iter(homeless.filter_map(|id| {
+            Some((
+                state
+                    .group(id.group)
+                    .filter(|group| group.cluster == self.cluster)?,
+                id,
+            ))
+        }));
+        homeless.sort_by_key(|(group, _)| Reverse(group.policy.priority));
+        // What one shard has not found, no later one with the same demands will.
+        let mut hopeless = BTreeSet::new();
+        for (group, id) in homeless {
+            if self.commands.len() >= COMMANDS_MAX {
+                return;
+            }
+            let hopes = stranded.get(&id);
+            if let Some(shard) = state.shard(id)
+                && let Some(owner) = shard.leader
+                && state
+                    .node(self.key(owner.node))
+                    .is_some_and(|broker| broker.draining || broker.maintenance.is_some())
+            {
+                // It does not run anyway, and would block the drain.
+                self.commands.push(Command::Preempt(id, shard.shard_epoch));
+            } else if !hopeless.contains(&(&group.options, hopes)) {
+                let (sound, avoided): (Vec<_>, Vec<_>) = self
+                    .eligible(group)
+                    .into_iter()
+                    .filter(|broker| hopes.is_none_or(|hopes| hopes.contains(broker)))
+                    .partition(|broker| self.is_sound(*broker));
+                let any = [sound.as_slice(), &avoided].concat();
+                if !self.take_room(id, &any)
+                    && self.make_room(group, &sound).is_none()
+                    && self.make_room(group, &avoided).is_none()
+                {
+                    hopeless.insert((&group.options, hopes));
+                }
+            }
         }
     }
 
-    /// Gives the waiting shards of a group the free places, then reserves those that are being vacated, and then
-    /// vacates more.
-    fn assign(&mut self, group: &Group, shards: &[ShardId], targets: &mut Targets<'_>) {
-        let state = self.state;
-        let eligible = state.nodes(self.cluster).filter(|broker| {
+    fn key(&self, node: NodeId) -> NodeKey {
+        NodeKey {
+            cluster: self.cluster,
+            node,
+        }
+    }
+
+    fn is_sound(&self, broker: NodeId) -> bool {
+        let key = self.key(broker);
+        !self.observed.avoided.contains(&key) && self.state.node(key).is_some_and(Node::is_reliable)
+    }
+
+    fn eligible(&self, group: &Group) -> Vec<NodeId> {
+        let eligible = self.state.nodes(self.cluster).filter(|broker| {
             let candidate = Candidate::for_group(broker, &group.options).if_need_be();
             self.rooms.contains_key(&broker.id)
                 && broker.symptom() != Some(Symptom::Unreachable)
                 && candidate.passes(Duty::Owner)
         });
-        let stopping: BTreeMap<NodeId, i64> = eligible
-            .map(|broker| (broker.id, state.stopping_under_cap(group, broker).into()))
-            .collect();
-        let mut left = shards.len();
-        for shard in shards
-            .iter()
-            .take(COMMANDS_MAX.saturating_sub(self.commands.len()))
-        {
-            let has_room =
-                |broker| (self.rooms.get(&broker)? > stopping.get(&broker)?).then_some(());
-            let Some(to) = targets.leader_by(*shard, Urgency::Rescue, has_room) else {
-                break;
-            };
-            self.rooms.entry(to).and_modify(|room| *room -= 1);
-            left -= 1;
-            let expected = state.shard(*shard).map(|known| known.shard_epoch);
-            self.commands.push(Command::TransferLeader {
-                shard: *shard,
-                to: Some(to),
-                expected,
-            });
-        }
-        left = self.reserve(left, &stopping);
-        self.preempt(Some(group.policy.priority), left, |broker, _| {
-            stopping.contains_key(&broker)
-        });
-        self.reserve(left, &stopping);
+        eligible.map(|broker| broker.id).collect()
     }
 
-    /// Keeps up to `wanted` places on some brokers from the groups of lower priority. Returns how many are lacking.
-    fn reserve(&mut self, mut wanted: usize, brokers: &BTreeMap<NodeId, i64>) -> usize {
-        for (_, room) in self
-            .rooms
-            .iter_mut()
-            .filter(|(broker, _)| brokers.contains_key(broker))
-        {
-            let reserved = wanted.min(usize::try_from(*room).unwrap_or(0));
-            *room -= reserved as i64;
-            wanted -= reserved;
-        }
-        wanted
-    }
-
-    /// Takes up to `count` shards with a priority `below` the given one, the lowest first, from the owners that `give`.
-    /// That function gets a broker and its room.
-    fn preempt(&mut self, below: Option<u8>, count: usize, gives: impl Fn(NodeId, i64) -> bool) {
+    /// Gives a shard a free place on one of the sorted `brokers`, or else reserves one that is being vacated.
+    fn take_room(&mut self, id: ShardId, brokers: &[NodeId]) -> bool {
         let state = self.state;
-        let end = COMMANDS_MAX.min(self.commands.len().saturating_add(count));
-        let groups = state.groups().filter(|group| {
-            group.cluster == self.cluster
-                && group.options.is_assignment()
-                && below.is_none_or(|priority| group.policy.priority < priority)
-        });
-        let mut groups: Vec<&Group> = groups.collect();
-        groups.sort_by_key(|group| group.policy.priority);
-        for group in groups {
-            for (number, shard) in (0..).zip(state.shards(group.id)) {
-                if self.commands.len() >= end {
-                    return;
+        let Some(vacated) = brokers.iter().find(|broker| self.rooms[broker] > 0) else {
+            return false;
+        };
+        let penalty = |node| {
+            brokers.binary_search(&node).ok()?;
+            let key = NodeKey {
+                cluster: self.cluster,
+                node,
+            };
+            let stopping = state.stopping_under_cap(state.group(id.group)?, state.node(key)?);
+            (self.rooms[&node] > stopping.into()).then(|| self.observed.avoided.contains(&key))
+        };
+        let to = self.targets.leader_by(id, Urgency::Rescue, penalty);
+        self.rooms
+            .entry(to.unwrap_or(*vacated))
+            .and_modify(|room| *room -= 1);
+        let expected = state.shard(id).map(|shard| shard.shard_epoch);
+        self.commands.extend(to.map(|_| Command::TransferLeader {
+            shard: id,
+            to,
+            expected,
+        }));
+        true
+    }
+
+    /// Searches from some full brokers for the nearest room, or else for the shard of the lowest priority.
+    fn make_room(&mut self, group: &Group, brokers: &[NodeId]) -> Option<()> {
+        // For each broker that is reached, the broker and the group of the shard that would move there.
+        let mut steps: BTreeMap<NodeId, Option<(NodeId, &Group)>> =
+            brokers.iter().map(|broker| (*broker, None)).collect();
+        let mut queue = VecDeque::from_iter(brokers.iter().copied());
+        let mut expanded = BTreeSet::new();
+        let mut lowest = group.policy.priority;
+        let mut end = None;
+        while let Some(broker) = queue.pop_front() {
+            if self.rooms[&broker] > 0 {
+                end = Some(broker);
+                break;
+            }
+            for (priority, id) in Vec::from_iter(self.owned(broker).keys().copied()) {
+                if priority < lowest {
+                    lowest = priority;
+                    end = Some(broker);
                 }
-                let id = ShardId {
-                    group: group.id,
-                    number,
-                };
-                if let Some(owner) = shard.leader
-                    && let Some(room) = self.rooms.get_mut(&owner.node)
-                    && gives(owner.node, *room)
-                    && self.preempted.insert(id)
+                let other = self.state.group(id)?;
+                let targets = expanded
+                    .insert(&other.options)
+                    .then(|| self.eligible(other));
+                for target in targets
+                    .into_iter()
+                    .flatten()
+                    .filter(|target| self.is_sound(*target))
                 {
-                    *room += 1;
-                    self.commands.push(Command::Preempt(id, shard.shard_epoch));
+                    steps.entry(target).or_insert_with(|| {
+                        queue.push_back(target);
+                        Some((broker, other))
+                    });
                 }
             }
         }
+        let end = end?;
+        let path = std::iter::successors(steps[&end], |(broker, _)| steps[broker]);
+        let moving = Vec::from_iter(path.filter_map(|(broker, other)| {
+            self.take_shard(broker, (other.policy.priority, other.id))
+        }));
+        if self.rooms[&end] > 0 {
+            self.take_room(*moving.first()?, &[end]);
+        } else {
+            self.preempt_lowest(end);
+            *self.rooms.get_mut(&end)? -= 1;
+        }
+        Some(())
+    }
+
+    fn preempt_lowest(&mut self, broker: NodeId) -> Option<()> {
+        let lowest = *self.owned(broker).keys().next()?;
+        let id = self.take_shard(broker, lowest)?;
+        *self.rooms.get_mut(&broker)? += 1;
+        self.commands
+            .push(Command::Preempt(id, self.state.shard(id)?.shard_epoch));
+        Some(())
+    }
+
+    fn take_shard(&mut self, broker: NodeId, key @ (_, group): (u8, GroupId)) -> Option<ShardId> {
+        let owned = self.owned(broker);
+        let numbers = owned.get_mut(&key)?;
+        let number = numbers.pop()?;
+        if numbers.is_empty() {
+            owned.remove(&key);
+        }
+        Some(ShardId { group, number })
+    }
+
+    fn owned(&mut self, broker: NodeId) -> &mut Owned {
+        let all = self.owned.get_or_insert_with(|| {
+            let mut all: BTreeMap<NodeId, Owned> = BTreeMap::new();
+            for group in self
+                .state
+                .groups()
+                .filter(|group| group.cluster == self.cluster && group.options.is_assignment())
+            {
+                for (number, shard) in (0..).zip(self.state.shards(group.id)) {
+                    if let Some(owner) = shard.leader {
+                        all.entry(owner.node)
+                            .or_default()
+                            .entry((group.policy.priority, group.id))
+                            .or_default()
+                            .push(number);
+                    }
+                }
+            }
+            all
+        });
+        all.entry(broker).or_default()
     }
 }

@@ -15,12 +15,18 @@ const PROMPT_MOVES: usize = 3;
 const BACKOFF_MS: (Millis, Millis) = (10_000, 300_000);
 /// A shard's failures are forgotten this long after the last one.
 const MEMORY_MS: Millis = 3_600_000;
+/// Failures that begin on two brokers within this time probably have a common cause.
+const COINCIDENCE_MS: Millis = 30_000;
+/// A shard that has worked for this long starts over with the shortest pause.
+const PROVEN_MS: Millis = 2 * BACKOFF_MS.1;
 
 /// The shards that have failed in this term.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     shards: BTreeMap<ShardId, FailureHistory>,
     recurrences: Recurrences,
+    /// When a shard that was not failing before has last failed on each broker.
+    onsets: BTreeMap<NodeKey, Millis>,
     /// For each broker, the number of shards that have failed on it and work elsewhere.
     pub(super) failed_shards: BTreeMap<NodeKey, usize>,
 }
@@ -29,6 +35,10 @@ pub(super) struct Failures {
 struct FailureHistory {
     /// When it last failed on each broker, and in which of its registrations.
     brokers: BTreeMap<NodeKey, (Millis, NodeEpoch)>,
+    /// The brokers that are to blame, each with the one on which the shard has worked right afterwards.
+    witnesses: BTreeMap<NodeKey, NodeId>,
+    /// Where and when it has stopped working; without the broker once it has failed on a second one.
+    onset: (Option<NodeKey>, Millis),
     /// The leader epoch of the last failure, and when that began.
     last: (u64, Millis),
     /// The pause before it returns to a broker on which it has failed.
@@ -40,41 +50,57 @@ struct FailureHistory {
 }
 
 impl Failures {
-    /// The transfers and ISR changes that are due.
+    /// The transfers and ISR changes that are due. Adds the shards that find no room to `observed`.
     pub(super) fn decide(
         &mut self,
         state: &State,
         reports: &ShardReports,
-        observed: &Observations,
+        observed: &mut Observations,
         now: Millis,
     ) -> Vec<Command> {
         self.update(state, reports, now);
         self.recurrences.begin_pass(now);
         let mut commands = self.dismiss_deposed(state, reports);
         let mut targets = BTreeMap::new();
+        let mut stranded = BTreeMap::new();
+        observed.avoided.extend(self.failed_shards.keys());
+        for (id, leader) in reports.failing_leaders(state) {
+            self.record(
+                id,
+                leader,
+                state.shard(id).map_or(0, |shard| shard.leader_epoch),
+                now,
+            );
+            observed.avoided.insert(leader.node);
+        }
         let transfers = reports.failing_leaders(state).filter_map(|(id, leader)| {
             let (shard, cluster) = (state.shard(id)?, leader.node.cluster);
-            let history = self.shards.entry(id).or_default();
-            history.record(leader, shard.leader_epoch, now);
+            let history = self.shards.get(&id)?;
             let is_replicated = !state.options(id.group).is_assignment();
             let cause = reports.detail(state, id, leader.node.node);
             if is_replicated && !self.recurrences.note(id, leader.node.node, cause, now) {
                 return None;
             }
             let has_waited = now >= history.last.1 + history.backoff;
+            let is_affected = |key| !is_replicated && coincides(&self.onsets, key, history.onset.1);
+            let is_prompt = |key| {
+                !history.brokers.contains_key(&key)
+                    && history.brokers.len() <= PROMPT_MOVES
+                    && !is_affected(key)
+            };
             let penalty = |node| {
                 let key = NodeKey { cluster, node };
                 let failed_at = history.brokers.get(&key).map(|(time, _)| *time);
-                let is_prompt = failed_at.is_none() && history.brokers.len() <= PROMPT_MOVES;
+
                 let reported = reports.state(state, id, node);
                 let shares_cause =
                     is_replicated && is_alike(cause, reports.detail(state, id, node));
                 let works = reported != Some(ShardState::Failing) && !shares_cause;
-                (works && (is_prompt || has_waited)).then(|| {
+                (works && (is_prompt(key) || has_waited)).then(|| {
                     (
                         reported > Some(ShardState::Ready),
                         failed_at,
-                        self.failed_shards.contains_key(&key),
+                        self.failed_shards.contains_key(&key) || is_affected(key),
                     )
                 })
             };
@@ -88,6 +114,18 @@ impl Failures {
                     to: Some(to),
                     expected: Some(expected),
                 });
+            }
+            if !is_replicated {
+                // A shard that fails everywhere must not displace others for ever.
+                let may_retry = has_waited && history.backoff < BACKOFF_MS.1;
+                let keys = state.nodes(cluster).map(|broker| NodeKey {
+                    cluster,
+                    node: broker.id,
+                });
+                let hopes = keys.filter(|key| {
+                    !observed.avoided.contains(key) && (may_retry || is_prompt(*key))
+                });
+                stranded.insert(id, hopes.map(|key| key.node).collect());
             }
             // As after a death, even against caps, `leader_zones` or a drain. Such a broker implies data format 3.
             let to = shard.isr().find(|node| {
@@ -110,7 +148,47 @@ impl Failures {
             }]))
         });
         commands.extend(transfers);
+        observed.stranded = stranded;
         commands
+    }
+
+    fn record(&mut self, id: ShardId, leader: Session, leader_epoch: u64, now: Millis) {
+        let key = leader.node;
+        let history = self.shards.entry(id).or_default();
+        if history
+            .brokers
+            .values()
+            .all(|(time, _)| now >= time + PROVEN_MS)
+        {
+            history.backoff = 0;
+        }
+        if std::mem::take(&mut history.has_recovered) || history.brokers.is_empty() {
+            history.onset = (Some(key), now);
+            self.onsets.insert(key, now);
+        }
+        history.onset.0.take_if(|first| *first != key);
+        history.witnesses.retain(|_, witness| *witness != key.node);
+        let is_repeat = history.brokers.insert(key, (now, leader.epoch)).is_some();
+        history.deposed = Some(key);
+        if history.last.0 != leader_epoch || history.backoff == 0 {
+            history.last = (leader_epoch, now);
+            let factor = if is_repeat || history.brokers.len() > PROMPT_MOVES {
+                2
+            } else {
+                1
+            };
+            history.backoff = (history.backoff * factor).clamp(BACKOFF_MS.0, BACKOFF_MS.1);
+        }
+    }
+
+    /// Forgets the failures on brokers that an administrator has repaired.
+    pub(super) fn pardon(&mut self, brokers: &BTreeSet<NodeKey>) {
+        for key in brokers {
+            self.failed_shards.remove(key);
+            for history in self.shards.values_mut() {
+                history.brokers.remove(key);
+            }
+        }
     }
 
     /// Takes a leader that still fails after its failover out of the ISR, if that can do without it. Commits would
@@ -147,19 +225,46 @@ impl Failures {
     /// Notes recoveries, and forgets old failures and those of brokers that have restarted.
     fn update(&mut self, state: &State, reports: &ShardReports, now: Millis) {
         self.failed_shards.clear();
+        self.onsets.retain(|_, onset| now < *onset + MEMORY_MS);
         self.shards.retain(|id, history| {
             history.brokers.retain(|key, (time, epoch)| {
                 now < *time + MEMORY_MS && state.node(*key).is_some_and(|it| it.epoch == *epoch)
             });
             let leader = state.shard(*id).and_then(|it| it.leader).map(|it| it.node);
-            if leader.and_then(|it| reports.state(state, *id, it)) == Some(ShardState::Ready) {
-                history.has_recovered = true;
+            let working =
+                leader.filter(|node| reports.state(state, *id, *node) == Some(ShardState::Ready));
+            history.has_recovered |= working.is_some();
+            if let Some(witness) = working
+                && let Some(key) = history.onset.0.take()
+                && !coincides(
+                    &self.onsets,
+                    NodeKey {
+                        node: witness,
+                        ..key
+                    },
+                    history.onset.1,
+                )
+            {
+                history.witnesses.insert(key, witness);
             }
-            // If it works where it has failed before, the cause was not the broker.
-            if history.has_recovered && history.brokers.keys().all(|key| Some(key.node) != leader) {
-                for key in history.brokers.keys() {
-                    *self.failed_shards.entry(*key).or_default() += 1;
-                }
+            // The cause was not the broker if the shard works there again, or if its witness fails a moment later.
+            history.witnesses.retain(|key, witness| {
+                let Some((time, _)) = history.brokers.get(key) else {
+                    return false;
+                };
+                let is_common = now < time + COINCIDENCE_MS
+                    && coincides(
+                        &self.onsets,
+                        NodeKey {
+                            node: *witness,
+                            ..*key
+                        },
+                        *time,
+                    );
+                !is_common && working != Some(key.node)
+            });
+            for key in history.witnesses.keys() {
+                *self.failed_shards.entry(*key).or_default() += 1;
             }
             state.shard(*id).is_some() && !history.brokers.is_empty()
         });
@@ -230,22 +335,9 @@ impl Failures {
     }
 }
 
-impl FailureHistory {
-    fn record(&mut self, leader: Session, leader_epoch: u64, now: Millis) {
-        let is_repeat = self
-            .brokers
-            .insert(leader.node, (now, leader.epoch))
-            .is_some();
-        self.has_recovered = false;
-        self.deposed = Some(leader.node);
-        if self.last.0 != leader_epoch {
-            self.last = (leader_epoch, now);
-            let factor = if is_repeat || self.brokers.len() > PROMPT_MOVES {
-                2
-            } else {
-                1
-            };
-            self.backoff = (self.backoff * factor).clamp(BACKOFF_MS.0, BACKOFF_MS.1);
-        }
-    }
+/// Whether a shard has begun to fail on a broker shortly before `time`, or since.
+fn coincides(onsets: &BTreeMap<NodeKey, Millis>, key: NodeKey, time: Millis) -> bool {
+    onsets
+        .get(&key)
+        .is_some_and(|onset| onset + COINCIDENCE_MS >= time)
 }

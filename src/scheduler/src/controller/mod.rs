@@ -19,8 +19,9 @@ pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
 
+use crate::command::{MOVES_MAX, NewPlan};
 use crate::constraints::{Obstacle, Targets};
-use crate::entity::{ClusterId, GroupMode, Millis, Node, NodeId, NodeKey, Resource, ShardId};
+use crate::entity::{ClusterId, GroupMode, Millis, Move, Node, NodeId, NodeKey, Resource, ShardId};
 use crate::stability::OWNERS_WAIT_MAX;
 use crate::{
     Command, DownNodes, Freeze, Intent, LoadFingerprint, LogReport, Missing, Rejection, Session,
@@ -45,6 +46,10 @@ pub trait Host {
     fn log_time_ms(&self) -> Millis;
     /// The brokers of which a new process was refused since the last call.
     fn take_restarted(&self) -> BTreeSet<NodeKey>;
+    /// The brokers that were uncordoned since the last call, whether or not they were cordoned.
+    fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+        BTreeSet::new()
+    }
 }
 
 /// This member is not the Raft leader.
@@ -318,7 +323,7 @@ impl<H: Host> Core<H> {
         self.host.read(|state| churn.observe(state, cluster, now));
         // With an avoided broker among the unstable ones, the fingerprint does not show when it has become stable.
         let mut is_restricted = !unstable.is_disjoint(&avoided);
-        let plan = inputs.into_iter().find_map(|mut input| {
+        let plans = inputs.into_iter().filter_map(|mut input| {
             input.leave_out(&left_out);
             for attempt in 0..REPLANS_MAX {
                 let mut plan = input.rebalance()?;
@@ -356,11 +361,42 @@ impl<H: Host> Core<H> {
             }
             None
         });
+        let plan = self.merged(plans);
         self.churn.lock().insert(cluster, churn);
         // Room and reports change without a change of the state.
         if !is_restricted {
             self.fingerprints.lock().insert(cluster, fingerprint);
         }
         plan.map(Command::Rebalance)
+    }
+
+    /// The first plan, with those of the others that only move leaders, among brokers that no earlier one involves.
+    fn merged(&self, mut plans: impl Iterator<Item = NewPlan>) -> Option<NewPlan> {
+        let involved = |plan: &NewPlan| {
+            self.host.read(|state| {
+                let mut brokers = BTreeSet::new();
+                for step in &plan.moves {
+                    let Move::Leader { shard, to } = *step else {
+                        return None;
+                    };
+                    brokers.extend([state.shard(shard)?.leader?.node, to]);
+                }
+                Some(brokers)
+            })
+        };
+        let mut first = plans.next()?;
+        let Some(mut busy) = involved(&first) else {
+            return Some(first);
+        };
+        for plan in plans {
+            if let Some(brokers) = involved(&plan)
+                && brokers.is_disjoint(&busy)
+                && first.moves.len() + plan.moves.len() <= MOVES_MAX
+            {
+                busy.extend(brokers);
+                first.moves.extend(plan.moves);
+            }
+        }
+        Some(first)
     }
 }

@@ -74,6 +74,7 @@ impl<H: Host> Core<H> {
         let now = self.host.now_ms();
         let mut reports = self.shard_reports.lock();
         let mut failures = self.failures.lock();
+        failures.pardon(&self.host.take_uncordoned());
         let mut log_ends = self.log_ends.lock();
         observed.copying = reports.update(state, now);
         self.copies.lock().update(state, &observed, now);
@@ -106,13 +107,14 @@ impl<H: Host> Core<H> {
                 .chunks(BATCH_MAX)
                 .map(|batch| Command::ChooseLeaders(batch.to_vec())),
         );
+        let rescues = failures.decide(state, &reports, &mut observed, now);
         let checked = crate::checkers(state, &observed, self.host.log_time_ms());
         commands.extend(
             checked
                 .into_iter()
                 .filter(|command| !succession::deposes(state, command, &successions.resting)),
         );
-        commands.extend(failures.decide(state, &reports, &observed, now));
+        commands.extend(rescues);
         let unclean = log_ends.decide(state, now, self.settings.unclean_wait_ms);
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
         let probes = findings.probes.into_iter().filter_map(|node| {

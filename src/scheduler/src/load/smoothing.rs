@@ -4,7 +4,7 @@
 use super::layout::{Layout, ShardLayout};
 use super::reports::Reports;
 use crate::entity::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A sample has a weight of one in this many.
 const WINDOW: u8 = 8;
@@ -12,6 +12,8 @@ const WINDOW: u8 = 8;
 const OUTLIERS_MAX: u8 = 3;
 /// Samples that are skipped after a leader change, because their measurement may span both roles.
 const SETTLING_SAMPLES: u8 = 2;
+/// Most samples for which a job may cost more after a move without that counting: five minutes by default.
+const WARM_UP_SAMPLES: u8 = 60;
 /// A follower's rate that is within the leader's divided by this counts as the same. Otherwise noise would decide
 /// whether a leader transfer adds to a resource such as the inbound network.
 const SAME_RATE_DIVISOR: u64 = 20;
@@ -40,6 +42,10 @@ struct Smoothed {
     settling: u8,
     /// Whether the average of its CPU time has samples from a saturated leader.
     is_understated: bool,
+    /// Whether it was ever sampled on a leader that was not saturated.
+    is_known: bool,
+    /// Samples for which it may still be warming up on a new owner.
+    warming: u8,
 }
 
 /// Moving averages of the rates, indexed by resource. They damp noise and brief spikes, but follow a lasting change
@@ -111,18 +117,50 @@ impl Smoother {
             .map(|broker| reports.of(broker)?.cpu_percent())
             .collect();
         let mut old = std::mem::take(&mut self.0);
+        let warming = layout
+            .shards
+            .iter()
+            .filter(|shard| layout.is_assignment(shard))
+            .filter_map(|shard| {
+                let smoothed = old
+                    .get_mut(&shard.id.group)?
+                    .get_mut(shard.id.number as usize)?;
+                smoothed.warming =
+                    match smoothed.is_known && smoothed.leader_epoch != shard.leader_epoch {
+                        true => WARM_UP_SAMPLES,
+                        false => smoothed.warming.saturating_sub(1),
+                    };
+                shard.current_leader.filter(|_| smoothed.warming > 0)
+            });
+        let warming = BTreeSet::from_iter(warming);
         for shards in layout.shards.chunk_by(|a, b| a.id.group == b.id.group) {
             let group = shards[0].id.group;
             let mut smoothed = old.remove(&group).unwrap_or_default();
             smoothed.resize(shards.len(), Smoothed::default());
             for (smoothed, shard) in smoothed.iter_mut().zip(shards) {
-                if let Some(percent) = shard
+                let percent = shard
                     .current_leader
                     .and_then(|leader| cpu_percents[leader as usize])
+                    .unwrap_or(RELIEVED_PERCENT);
+                // Beside a job that warms up, the others get less than usual.
+                let is_distorted = percent >= SATURATED_PERCENT
+                    && shard
+                        .current_leader
+                        .is_some_and(|leader| warming.contains(&leader));
+                let before = *smoothed;
+                smoothed.note_saturation(percent);
+                let sample = smoothed.sample(shard, &mut cursors);
+                smoothed.is_known |= sample.is_some() && percent < SATURATED_PERCENT;
+                if smoothed.warming > 0
+                    && !is_distorted
+                    && sample.is_some_and(|sample| before.leader.is_usual(sample))
                 {
-                    smoothed.note_saturation(percent);
+                    smoothed.warming = 0;
                 }
-                smoothed.sample(shard, &mut cursors);
+                if smoothed.warming > 0 || is_distorted && smoothed.is_known {
+                    smoothed.leader = before.leader;
+                    smoothed.is_understated = before.is_understated;
+                }
             }
             self.0.insert(group, smoothed);
         }
@@ -170,7 +208,12 @@ impl Smoothed {
         }
     }
 
-    fn sample(&mut self, shard: &ShardLayout, cursors: &mut ReportCursors<'_>) {
+    /// Returns the leader's load, if that has counted.
+    fn sample(
+        &mut self,
+        shard: &ShardLayout,
+        cursors: &mut ReportCursors<'_>,
+    ) -> Option<Resources> {
         let known_epoch = std::mem::replace(&mut self.leader_epoch, shard.leader_epoch);
         if known_epoch != 0 && known_epoch != shard.leader_epoch {
             self.settling = SETTLING_SAMPLES;
@@ -194,7 +237,7 @@ impl Smoothed {
             self.settling -= 1;
             // A new replica may not have been reported yet.
             self.size = self.size.max(size.unwrap_or_default());
-            return;
+            return None;
         }
         self.size = size.unwrap_or(self.size);
         let follower = (count > 0).then(|| Resources::from_fn(|it| followers[it] / count));
@@ -212,6 +255,7 @@ impl Smoothed {
                 rates.add(sample);
             }
         }
+        leader
     }
 }
 
@@ -231,6 +275,14 @@ fn copy_rate(shard: &ShardLayout, cursors: &mut ReportCursors<'_>) -> u64 {
 impl Rates {
     fn is_empty(&self) -> bool {
         self.samples == [0; Resource::COUNT]
+    }
+
+    /// Whether no rate is an outlier above its average.
+    fn is_usual(&self, sample: Resources) -> bool {
+        let usual = self.with_size(0);
+        Resource::ALL
+            .into_iter()
+            .all(|rate| rate.is_size() || sample[rate] <= usual[rate] + usual[rate] / 2)
     }
 
     fn add(&mut self, sample: Resources) {

@@ -25,6 +25,7 @@ mod histories;
 mod identities;
 mod intents;
 mod invariants;
+mod jobs;
 mod load;
 mod model;
 mod moves;

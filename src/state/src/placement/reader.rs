@@ -18,6 +18,7 @@ pub struct PlacementReader {
     revision: watch::Sender<u64>,
     /// See [`PlacementReader::take_restarted`].
     restarted: Mutex<BTreeSet<NodeKey>>,
+    uncordoned: Mutex<BTreeSet<NodeKey>>,
     /// See [`PlacementReader::note_unknown_broker`].
     has_met_unknown_broker: AtomicBool,
 }
@@ -45,6 +46,7 @@ impl PlacementReader {
             revision: watch::Sender::new(state.revision()),
             inner: RwLock::new(Inner::new(state)),
             restarted: Mutex::default(),
+            uncordoned: Mutex::default(),
             has_met_unknown_broker: AtomicBool::new(false),
         }
     }
@@ -98,6 +100,11 @@ impl PlacementReader {
         std::mem::take(&mut self.restarted.lock())
     }
 
+    /// The brokers that were uncordoned since the last call.
+    pub fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+        std::mem::take(&mut self.uncordoned.lock())
+    }
+
     /// Revision of the newest committed change.
     pub fn revision(&self) -> u64 {
         *self.revision.borrow()
@@ -133,6 +140,11 @@ impl PlacementReader {
             Command::RegisterNode(registration) => inner.state.key_for(registration).ok(),
             _ => None,
         };
+        if let Command::Cordon { node, on: false } = command
+            && inner.state.node(node).is_some()
+        {
+            self.uncordoned.lock().insert(node);
+        }
         let draft = Draft::of(&inner.state, &command);
         let outcome = inner.state.apply(index, time, command);
         if matches!(outcome.reply, Reply::Refused(Rejection::AlreadyAlive(_))) {

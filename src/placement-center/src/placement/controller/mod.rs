@@ -84,6 +84,10 @@ impl Host for Member {
         self.handle.time_ms()
     }
 
+    fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+        self.placement.take_uncordoned()
+    }
+
     fn take_restarted(&self) -> BTreeSet<NodeKey> {
         self.placement.take_restarted()
     }

@@ -26,6 +26,7 @@ const PASSES: u32 = 10;
 pub struct Member {
     pub state: State,
     pub now: Millis,
+    uncordoned: std::cell::Cell<BTreeSet<NodeKey>>,
 }
 
 impl Host for Member {
@@ -39,6 +40,10 @@ impl Host for Member {
 
     fn log_time_ms(&self) -> Millis {
         self.now
+    }
+
+    fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+        self.uncordoned.take()
     }
 
     fn take_restarted(&self) -> BTreeSet<NodeKey> {
@@ -221,7 +226,14 @@ impl Fleet {
             self.apply(preamble);
         }
         let is_step = matches!(command, Command::StepOperator { .. });
-        let Member { state, now } = &mut self.core.host;
+        let Member {
+            state,
+            now,
+            uncordoned,
+        } = &mut self.core.host;
+        if let Command::Cordon { node, on: false } = command {
+            uncordoned.get_mut().insert(node);
+        }
         let outcome = state.apply(state.revision() + 1, *now, command);
         (self.check)(state);
         let moves = outcome.changes.iter().filter_map(|key| match *key {

@@ -161,7 +161,7 @@ impl World {
     }
 
     pub(super) fn apply(&mut self, command: Command) -> Reply {
-        let Member { state, now } = &mut self.core.host;
+        let Member { state, now, .. } = &mut self.core.host;
         let trace = self.observer.traces.then(|| format!("{command:?}"));
         let outcome = state.apply(state.revision() + 1, *now, command);
         if !outcome.changes.is_empty() {

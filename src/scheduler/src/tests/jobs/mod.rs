@@ -1,0 +1,160 @@
+//! A pool of workers under the real controller, with jobs that warm up and fail. Each seed draws caps, rules and
+//! priorities, and then disturbs the pool, which comes to rest in between.
+
+mod checks;
+mod world;
+
+use super::closed_loop::seeds;
+use super::fleet::Process;
+use crate::entity::*;
+use world::{Fault, World};
+
+const DISTURBANCES: usize = 2;
+
+type Checked = Result<(), String>;
+
+impl World {
+    /// Returns the number of shards that the disturbance touches.
+    fn disturb(&mut self) -> Result<usize, String> {
+        let owned = Vec::from_iter(self.owners());
+        let (shard, worker) = self.pick(&owned);
+        let hosted = owned.iter().filter(|(_, owner)| *owner == worker).count();
+        let uptime = self.pick(&[0, 0, 5, 31]);
+        let kind = self.pick(&[
+            "kill",
+            "outage",
+            "broken worker",
+            "broken job",
+            "death",
+            "arrival",
+        ]);
+        self.trace.push(format!(
+            "{}: {kind}, shard {shard}, worker {worker}, uptime {uptime}",
+            self.fleet.now
+        ));
+        match kind {
+            "kill" => {
+                self.kill(shard);
+                return Ok(1);
+            }
+            "outage" => {
+                let seconds = self.pick(&[4, 12, 45, 200]);
+                self.fault = Some(Fault {
+                    worker: None,
+                    shard: None,
+                    uptime: uptime.min(2),
+                });
+                self.run(seconds)?;
+                self.fault = None;
+                return Ok(owned.len());
+            }
+            "broken worker" => {
+                self.fault = Some(Fault {
+                    worker: Some(worker),
+                    shard: None,
+                    uptime,
+                })
+            }
+            "broken job" => {
+                self.fault = Some(Fault {
+                    worker: Some(worker),
+                    shard: Some(shard),
+                    uptime,
+                })
+            }
+            "death" if hosted < owned.len() => self.fleet.machine(worker).process = Process::Dead,
+            _ => {
+                self.add_worker();
+                return Ok(owned.len() / 2);
+            }
+        }
+        Ok(hosted)
+    }
+
+    fn play(&mut self) -> Checked {
+        self.settle(self.fleet.loads.len())?;
+        for _ in 0..DISTURBANCES {
+            let touched = self.disturb()?;
+            self.settle(touched)?;
+            if let Some(worker) = self.fault.take().and_then(|fault| fault.worker) {
+                self.trace.push(format!("{}: repair", self.fleet.now));
+                self.uncordon(worker)?;
+                self.settle(touched)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_seeds(default_count: u64) {
+    let violations = Vec::from_iter(seeds(default_count).filter_map(|seed| {
+        let mut world = World::draw(seed);
+        let violation = world.play().err()?;
+        Some(format!(
+            "seed {seed}, at {} ms: {violation}; {:?}\n{}",
+            world.fleet.now,
+            world.trace,
+            world.describe()
+        ))
+    }));
+    assert!(
+        violations.is_empty(),
+        "{} seeds fail:\n{}",
+        violations.len(),
+        violations.join("\n")
+    );
+}
+
+#[test]
+fn a_pool_comes_to_rest_in_a_sample_of_seeds() {
+    check_seeds(40);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn a_pool_comes_to_rest_in_thousands_of_seeds() {
+    check_seeds(5_000);
+}
+
+#[test]
+fn independent_groups_are_rebalanced_together() -> Checked {
+    const GROUPS: usize = 60;
+    let mut world = World::new(0);
+    for team in 0..GROUPS {
+        world.add_worker_with(&[team], None);
+        world.add_jobs(4, 0, Some(team));
+    }
+    world.run(30)?;
+    (0..GROUPS).for_each(|team| world.add_worker_with(&[team], None));
+    world.run(20)?;
+    assert_eq!(world.fleet.counts(|load| load.leaders), [2; 2 * GROUPS]);
+    Ok(())
+}
+
+#[test]
+fn a_job_that_warms_up_starts_no_chain_of_moves() -> Checked {
+    let mut world = World::new(0);
+    world.millicores = 150;
+    (0..4).for_each(|_| world.add_worker_with(&[], None));
+    let group = world.add_jobs(12, 0, None);
+    world.run(120)?;
+    world.warm_up_seconds = 40;
+    world.kill(ShardId { group, number: 0 });
+    world.settle(1)
+}
+
+#[test]
+fn a_drain_takes_failing_jobs_out_of_a_full_pool() -> Checked {
+    let mut world = World::new(0);
+    (0..3).for_each(|_| world.add_worker_with(&[], Some(1)));
+    world.add_jobs(3, 0, None);
+    world.fault = Some(Fault {
+        worker: Some(NodeId(1)),
+        shard: None,
+        uptime: 0,
+    });
+    world.fleet.drain(NodeId(1), true);
+    world.run(20)?;
+    assert_eq!(world.fleet.counts(|load| load.leaders), [0, 1, 1]);
+    Ok(())
+}
