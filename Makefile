@@ -166,7 +166,8 @@ test-all: ## run every suite and print a table of the results; ARGS="suite ..." 
 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
-	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture $(or $(ARGS),closed_loop:: jobs:: outages::)
+	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
+	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored $(or $(ARGS),no_record_is_lost)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests core::tests::one_leader)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
