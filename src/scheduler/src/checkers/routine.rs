@@ -112,8 +112,19 @@ fn operator_command(
     {
         return None;
     }
-    let (_, after) = state.advanced(operator).ok()?;
     let expected = shard.shard_epoch;
+    // A failover has given the lead back to the source after the operator's own transfer.
+    if operator.steps.first() == Some(&Step::RemoveReplica)
+        && operator.from.is_some_and(|from| shard.is_led_by(from))
+    {
+        let to = targets.leader_by(operator.shard, Urgency::Planned, |_| Some(()))?;
+        return Some(Command::TransferLeader {
+            shard: operator.shard,
+            to: Some(to),
+            expected: Some(expected),
+        });
+    }
+    let (_, after) = state.advanced(operator).ok()?;
     if let Some(next) = after.leader.filter(|_| after.leader != shard.leader) {
         let has_room = targets
             .ledger

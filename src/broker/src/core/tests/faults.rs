@@ -9,8 +9,7 @@ use super::disk::Disk;
 use super::world::{BROKERS, CENTER, SHARDS, World};
 
 const FAULTS: usize = 25;
-/// A move waits out the probation if every other replica is on a suspect broker.
-const RECOVERY_SECONDS: usize = 600;
+const RECOVERY_SECONDS: usize = 120;
 
 impl World {
     pub(super) fn play(&mut self) -> Checked {

@@ -70,6 +70,11 @@ fn no_record_is_lost_in_thousands_of_seeds() {
 }
 
 #[test]
+fn move_finishes_although_its_source_leads_again() {
+    assert_eq!([3_598, 4_944].map(simulate), [Ok(()), Ok(())]);
+}
+
+#[test]
 fn every_mistake_is_found() {
     use Mistake::*;
     for mistake in [
