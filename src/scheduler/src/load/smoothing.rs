@@ -277,12 +277,10 @@ impl Rates {
         self.samples == [0; Resource::COUNT]
     }
 
-    /// Whether no rate is an outlier above its average.
+    /// Whether the CPU time is no outlier above its average.
     fn is_usual(&self, sample: Resources) -> bool {
         let usual = self.with_size(0);
-        Resource::ALL
-            .into_iter()
-            .all(|rate| rate.is_size() || sample[rate] <= usual[rate] + usual[rate] / 2)
+        sample.cpu <= usual.cpu + usual.cpu / 2
     }
 
     fn add(&mut self, sample: Resources) {
