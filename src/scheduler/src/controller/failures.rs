@@ -71,8 +71,15 @@ impl Failures {
                 state.shard(id).map_or(0, |shard| shard.leader_epoch),
                 now,
             );
-            observed.avoided.insert(leader.node);
         }
+        // Also while a shard starts elsewhere, or it could be sent back to make way for the one that it has displaced.
+        let unproven = self
+            .shards
+            .values()
+            .filter(|history| !history.has_recovered);
+        observed
+            .avoided
+            .extend(unproven.filter_map(|history| history.deposed));
         let transfers = reports.failing_leaders(state).filter_map(|(id, leader)| {
             let (shard, cluster) = (state.shard(id)?, leader.node.cluster);
             let history = self.shards.get(&id)?;

@@ -117,6 +117,13 @@ fn a_pool_comes_to_rest_in_thousands_of_seeds() {
 }
 
 #[test]
+fn a_rescued_job_is_not_sent_back() -> Checked {
+    [428, 563]
+        .into_iter()
+        .try_for_each(|seed| World::draw(seed).play())
+}
+
+#[test]
 fn independent_groups_are_rebalanced_together() -> Checked {
     const GROUPS: usize = 60;
     let mut world = World::new(0);
