@@ -60,7 +60,11 @@ fn change(
 
 impl CopyRate {
     /// Makes the change, if any, and returns the rate that applies, in bytes per second.
-    pub(super) fn run(&self, api: &ClusterApi<'_>) -> Result<Option<u64>, Error> {
+    pub(super) fn run(
+        &self,
+        api: &ClusterApi<'_>,
+        cluster: &ClusterView,
+    ) -> Result<Option<u64>, Error> {
         let broker = self
             .broker
             .as_ref()
@@ -71,6 +75,10 @@ impl CopyRate {
             .transpose()?;
         if let Some(rate) = &self.copy_rate {
             change(api, broker.unwrap_or(0), COPY_RATE, rate.clone())?;
+        }
+        // An older center has no copy rate.
+        if cluster.moves_paused.is_none() {
+            return Ok(None);
         }
         for scope in broker.into_iter().chain([0]) {
             if let Some(rate) = api

@@ -405,7 +405,7 @@ impl Limits {
                 "warning: a broker's replicas are now replaced as soon as it is down, even for a restart",
             );
         }
-        let rate = self.copy_rate.run(api)?;
+        let rate = self.copy_rate.run(api, &cluster)?;
         let limits = <Response>::new(
             cluster
                 .part::<Response>("limits")?
