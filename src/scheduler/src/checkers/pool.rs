@@ -86,15 +86,7 @@ impl Pool<'_, '_> {
                 return;
             }
             let hopes = stranded.get(&id);
-            if let Some(shard) = state.shard(id)
-                && let Some(owner) = shard.leader
-                && state
-                    .node(self.key(owner.node))
-                    .is_some_and(|broker| broker.draining || broker.maintenance.is_some())
-            {
-                // It does not run anyway, and would block the drain.
-                self.commands.push(Command::Preempt(id, shard.shard_epoch));
-            } else if !hopeless.contains(&(&group.options, hopes)) {
+            if !hopeless.contains(&(&group.options, hopes)) {
                 let (sound, avoided): (Vec<_>, Vec<_>) = self
                     .eligible(group)
                     .into_iter()

@@ -151,7 +151,7 @@ fn a_job_that_warms_up_starts_no_chain_of_moves() -> Checked {
 }
 
 #[test]
-fn a_drain_takes_failing_jobs_out_of_a_full_pool() -> Checked {
+fn a_failing_job_without_another_place_can_recover_during_a_drain() -> Checked {
     let mut world = World::new(0);
     (0..3).for_each(|_| world.add_worker_with(&[], Some(1)));
     world.add_jobs(3, 0, None);
@@ -162,6 +162,8 @@ fn a_drain_takes_failing_jobs_out_of_a_full_pool() -> Checked {
     });
     world.fleet.drain(NodeId(1), true);
     world.run(20)?;
-    assert_eq!(world.fleet.counts(|load| load.leaders), [0, 1, 1]);
+    world.fault = None;
+    world.run(20)?;
+    assert_eq!(world.owners().count(), 3);
     Ok(())
 }
