@@ -1,4 +1,4 @@
-//! Replication, failover and moves for a message broker. You write the protocol and, if you wish, the storage.
+//! Replication, failover and moves for a message broker. You write the protocol and, optionally, the storage.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {

@@ -43,7 +43,7 @@ class ManyGroups(LeaderStream[pb.FollowLeadersResponse]):
     def __init__(self, transport: Transport, first: pb.FollowLeadersRequest) -> None:
         self._first = first
         self._tables: dict[str, Table] = {}
-        # The member is told to add these names if they have a table, and else to remove them.
+        # The next request adds these names if they have a table, and else removes them.
         self._unsent: dict[str, None] = {}
         # The revision of this client's last change of a group, below which a new table is outdated.
         self._floors: dict[str, int] = {}

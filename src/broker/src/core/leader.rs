@@ -45,8 +45,8 @@ pub(super) struct Progress {
     /// It is far behind, and gets one batch at a time.
     awaits_ack: bool,
     /// It may discard its log at any moment.
-    is_told_to_restart: bool,
-    /// What it is told next, even without new records.
+    is_restart_pending: bool,
+    /// What it is sent next, even without new records.
     answer: Option<Answer>,
 }
 
@@ -260,9 +260,9 @@ impl Replica {
                 .matched
                 .is_some_and(|matched| matched <= position.end)
             && offsets.contains(&position.end);
-        progress.is_told_to_restart =
-            may_restart || progress.is_told_to_restart && position.is_damaged;
-        let correction = match progress.is_told_to_restart {
+        progress.is_restart_pending =
+            may_restart || progress.is_restart_pending && position.is_damaged;
+        let correction = match progress.is_restart_pending {
             true => Ok(Some(self.restart_answer())),
             false if is_known => Ok(None),
             false => self.find_divergence(&position, shared),

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[non_exhaustive]
 #[must_use]
 pub enum Exit {
-    /// It was told to stop.
+    /// A signal or the caller has stopped it.
     Stop,
     /// It is its turn in a rolling restart, which waits until it is back.
     Restart,
@@ -161,7 +161,7 @@ impl Broker {
         if let Some(answer) = options.on_broadcast {
             tasks.spawn(obey(Arc::clone(&session), answer, Arc::clone(&restart)));
         }
-        // Otherwise the first requests would be told that their groups do not exist.
+        // Otherwise the first requests would not find their groups.
         tokio::select! {
             _ = view.wait_for(|layout| layout.revision >= me.epoch) => {}
             reason = session.ended() => return Err(Error::cannot("stay registered")(reason)),

@@ -118,6 +118,7 @@ macro_rules! handshake_signatures {
     };
 }
 
+/// The handshake only proves the key. It is checked once the follower has named its registration.
 #[derive(Debug)]
 struct AnyKey;
 
@@ -167,10 +168,10 @@ mod tests {
 
     #[tokio::test]
     async fn each_side_proves_its_key() {
-        let [leader, follower, stranger] = [(); 3].map(|()| Identity::generate().unwrap());
+        let [leader, follower, impostor] = [(); 3].map(|()| Identity::generate().unwrap());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        for (server, proven) in [(&leader, Some(&follower.key)), (&stranger, None)] {
+        for (server, proven) in [(&leader, Some(&follower.key)), (&impostor, None)] {
             let mut connector = follower
                 .secure(
                     Connector::new(&address, std::time::Duration::from_secs(60)),

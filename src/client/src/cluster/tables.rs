@@ -37,7 +37,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     tables: BTreeMap<String, watch::Sender<Table>>,
-    /// The names that the member has yet to be told about: added if they have a table, and else removed.
+    /// The names that are not sent to the member yet: added if they have a table, and else removed.
     unsent: BTreeSet<String>,
     /// Counts the streams, so that an abandoned one takes no names.
     stream: u64,
@@ -149,12 +149,12 @@ impl Shared {
         Ok(response)
     }
 
-    fn fail(&self, error: &Error, is_told: impl Fn(Leaders) -> bool) {
+    fn fail(&self, error: &Error, is_affected: impl Fn(Leaders) -> bool) {
         for table in self
             .lock()
             .tables
             .values()
-            .filter(|table| is_told(Leaders(table.subscribe())))
+            .filter(|table| is_affected(Leaders(table.subscribe())))
         {
             table.send_modify(|table| table.fail(error.clone()));
         }
