@@ -207,7 +207,12 @@ impl Suspects {
         before: &BTreeMap<(ShardId, u64), Millis>,
         findings: &mut Findings,
     ) {
-        let Evidence { state, now, .. } = *evidence;
+        let Evidence {
+            state,
+            observed,
+            now,
+            ..
+        } = *evidence;
         let key = |node| NodeKey { cluster, node };
         let live: BTreeMap<NodeId, &Node> = evidence
             .live(cluster)
@@ -226,6 +231,8 @@ impl Suspects {
             };
             live.contains_key(&leader)
                 && is_settled(slot.node, timeout)
+// A replica that awaits its replacement would make its broker suspect again after each probation.
+&& !(observed.failed_replicas.contains(&(id, slot.node)) && live[&slot.node].suspicion.is_none())
                 && !evidence.is_starting(id, leader)
                 && !evidence.is_starting(id, slot.node)
         };

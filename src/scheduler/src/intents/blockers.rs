@@ -192,7 +192,9 @@ impl IntentContext<'_> {
             {
                 format!("{add}, or raise the watermarks")
             }
-            _ if matches!(others.first(), Some((_, Obstacle::Unknown(_)))) => {
+            _ if matches!(others.first(), Some((_, Obstacle::Unknown(_))))
+                && self.state.is_balanced_by_load(cluster) =>
+            {
                 format!(
                     "{add}, or copy without figures: `placement-ctl load settings --enabled false`"
                 )

@@ -99,7 +99,13 @@ impl Ledger<'_> {
                 (Room::Bytes(0), _) => return Some(Obstacle::NoRoom(Resource::Disk)),
                 _ if self.booked(to).is_size_unknown => Unknown::Incoming,
                 (Room::Bytes(room), Some(bytes)) => {
-                    return self.exceeds(to, Resource::Disk, bytes, room);
+                    let obstacle = self.exceeds(to, Resource::Disk, bytes, room)?;
+                    let is_estimate = bytes > self.load(shard).leader.disk
+                        && in_sync.all(|broker| self.is_silent(broker));
+                    if !is_estimate {
+                        return Some(obstacle);
+                    }
+                    Unknown::Size
                 }
                 _ if in_sync.all(|broker| self.is_silent(broker)) => Unknown::Size,
                 _ => Unknown::Awaited,

@@ -95,6 +95,16 @@ fn placement_stays_right_in_a_sample_of_seeds() {
 }
 
 #[test]
+fn an_irreplaceable_replica_does_not_move_leaders_back_and_forth() {
+    assert_eq!(simulate(158, events::draw_fleet), Ok(()));
+}
+
+#[test]
+fn an_estimated_size_is_not_given_as_a_lack_of_room() {
+    assert_eq!(simulate(222, events::draw_fleet), Ok(()));
+}
+
+#[test]
 fn placement_stays_right_with_cpu_and_memory() {
     check_seeds(40, memory::draw_fleet);
 }
