@@ -101,8 +101,8 @@ impl Serve {
                 bytes_out_per_second: network,
                 requests_per_second: self.requests.into(),
             })
-            .on_broadcast(|subject, payload| {
-                println!("broadcast: {subject:?} {payload:?}");
+            .on_broadcast(|id, subject, payload| {
+                println!("broadcast {id}: {subject:?} {payload:?}");
                 Ok(String::new())
             });
         if self.not_durable {

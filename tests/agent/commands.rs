@@ -43,6 +43,7 @@ fn rolling_restart_restarts_every_program_and_passes_over_a_worker_that_leaves()
     fleet.wait_for_exactly(3)?;
 
     fleet.touch("slow")?;
+    fleet.ctl("broker config placement.restart_soak_ms=1000")?;
     fleet.ctl("restart start")?;
     fleet.wait_for_text("node1.out", "starting over")?;
     fleet.process(3).signal(Signal::Terminate)?;

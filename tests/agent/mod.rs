@@ -16,4 +16,5 @@ mod long;
 mod lookup;
 mod pool;
 mod readiness;
+mod releases;
 mod workers;

@@ -98,6 +98,7 @@ def restoring_the_center_keeps_the_servers_running(directory: Path) -> None:
     backup = str(directory / "backup.snap")
     rig.ctl("snapshot", "save", backup)
     # The brokers get epochs that the backup does not know.
+    rig.ctl("broker", "config", "placement.restart_soak_ms=1000")
     rig.ctl("restart", "start", "--wait")
     check_keys(rig)
     servers = {node: rig.local(node).info()["run_id"] for node in NODES}

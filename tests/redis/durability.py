@@ -141,6 +141,7 @@ def rolling_restart_waits_for_a_long_save(directory: Path) -> None:
     rig = filled(directory)
     _, slow, _ = roles(rig)
     set_save_time(rig, slow, 23)
+    rig.ctl("broker", "config", "placement.restart_soak_ms=1000")
     rig.ctl("restart", "start")
     until("its turn", lambda: "handing over" in log(rig, slow))
     before = len(log(rig, slow))

@@ -7,7 +7,7 @@ use crate::session::Session;
 use crate::{process, records};
 use placement_client::broker::{BroadcastRequest, FleetCommand};
 use placement_client::cluster::Layout;
-use placement_client::cluster::{COPY_RATE, MOVES_PAUSED};
+use placement_client::cluster::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -39,7 +39,9 @@ impl BrokerConfig {
         {
             let mut values = layout.config_of(node);
             // A hook may pass every value on to a program that does not know these.
-            values.retain(|name, _| ![COPY_RATE, MOVES_PAUSED].contains(&name.as_str()));
+            values.retain(|name, _| {
+                ![COPY_RATE, MOVES_PAUSED, RESTART_SOAK].contains(&name.as_str())
+            });
             self.wanted.send_replace(Some((version, values)));
         }
     }

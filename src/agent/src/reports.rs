@@ -30,6 +30,12 @@ pub async fn states(session: &Session) -> Infallible {
         if session.core().is_asynchronous() {
             reporter.declare_asynchronous();
         }
+        reporter.set_restarts(
+            session
+                .core()
+                .shards()
+                .filter_map(|shard| Some((shard.id()?, shard.restarts()))),
+        );
         let error = reporter.send(revision, shards).await.err();
         let code = error.as_ref().and_then(Error::code);
         if error.is_none() || code.is_some() {

@@ -57,6 +57,12 @@ pub struct RestartView {
     pub done: Vec<u32>,
     pub waiting: Vec<u32>,
     pub node_timeout_ms: u64,
+    /// Why it is running and cannot proceed, as in its intent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_by: Option<String>,
+    /// What an administrator can do about that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

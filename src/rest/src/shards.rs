@@ -38,6 +38,9 @@ pub struct ShardView {
     /// The broker on which it is starting or failing, with the progress or the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+    /// How often it was restarted after a crash or a failure; absent if the center's leader knows of none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restarts: Option<u32>,
     /// Its worst problem, if one is known. Only in sorted lists and explanations.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<WorstProblem>)]

@@ -388,6 +388,8 @@ pub struct Registration {
     pub listeners: BTreeMap<String, String>,
     /// See [`Node::peer_key`].
     pub peer_key: String,
+    /// See [`Node::compares_logs`].
+    pub compares_logs: bool,
     /// Its location and other labels.
     pub labels: Labels,
     /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeNode` changes it.
@@ -445,4 +447,15 @@ pub struct LogReport {
     pub last_epoch: u64,
     /// Offset after the last record.
     pub end: u64,
+}
+
+impl Command {
+    /// Gives a shard to a broker, unless the shard changes first.
+    pub(crate) fn transfer(id: ShardId, shard: &Shard, to: NodeId) -> Command {
+        Command::TransferLeader {
+            shard: id,
+            to: Some(to),
+            expected: Some(shard.shard_epoch),
+        }
+    }
 }

@@ -52,13 +52,12 @@ impl State {
             .is_some_and(|shard| shard.is_waiting() && self.after_elr_election(id, shard).is_none())
     }
 
-    /// Whether a broker is forgotten, and an ephemeral worker has begun to serve `since` some time, presumably in its
-    /// place.
-    pub fn is_replaced(&self, key: NodeKey, since: Millis) -> bool {
+    /// An ephemeral worker that has begun to serve `since` some time, presumably in place of a forgotten broker.
+    pub fn replacement(&self, key: NodeKey, since: Millis) -> Option<&Node> {
         let mut brokers = self.nodes(key.cluster);
-        self.node(key).is_none()
-            && brokers
-                .any(|broker| broker.is_ephemeral && broker.may_follow() && broker.since > since)
+        brokers
+            .find(|broker| broker.is_ephemeral && broker.may_follow() && broker.since > since)
+            .filter(|_| self.node(key).is_none())
     }
 
     /// Why a rolling restart must not stop a broker now, and the remedy.

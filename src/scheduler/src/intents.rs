@@ -8,6 +8,7 @@ use crate::availability::DownNodes;
 use crate::checkers::plans::first_obstacle;
 use crate::command::Session;
 use crate::constraints::Targets;
+use crate::constraints::{Candidate, Duty};
 use crate::entity::*;
 use crate::load::Figures;
 use crate::mutation::mutant;
@@ -149,6 +150,7 @@ struct IntentContext<'a> {
     cluster: &'a Cluster,
     down: &'a DownNodes,
     targets: Targets<'a>,
+    failed_replicas: &'a BTreeSet<(ShardId, NodeId)>,
     now: Millis,
 }
 
@@ -179,6 +181,7 @@ impl State {
         );
         let context = IntentContext {
             targets,
+            failed_replicas,
             state: self,
             cluster,
             down,
@@ -188,7 +191,7 @@ impl State {
         let nodes = nodes.flat_map(|entry| {
             let evacuation = context
                 .evacuation(entry)
-                .or_else(|| context.replacement(&entry.node, failed_replicas));
+                .or_else(|| context.replacement(&entry.node));
             [evacuation, context.maintenance(entry)]
         });
         let mut intents: Vec<Intent> = nodes.flatten().collect();
@@ -196,6 +199,7 @@ impl State {
         intents.extend(context.rules());
         intents.extend(context.reliefs());
         intents.extend(context.rebalance());
+        intents.extend(context.postponed_rebalance());
         intents.extend(context.moves());
         intents
     }
@@ -230,12 +234,9 @@ impl IntentContext<'_> {
     }
 
     /// The repair of the replicas that have failed for good on a broker that serves.
-    fn replacement(
-        &self,
-        node: &Node,
-        failed_replicas: &BTreeSet<(ShardId, NodeId)>,
-    ) -> Option<Intent> {
-        let failed = failed_replicas
+    fn replacement(&self, node: &Node) -> Option<Intent> {
+        let failed = self
+            .failed_replicas
             .iter()
             .filter(|(id, broker)| *broker == node.id && self.shard(*id).is_some());
         let remaining = failed.clone().count();
@@ -360,6 +361,41 @@ impl IntentContext<'_> {
             }
         };
         Some(intent.blocked_by(blocker))
+    }
+
+    /// Says why a broker stays empty during the maintenance of another.
+    fn postponed_rebalance(&self) -> Option<Intent> {
+        let cluster = self.cluster.id;
+        let brokers = || self.state.node_entries(cluster);
+        let absent = brokers()
+            .find(|entry| {
+                entry.node.maintenance.is_some() && !entry.is_stable(self.cluster, self.now)
+            })?
+            .node
+            .id;
+        if self.state.balance(cluster) == Balance::Manual
+            || self.state.active_plan(cluster).is_some()
+            || brokers().all(|entry| entry.node_load.replicas < 2)
+        {
+            return None;
+        }
+        let is_wanted = |broker| {
+            self.state.groups().any(|group| {
+                group.cluster == cluster
+                    && !group.options.is_assignment()
+                    && Candidate::for_group(broker, &group.options).passes(Duty::Replica)
+            })
+        };
+        let empty = Vec::from_iter(
+            brokers().filter(|entry| entry.node_load.replicas == 0 && is_wanted(&entry.node)),
+        );
+        let title = format!("rebalance to the empty broker {}", empty.first()?.node.id);
+        let mut intent = Intent::new(IntentKind::Rebalance, 0, title, empty.len());
+        "brokers".clone_into(&mut intent.unit);
+        Some(intent.blocked_by(Some((
+            format!("no replicas are rebalanced while broker {absent} is in maintenance"),
+            format!("end the maintenance of broker {absent}"),
+        ))))
     }
 
     fn moves(&self) -> impl Iterator<Item = Intent> {

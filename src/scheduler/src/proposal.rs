@@ -150,6 +150,25 @@ impl PlannerInput {
         }
     }
 
+    /// Plans as if these jobs took only their slots.
+    pub(crate) fn omit(&mut self, jobs: &BTreeSet<ShardId>) {
+        if self.mode != GroupMode::Assignment || jobs.is_empty() {
+            return;
+        }
+        let all = std::mem::take(&mut self.problem.shards);
+        for (at, id) in std::mem::take(&mut self.shards).into_iter().enumerate() {
+            let shard = all.get(at);
+            if let Some(owner) = shard.leader.filter(|_| jobs.contains(&id)) {
+                let row = &mut self.problem.nodes[owner as usize];
+                row.replicas_max = row.replicas_max.saturating_sub(1);
+                row.leaders_max = row.leaders_max.saturating_sub(1);
+            } else {
+                self.problem.shards.push(shard);
+                self.shards.push(id);
+            }
+        }
+    }
+
     /// Gives some brokers no further leaderships, so that the others are balanced without them.
     pub(crate) fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
         let loads = planner::loads(&self.problem);

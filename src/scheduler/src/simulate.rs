@@ -53,6 +53,7 @@ pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
         addresses: Vec::new(),
         listeners: Default::default(),
         peer_key: String::new(),
+        compares_logs: false,
         labels,
         weight,
         caps: Caps::default(),

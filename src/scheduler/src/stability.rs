@@ -26,6 +26,8 @@ pub struct LoadFingerprint {
     layout: u64,
     loads: Vec<NodeLoad>,
     left_out: BTreeSet<NodeId>,
+    /// The number of jobs that the plan ignores.
+    pub(crate) omitted: usize,
 }
 
 impl State {
@@ -58,6 +60,7 @@ impl State {
         moves.is_empty().then(|| LoadFingerprint {
             layout: cluster.layout,
             left_out: left_out.clone(),
+            omitted: 0,
             loads: self.node_entries(id).map(|at| at.node_load).collect(),
         })
     }

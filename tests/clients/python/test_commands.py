@@ -23,6 +23,7 @@ class Commands(unittest.TestCase):
         return self.center.show(f"broadcast show {broadcast}")
 
     def wait_for_restart(self) -> None:
+        self.center.ctl("broker config placement.restart_soak_ms=1000")
         until("the end of the restart", lambda: self.center.show("restart list")["restarts"][0]["state"] == "done")
 
     def test_configuration_is_applied_only_after_its_callback(self) -> None:

@@ -54,6 +54,7 @@ fn example_brokers_take_part_in_broadcasts_and_rolling_restarts() -> Result<()> 
     rig.printed(1, "\"reload\" \"certificates\"")?;
 
     let (load, before) = (rig.load(GROUP)?, rig.get("/nodes")?);
+    rig.ctl("broker config placement.restart_soak_ms=1000")?;
     rig.expect("restart start --wait", 0, &["\ndone"])?;
     rig.recovered(&before)?;
     load.finish()?;

@@ -47,6 +47,10 @@ fn corrupt_replica_is_copied_anew() -> Result<()> {
     let data = TempDir::new_in(binary::scratch()?)?;
     let (fleet, client) = Fleet::start(data.path())?;
     client.writes_everywhere()?;
+    fleet
+        .center
+        .ctl()
+        .run("broker config placement.restart_soak_ms=1000")?;
     // A start writes the segments.
     fleet.center.ctl().run("restart start --wait")?;
     fleet.healthy()?;
@@ -118,6 +122,9 @@ fn leader_that_returns_with_an_older_disk_is_not_elected() -> Result<()> {
         .into_iter()
         .try_for_each(|(path, bytes)| fs::write(path, bytes?))?;
     fleet.spawn(victim)?;
+    fleet.shows(&format!("broker show {victim}"), "serving")?;
+    // Longer than `position_wait_ms`.
+    let _ = harness::wait::until("the end", std::time::Duration::from_secs(6), || None::<()>);
     (1..=3)
         .filter(|node| *node != victim)
         .try_for_each(|node| fleet.spawn(node))?;

@@ -218,6 +218,7 @@ async fn register(
         .registration
         .clone()
         .directory(&directory.identity, replicas > 0)
+        .compare_logs()
         .clean_shutdown_of(directory.clean_shutdown());
     if options.is_durable {
         registration = registration.durable();
@@ -269,9 +270,10 @@ async fn obey(
             Ok(FleetCommand::Restart) => restart.notify_one(),
             Ok(FleetCommand::Broadcast(request)) => {
                 let answer = Arc::clone(&answer);
+                let id = request.id();
                 let subject = request.subject().to_owned();
                 let payload = request.payload().to_owned();
-                let outcome = spawn_blocking(move || answer(&subject, &payload))
+                let outcome = spawn_blocking(move || answer(id, &subject, &payload))
                     .await
                     .unwrap_or_else(|panic| Err(panic.to_string()));
                 if let Err(error) = request.answer(outcome).await {

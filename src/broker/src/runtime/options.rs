@@ -10,7 +10,7 @@ use placement_client::cluster::Resources;
 const LAG: Duration = Duration::from_secs(10);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) type OnBroadcast = Arc<dyn Fn(&str, &str) -> Result<String, String> + Send + Sync>;
+pub(super) type OnBroadcast = Arc<dyn Fn(u64, &str, &str) -> Result<String, String> + Send + Sync>;
 
 /// How to run a broker. It needs [`replication`](Options::replication) or [`shared_port`](Options::shared_port).
 #[derive(Clone)]
@@ -42,7 +42,7 @@ impl Options {
             lag: LAG,
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
-            on_broadcast: Some(Arc::new(|_, _| {
+            on_broadcast: Some(Arc::new(|_, _, _| {
                 Err("declined: the broker handles no broadcasts".to_owned())
             })),
         }
@@ -93,10 +93,10 @@ impl Options {
         self
     }
 
-    /// Answers broadcasts, given their subject and payload. It may block.
+    /// Answers broadcasts, given their id, subject and payload. It may block.
     pub fn on_broadcast(
         mut self,
-        answer: impl Fn(&str, &str) -> Result<String, String> + Send + Sync + 'static,
+        answer: impl Fn(u64, &str, &str) -> Result<String, String> + Send + Sync + 'static,
     ) -> Options {
         self.on_broadcast = Some(Arc::new(answer));
         self

@@ -136,6 +136,11 @@ fn waits_for(broadcast: &Broadcast, node: u32) -> bool {
 }
 
 impl BroadcastRequest {
+    /// The id of the broadcast.
+    pub fn id(&self) -> u64 {
+        self.receipt.as_ref().map_or(0, |receipt| receipt.1)
+    }
+
     /// The topic of the message.
     pub fn subject(&self) -> &str {
         &self.subject

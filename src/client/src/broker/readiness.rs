@@ -51,6 +51,7 @@ pub struct ShardReporter {
     is_asynchronous: bool,
     copies: Option<Vec<wire::CopyProgress>>,
     shards: Vec<ShardStatus>,
+    restarts: Vec<wire::ShardRestarts>,
     /// When the center last confirmed that it has `shards`.
     confirmed: Option<Instant>,
 }
@@ -64,6 +65,7 @@ impl Broker {
             sequence: 0,
             is_asynchronous: false,
             copies: None,
+            restarts: Vec::new(),
             shards: Vec::new(),
             confirmed: None,
         }
@@ -90,6 +92,20 @@ impl ShardReporter {
             write_bytes_per_second: copy.write_bytes_per_second,
         };
         self.copies = Some(copies.into_iter().map(convert).collect());
+    }
+
+    /// Sets for the next reports how often the program of each shard has ended by itself on this broker.
+    pub fn set_restarts(&mut self, counts: impl IntoIterator<Item = (ShardId, u32)>) {
+        let restarted = counts.into_iter().filter(|(_, count)| *count > 0);
+        let restarts = Vec::from_iter(restarted.map(|(shard, count)| wire::ShardRestarts {
+            shard: Some(shard),
+            count,
+        }));
+        if restarts != self.restarts {
+            self.restarts = restarts;
+            self.confirmed = None;
+            self.sequence += 1;
+        }
     }
 
     /// Reports all shards, as of the layout's `revision`. Call it about ten times a second: it sends only what is due.
@@ -132,6 +148,11 @@ impl ShardReporter {
             },
             unchanged,
             asynchronous: self.is_asynchronous,
+            restarts: if unchanged {
+                Vec::new()
+            } else {
+                self.restarts.clone()
+            },
             enforces_copy_rate: self.copies.is_some(),
             copies: self.copies.clone().unwrap_or_default(),
         };

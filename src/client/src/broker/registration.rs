@@ -103,6 +103,13 @@ impl Registration {
         self
     }
 
+    /// Asks the center to compare the [log ends](super::Broker::report_log_ends) of a shard whose replicas were all
+    /// down, in case a disk has silently lost records. A center below data format 4 ignores it.
+    pub fn compare_logs(mut self) -> Registration {
+        self.request.compares_logs = true;
+        self
+    }
+
     /// Publishes by what the other brokers recognize this run, such as the hash of its certificate. Needs version 0.5.0
     /// of the center.
     pub fn peer_key(mut self, key: impl Into<String>) -> Registration {

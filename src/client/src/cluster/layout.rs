@@ -9,6 +9,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The broker setting behind [`Layout::copy_rate`].
 pub const COPY_RATE: &str = "placement.copy_rate";
+/// The setting with the milliseconds for which a rolling restart watches each broker. Brokers can ignore it.
+pub const RESTART_SOAK: &str = "placement.restart_soak_ms";
 /// The broker setting behind [`Layout::are_moves_paused`].
 pub const MOVES_PAUSED: &str = "placement.moves_paused";
 

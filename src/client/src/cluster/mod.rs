@@ -9,7 +9,7 @@ mod scheduling;
 mod settings;
 mod tables;
 
-pub use layout::{COPY_RATE, Layout, MOVES_PAUSED, shard_of};
+pub use layout::{COPY_RATE, Layout, MOVES_PAUSED, RESTART_SOAK, shard_of};
 pub use leaders::Leaders;
 pub use new_group::NewGroup;
 pub use protocol::placement::v1::{

@@ -201,17 +201,29 @@ async fn restarts(
         RestartCommand::List => {
             let columns: &[Column<RestartView>] = &[
                 ("ID", |restart| cell(&restart.id)),
-                ("STATE", |restart| cell(&restart.state)),
+                ("STATE", |restart| match restart.blocked_by {
+                    Some(_) => "blocked".to_owned(),
+                    None => cell(&restart.state),
+                }),
                 ("BROKER", |restart| cell(&restart.node)),
                 ("DONE", |restart| cell(&restart.done)),
                 ("WAITING", |restart| cell(&restart.waiting)),
-                ("REASON", |restart| cell(&restart.reason)),
+                ("REASON", |restart| {
+                    cell(&restart.reason.as_ref().or(restart.blocked_by.as_ref()))
+                }),
             ];
             print_entries(&cluster_api, "/restarts", "restarts", columns)
         }
-        RestartCommand::Show { restart } => {
-            cluster_api.show::<RestartView>(&format!("/restarts/{restart}"))
-        }
+        RestartCommand::Show { restart } => cluster_api.print(
+            &format!("/restarts/{restart}"),
+            |restart: &serde_json::Value| {
+                let mut shown = restart.clone();
+                if restart["blocked_by"].is_string() {
+                    shown["state"] = "blocked".into();
+                }
+                crate::tables::facts(&shown)
+            },
+        ),
         RestartCommand::Start { nodes, force, wait } => {
             let body = Start {
                 nodes: nodes.clone(),

@@ -110,6 +110,7 @@ fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> 
         };
         let reported: &[Column<ShardView>] = &[
             ("STATE", |shard| cell(&shard.state)),
+            ("RESTARTS", |shard| cell(&shard.restarts)),
             ("DETAIL", |shard| cell(&shard.detail)),
         ];
         format!("{}{more}", listed_with(&shards.shards, columns, reported))

@@ -40,6 +40,10 @@ export default {
     },
 };
 
+function status({ state, reason, blocked_by: blocker }) {
+    return blocker ? [mark('blocked', 'warn'), ' ', blocker] : [mark(state, KINDS[state]), ' ', reason];
+}
+
 function list(restarts, visit) {
     return table({
         label: 'Restarts, newest first',
@@ -49,7 +53,7 @@ function list(restarts, visit) {
         chosen: ({ id }) => String(id) === visit.values.restart,
         columns: [
             { name: 'Restart', cell: ({ id }) => choose(visit, 'restart', String(id), `Restart ${id}`) },
-            { name: 'State', cell: ({ state, reason }) => [mark(state, KINDS[state]), ' ', reason] },
+            { name: 'State', cell: status },
             { name: 'Current', cell: ({ node }) => node && broker(node) },
             { name: 'Done', align: 'number', cell: ({ done }) => count(done.length) },
             { name: 'Pending', align: 'number', cell: ({ waiting }) => count(waiting.length) },
@@ -65,10 +69,10 @@ function about(told, visit) {
         title: `Restart ${told.id}`,
         told,
         tools: (restart) => stop(restart, visit),
-        view: ({ state, reason, node, since_ms: since, done, waiting, node_timeout_ms: patience }) => {
+        view: ({ remedy, node, since_ms: since, done, waiting, node_timeout_ms: patience }) => {
             const all = done.length + waiting.length + (node ? 1 : 0);
             return facts([
-                ['State', mark(state, KINDS[state]), reason && h('small', null, reason)],
+                ['State', status(told), remedy && h('small', null, remedy)],
                 ['Progress', `${count(done.length)} of ${plural(all, 'broker')}`, bar(done.length / all)],
                 node && ['Current broker', broker(node), h('small', null, `since ${clock(since)}`)],
                 ['Timeout per broker', span(patience)],

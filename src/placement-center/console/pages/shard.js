@@ -35,11 +35,12 @@ export async function explain(shard, visit) {
 }
 
 /** A shard's worst problem, and what its brokers report. */
-export function state({ problem, state: reported, detail: text }) {
+export function state({ problem, state: reported, detail: text, restarts }) {
+    const restarted = restarts && h('small', { class: 'below' }, `Restarts: ${restarts}`);
     const found = PROBLEMS.filter(({ code }) => code === problem || code === reported);
-    if (found.length === 0) return reported ? mark(reported, 'good') : '–';
+    if (found.length === 0) return reported ? [mark(reported, 'good'), restarted] : '–';
     const words = found.map(({ name, kind }) => mark(name, kind));
-    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, text)];
+    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, text), restarted];
 }
 
 /** What the center has `told` of the shard that is chosen. */

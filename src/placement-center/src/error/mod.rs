@@ -165,7 +165,7 @@ pub struct ErrorInfo {
 const HINT_LEADER: &str = "retry at the leader, named by placement-leader when it is known";
 const HINT_OTHER_MEMBER: &str = "retry at another member";
 const HINT_RETRY: &str = "retry later";
-const HINT_READ_FIRST: &str = "read the key before retrying: the request may have been applied";
+const HINT_READ_FIRST: &str = "check the result before retrying: the request may have been applied";
 const HINT_FIX: &str = "correct the request";
 
 impl ServiceError {

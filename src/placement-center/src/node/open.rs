@@ -130,7 +130,7 @@ fn start_group(
     }
     let vital = handle.with_priority(Priority::Vital);
     let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
-    let brokers = Controller::new(vital, Arc::clone(&published.placement), placement);
+    let brokers = Controller::new(vital, &published, placement);
     // Logins replayed from before this start must not restore their tokens.
     let replayed = handle.status().last_index;
     published.auth.tokens().ignore_up_to(replayed);

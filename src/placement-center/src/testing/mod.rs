@@ -161,8 +161,7 @@ impl Fixture {
         let vital = handle.with_priority(Priority::Vital);
         let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
         let leases = Arc::new(leases);
-        let placement = Arc::clone(&published.placement);
-        let brokers = Arc::new(Controller::new(vital, placement, &options.placement));
+        let brokers = Arc::new(Controller::new(vital, &published, &options.placement));
         let memory = Budget::new(options.limits.client_memory_bytes);
         let evicting = evict_slow_clients(Arc::clone(&memory), stop.clone());
         server.spawn(async move { evicting.await.unwrap() });

@@ -8,7 +8,6 @@ use crate::mutation::mutant;
 use crate::reply::{Rejection, Reply};
 use std::collections::BTreeSet;
 
-const REASON_MAX: usize = 1_024;
 /// Restarts retained per cluster.
 const RETAINED: usize = 20;
 
@@ -119,7 +118,7 @@ impl Edit<'_> {
         id: u64,
         reason: String,
     ) -> ApplyResult {
-        check_length("a reason", &reason, REASON_MAX)?;
+        check_length("a reason", &reason, Restart::REASON_MAX)?;
         let (entry_key, restart) = self.restart(cluster, id)?;
         if !restart.is_active() {
             return Err(Rejection::Ended);

@@ -45,6 +45,9 @@ pub enum RestartState {
 }
 
 impl Restart {
+    /// Most bytes in the reason for a stop.
+    pub const REASON_MAX: usize = 1_024;
+
     /// When the current broker times out.
     pub(super) fn due(&self) -> Option<Millis> {
         match self.state {

@@ -101,6 +101,7 @@ impl Edit<'_> {
             addresses: registration.addresses,
             listeners: registration.listeners,
             peer_key: registration.peer_key,
+            compares_logs: registration.compares_logs,
             labels: registration.labels,
             weight: registration.weight,
             caps: registration.caps,

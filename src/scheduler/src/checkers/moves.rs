@@ -97,7 +97,7 @@ impl Moves<'_, '_> {
             // With a strict spread, one lost replica may have no target while another one has.
             let others = state.shard(id).into_iter().flat_map(Shard::replicas);
             for other in others.filter(|node| adds && from.is_some_and(|from| from != *node)) {
-                if self.is_lost(other) {
+                if self.is_lost(other) || self.has_failed(id, other) {
                     self.start(id, Kind::Repair, Some(other), true);
                 }
             }

@@ -1,6 +1,7 @@
 //! Advances the active plan. `AdvancePlan` starts moves by the replicated state alone, which has no usage and, for
 //! a plan that balances counts, no sizes. So it is proposed only if all that it could start is safe.
 
+use crate::Constraint;
 use crate::apply::advance::WINDOW;
 use crate::command::{Command, MoveRequest};
 use crate::constraints::{Obstacle, Targets};
@@ -26,7 +27,18 @@ pub(super) fn propose_step(
     if !targets.down.is_empty() && next_moves(state, plan).any(goes_to_silent) {
         return;
     }
-    match first_obstacle(state, plan, targets.clone()) {
+    // `AdvancePlan` would drop the rest of a swap.
+    if planned_owners(state, cluster).any(|(id, _)| state.shard(id).is_some_and(Shard::is_waiting))
+    {
+        return;
+    }
+    let obstacle = first_obstacle(state, plan, targets.clone());
+    if obstacle.is_none()
+        && let Some(stops) = swap(state, cluster)
+    {
+        return commands.extend(stops);
+    }
+    match obstacle {
         Some((_, obstacle)) if obstacle.passes() => {}
         // No command cancels an automatic plan, but a change of a broker does. The next plan then avoids this one.
         Some((node, _))
@@ -49,6 +61,61 @@ pub(super) fn propose_step(
             (moves, _) => commands.extend(moves.into_iter().map(Command::StartMove)),
         },
     }
+}
+
+/// The next moves of the active plan whose shards can wait for a slot.
+pub(super) fn planned_owners(
+    state: &State,
+    cluster: ClusterId,
+) -> impl Iterator<Item = (ShardId, NodeId)> {
+    let plan = state
+        .active_plan(cluster)
+        .filter(|_| state.enforces_caps(cluster));
+    plan.into_iter()
+        .flat_map(|plan| next_moves(state, plan))
+        .filter_map(|step| match step {
+            Move::Leader { shard, to } if state.options(shard.group).is_assignment() => {
+                Some((shard, to))
+            }
+            _ => None,
+        })
+}
+
+/// Stops the shards of a cycle of moves through a full broker. `pool` then starts each at its target.
+fn swap(state: &State, cluster: ClusterId) -> Option<Vec<Command>> {
+    let moves = Vec::from_iter(planned_owners(state, cluster).filter_map(|(id, node)| {
+        let shard = state.shard(id)?;
+        let is_full = match state.leader_constraint(id.group, shard, NodeKey { cluster, node }) {
+            None => false,
+            Some(Constraint::ReplicaCap | Constraint::LeaderCap) => true,
+            Some(_) => return None,
+        };
+        Some((
+            shard.leader?.node,
+            node,
+            is_full,
+            Command::Preempt(id, shard.shard_epoch),
+        ))
+    }));
+    moves
+        .iter()
+        .filter(|(_, _, is_full, _)| *is_full)
+        .find_map(|first| {
+            let mut path = vec![first];
+            for _ in &moves {
+                let (_, end, ..) = path.last()?;
+                if let Some(start) = path.iter().position(|(from, ..)| from == end) {
+                    return Some(
+                        path[start..]
+                            .iter()
+                            .map(|(.., stop)| stop.clone())
+                            .collect(),
+                    );
+                }
+                path.push(moves.iter().find(|(from, ..)| from == end)?);
+            }
+            None
+        })
 }
 
 /// The moves that the next `AdvancePlan` could start.

@@ -78,6 +78,13 @@ impl Pool<'_, '_> {
                 id,
             ))
         }));
+        // The shards of a swap have freed their slots for each other.
+        let planned = BTreeMap::from_iter(super::plans::planned_owners(state, self.cluster));
+        homeless.retain(|(group, id)| {
+            !planned
+                .get(id)
+                .is_some_and(|to| self.eligible(group).contains(to) && self.take_room(*id, &[*to]))
+        });
         homeless.sort_by_key(|(group, _)| Reverse(group.policy.priority));
         // What one shard has not found, no later one with the same demands will.
         let mut hopeless = BTreeSet::new();

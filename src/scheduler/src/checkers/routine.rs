@@ -62,7 +62,7 @@ fn operator_command(
         let is_copying = shard.isr().all(|it| it != node);
         let refuses = |node| targets.refusals.contains(&(operator.shard, node));
         let has_alternative = || {
-            matches!(operator.kind, Kind::Repair | Kind::Drain)
+            matches!(operator.kind, Kind::Repair | Kind::Drain | Kind::Rule)
                 && operator.plan.is_none()
                 && targets
                     .replica(operator.shard, operator.kind, Some(node))
@@ -118,11 +118,7 @@ fn operator_command(
         && operator.from.is_some_and(|from| shard.is_led_by(from))
     {
         let to = targets.leader_by(operator.shard, Urgency::Planned, |_| Some(()))?;
-        return Some(Command::TransferLeader {
-            shard: operator.shard,
-            to: Some(to),
-            expected: Some(expected),
-        });
+        return Some(Command::transfer(operator.shard, shard, to));
     }
     let (_, after) = state.advanced(operator).ok()?;
     if let Some(next) = after.leader.filter(|_| after.leader != shard.leader) {
@@ -134,11 +130,7 @@ fn operator_command(
         let is_planned = operator.plan.is_some()
             && (operator.to == Some(next.node) || !targets.ledger.has_memory());
         if !is_planned && let Some(to) = targets.leader(operator.shard, Urgency::Planned) {
-            return Some(Command::TransferLeader {
-                shard: operator.shard,
-                to: Some(to),
-                expected: Some(expected),
-            });
+            return Some(Command::transfer(operator.shard, shard, to));
         }
         if !has_room {
             return None;

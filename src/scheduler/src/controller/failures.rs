@@ -1,52 +1,74 @@
 //! Gives a shard that fails on its leader to another broker, and keeps rebalancing from undoing that.
 
-mod recurrence;
-
 use super::readiness::{Readiness, ShardReports, ShardState};
 use crate::constraints::Urgency;
 use crate::entity::*;
 use crate::{Command, IsrReport, LeaderChoice, NewPlan, Observations, Session, State};
-use recurrence::{Recurrences, is_alike};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A shard tries this many brokers without a pause. After that it is probably the shard's fault.
 const PROMPT_MOVES: usize = 3;
 /// The first and the longest pause between further moves.
 const BACKOFF_MS: (Millis, Millis) = (10_000, 300_000);
+/// A job that has tried several brokers for this long is wandering.
+const WANDERING_MS: Millis = 120_000;
 /// A shard's failures are forgotten this long after the last one.
 const MEMORY_MS: Millis = 3_600_000;
-/// Failures that begin on two brokers within this time probably have a common cause.
-const COINCIDENCE_MS: Millis = 30_000;
-/// A shard that has worked for this long starts over with the shortest pause.
-const PROVEN_MS: Millis = 2 * BACKOFF_MS.1;
 
 /// The shards that have failed in this term.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
-    shards: BTreeMap<ShardId, FailureHistory>,
-    recurrences: Recurrences,
-    /// When a shard that was not failing before has last failed on each broker.
-    onsets: BTreeMap<NodeKey, Millis>,
+    shards: BTreeMap<ShardId, History>,
+    /// When each broker first had a failure that may have had another cause. It is blamed for the next.
+    doubts: BTreeMap<NodeKey, Millis>,
     /// For each broker, the number of shards that have failed on it and work elsewhere.
     pub(super) failed_shards: BTreeMap<NodeKey, usize>,
+    /// The jobs that go from broker to broker and work nowhere. Plans ignore them, so that no others make way.
+    pub(super) wandering: BTreeSet<ShardId>,
 }
 
 #[derive(Debug, Default)]
-struct FailureHistory {
+struct History {
     /// When it last failed on each broker, and in which of its registrations.
     brokers: BTreeMap<NodeKey, (Millis, NodeEpoch)>,
-    /// The brokers that are to blame, each with the one on which the shard has worked right afterwards.
-    witnesses: BTreeMap<NodeKey, NodeId>,
-    /// Where and when it has stopped working; without the broker once it has failed on a second one.
-    onset: (Option<NodeKey>, Millis),
-    /// The leader epoch of the last failure, and when that began.
-    last: (u64, Millis),
-    /// The pause before it returns to a broker on which it has failed.
-    backoff: Millis,
-    /// Whether it has been ready since the last failure.
-    has_recovered: bool,
+    /// The brokers that are to blame, each with the one on which the shard has worked afterwards.
+    witnesses: BTreeMap<NodeKey, NodeKey>,
+    /// The broker on which it has stopped working, until it is trusted again.
+    origin: Option<NodeKey>,
     /// The broker of the last failure, until the shard is ready again.
     deposed: Option<NodeKey>,
+    /// The leader epoch and the cause of the last failure, and since when it has lasted without a break.
+    leader_epoch: u64,
+    cause: String,
+    since: Millis,
+    /// The pause before it returns to a broker on which it has failed.
+    backoff: Millis,
+    /// The pause before any failover of a replicated shard. Trouble that follows it from leader to leader is its
+    /// workload's, and another failover would only cost writes and a replica.
+    patience: Millis,
+}
+
+impl History {
+    fn record(&mut self, leader: Session, leader_epoch: u64, cause: &str, now: Millis) {
+        let doubled = |pause: Millis| (2 * pause).clamp(BACKOFF_MS.0, BACKOFF_MS.1);
+        let last = self.brokers.values().max();
+        let is_recent = last.is_some_and(|(time, _)| now < time + BACKOFF_MS.1);
+        let earlier = self.brokers.insert(leader.node, (now, leader.epoch));
+        if self.leader_epoch != leader_epoch || !is_recent {
+            let repeats = earlier.is_some() || self.brokers.len() > PROMPT_MOVES;
+            let recurs = is_recent && is_alike(&self.cause, cause);
+            let kept = self.backoff * u64::from(is_recent || self.origin.is_some());
+            self.backoff = doubled(if repeats { kept } else { kept / 2 });
+            self.patience = if recurs { doubled(self.patience) } else { 0 };
+            self.leader_epoch = leader_epoch;
+        }
+        if self.deposed.replace(leader.node) != Some(leader.node) {
+            self.since = now;
+        }
+        cause.clone_into(&mut self.cause);
+        self.origin.get_or_insert(leader.node);
+        self.witnesses.retain(|_, witness| *witness != leader.node);
+    }
 }
 
 impl Failures {
@@ -58,143 +80,79 @@ impl Failures {
         observed: &mut Observations,
         now: Millis,
     ) -> Vec<Command> {
-        self.update(state, reports, now);
-        self.recurrences.begin_pass(now);
         let mut commands = self.dismiss_deposed(state, reports);
+        for (id, shard, leader) in reports.failing_leaders(state) {
+            let cause = reports.detail(state, id, leader.node.node);
+            let history = self.shards.entry(id).or_default();
+            history.record(leader, shard.leader_epoch, cause, now);
+        }
+        self.update(state, reports, now);
+        observed.avoided.extend(self.failed_shards.keys());
+        // Or a shard could be sent back to make way for the one that it has displaced.
+        let origins = self.unsettled().filter_map(|history| history.origin);
+        observed.avoided.extend(origins);
         let mut targets = BTreeMap::new();
         let mut stranded = BTreeMap::new();
-        observed.avoided.extend(self.failed_shards.keys());
-        for (id, leader) in reports.failing_leaders(state) {
-            self.record(
-                id,
-                leader,
-                state.shard(id).map_or(0, |shard| shard.leader_epoch),
-                now,
-            );
-        }
-        // Also while a shard starts elsewhere, or it could be sent back to make way for the one that it has displaced.
-        let unproven = self
-            .shards
-            .values()
-            .filter(|history| !history.has_recovered);
-        observed
-            .avoided
-            .extend(unproven.filter_map(|history| history.deposed));
-        let transfers = reports.failing_leaders(state).filter_map(|(id, leader)| {
-            let (shard, cluster) = (state.shard(id)?, leader.node.cluster);
+        let failing = reports.failing_leaders(state);
+        commands.extend(failing.filter_map(|(id, shard, leader)| {
+            let cluster = leader.node.cluster;
+            let key = |node| NodeKey { cluster, node };
             let history = self.shards.get(&id)?;
             let is_replicated = !state.options(id.group).is_assignment();
-            let cause = reports.detail(state, id, leader.node.node);
-            if is_replicated && !self.recurrences.note(id, leader.node.node, cause, now) {
+            if is_replicated && now < history.since + history.patience {
                 return None;
             }
-            let has_waited = now >= history.last.1 + history.backoff;
-            let is_affected = |key| !is_replicated && coincides(&self.onsets, key, history.onset.1);
-            let is_prompt = |key| {
-                !history.brokers.contains_key(&key)
-                    && history.brokers.len() <= PROMPT_MOVES
-                    && !is_affected(key)
-            };
+            let has_waited = now >= history.since + history.backoff;
+            let is_affected = |node| !is_replicated && reports.lapses.coincides(id, key(node));
+            let onset = reports.lapses.onset(id);
+            let counts = |failure: &&(Millis, _)| is_replicated || failure.0 >= onset;
+            let failed_at = |node| history.brokers.get(&key(node));
+            let is_early = history.brokers.values().filter(counts).count() <= PROMPT_MOVES;
+            let is_untried = |node| is_early && failed_at(node).filter(counts).is_none();
+            let is_prompt = |node| is_untried(node) && (has_waited || !is_affected(node));
+            let is_avoided = |node| observed.avoided.contains(&key(node));
             let penalty = |node| {
-                let key = NodeKey { cluster, node };
-                let failed_at = history.brokers.get(&key).map(|(time, _)| *time);
-
                 let reported = reports.state(state, id, node);
                 let shares_cause =
-                    is_replicated && is_alike(cause, reports.detail(state, id, node));
+                    is_replicated && is_alike(&history.cause, reports.detail(state, id, node));
                 let works = reported != Some(ShardState::Failing) && !shares_cause;
-                (works && (is_prompt(key) || has_waited)).then(|| {
-                    (
-                        reported > Some(ShardState::Ready),
-                        failed_at,
-                        self.failed_shards.contains_key(&key) || is_affected(key),
-                    )
-                })
+                let doubt = is_avoided(node) || is_affected(node);
+                let penalty = (reported > Some(ShardState::Ready), failed_at(node), doubt);
+                (works && (is_prompt(node) || has_waited)).then_some(penalty)
             };
             let targets = targets
                 .entry(cluster)
                 .or_insert_with(|| observed.targets(state, cluster));
-            let expected = shard.shard_epoch;
             if let Some(to) = targets.leader_by(id, Urgency::Rescue, penalty) {
-                return Some(Command::TransferLeader {
-                    shard: id,
-                    to: Some(to),
-                    expected: Some(expected),
-                });
+                return Some(Command::transfer(id, shard, to));
             }
-            if !is_replicated {
-                // A shard that fails everywhere must not displace others for ever.
-                let may_retry = has_waited && history.backoff < BACKOFF_MS.1;
-                let keys = state.nodes(cluster).map(|broker| NodeKey {
-                    cluster,
-                    node: broker.id,
-                });
-                let hopes = keys.filter(|key| {
-                    !observed.avoided.contains(key) && (may_retry || is_prompt(*key))
-                });
-                stranded.insert(id, hopes.map(|key| key.node).collect());
-            }
+            // Only a first try is worth displacing another shard.
+            let brokers = state.nodes(cluster).map(|broker| broker.id);
+            let hopes = brokers.filter(|node| !is_avoided(*node) && is_prompt(*node));
+            stranded.extend((!is_replicated).then(|| (id, hopes.collect())));
             // As after a death, even against caps, `leader_zones` or a drain. Such a broker implies data format 3.
-            let to = shard.isr().find(|node| {
-                let broker = state.node(NodeKey {
-                    cluster,
-                    node: *node,
-                });
-                let is_fit = |broker: &Node| {
-                    broker.is_asynchronous && broker.may_follow() && broker.is_reliable()
-                };
-                broker.is_some_and(is_fit)
-                    && !targets.down.contains(node)
-                    && penalty(*node).is_some()
+            let mut in_sync = shard.isr().filter_map(|node| state.node(key(node)));
+            let successor = in_sync.find(|broker| {
+                let is_fit = broker.is_asynchronous && broker.may_follow() && broker.is_reliable();
+                is_fit && !targets.down.contains(&broker.id) && penalty(broker.id).is_some()
             })?;
             Some(Command::ChooseLeaders(vec![LeaderChoice {
                 shard: id,
-                expected,
-                to,
+                expected: shard.shard_epoch,
+                to: successor.id,
                 ends_handover: false,
             }]))
-        });
-        commands.extend(transfers);
+        }));
         observed.stranded = stranded;
         commands
     }
 
-    fn record(&mut self, id: ShardId, leader: Session, leader_epoch: u64, now: Millis) {
-        let key = leader.node;
-        let history = self.shards.entry(id).or_default();
-        if history
-            .brokers
-            .values()
-            .all(|(time, _)| now >= time + PROVEN_MS)
-        {
-            history.backoff = 0;
-        }
-        if std::mem::take(&mut history.has_recovered) || history.brokers.is_empty() {
-            history.onset = (Some(key), now);
-            self.onsets.insert(key, now);
-        }
-        history.onset.0.take_if(|first| *first != key);
-        history.witnesses.retain(|_, witness| *witness != key.node);
-        let is_repeat = history.brokers.insert(key, (now, leader.epoch)).is_some();
-        history.deposed = Some(key);
-        if history.last.0 != leader_epoch || history.backoff == 0 {
-            history.last = (leader_epoch, now);
-            let factor = if is_repeat || history.brokers.len() > PROMPT_MOVES {
-                2
-            } else {
-                1
-            };
-            history.backoff = (history.backoff * factor).clamp(BACKOFF_MS.0, BACKOFF_MS.1);
-        }
-    }
-
-    /// Forgets the failures on brokers that an administrator has repaired.
-    pub(super) fn pardon(&mut self, brokers: &BTreeSet<NodeKey>) {
-        for key in brokers {
-            self.failed_shards.remove(key);
-            for history in self.shards.values_mut() {
-                history.brokers.remove(key);
-            }
+    /// Forgets the failures on a broker that an administrator has repaired.
+    pub(super) fn pardon(&mut self, broker: NodeKey) {
+        self.failed_shards.remove(&broker);
+        self.doubts.remove(&broker);
+        for history in self.shards.values_mut() {
+            history.brokers.remove(&broker);
         }
     }
 
@@ -229,122 +187,138 @@ impl Failures {
         commands.collect()
     }
 
-    /// Notes recoveries, and forgets old failures and those of brokers that have restarted.
+    /// Assigns the blame once a shard is trusted again. Forgets old failures, and those of brokers that have restarted.
     fn update(&mut self, state: &State, reports: &ShardReports, now: Millis) {
+        let lapses = &reports.lapses;
         self.failed_shards.clear();
-        self.onsets.retain(|_, onset| now < *onset + MEMORY_MS);
+        self.wandering.clear();
+        self.doubts.retain(|_, time| now < *time + MEMORY_MS);
         self.shards.retain(|id, history| {
-            history.brokers.retain(|key, (time, epoch)| {
-                now < *time + MEMORY_MS && state.node(*key).is_some_and(|it| it.epoch == *epoch)
+            let brokers = &mut history.brokers;
+            brokers.retain(|key, (time, epoch)| {
+                (history.origin.is_some() || now < *time + MEMORY_MS)
+                    && state.node(*key).is_some_and(|node| node.epoch == *epoch)
             });
-            let leader = state.shard(*id).and_then(|it| it.leader).map(|it| it.node);
-            let working =
-                leader.filter(|node| reports.state(state, *id, *node) == Some(ShardState::Ready));
-            history.has_recovered |= working.is_some();
-            if let Some(witness) = working
-                && let Some(key) = history.onset.0.take()
-                && !coincides(
-                    &self.onsets,
-                    NodeKey {
-                        node: witness,
-                        ..key
-                    },
-                    history.onset.1,
-                )
+            if let Some((lapse, witness)) = lapses.recovery(state, *id)
+                && let Some(origin) = history.origin.take()
+                && witness != lapse.broker
+                && !lapses.coincides(*id, witness)
+                && (lapse.broker == origin && lapses.is_isolated(*id)
+                    || *self.doubts.entry(origin).or_insert(now) < lapse.onset)
             {
-                history.witnesses.insert(key, witness);
+                history.witnesses.insert(origin, witness);
             }
-            // The cause was not the broker if the shard works there again, or if its witness fails a moment later.
-            history.witnesses.retain(|key, witness| {
-                let Some((time, _)) = history.brokers.get(key) else {
-                    return false;
-                };
-                let is_common = now < time + COINCIDENCE_MS
-                    && coincides(
-                        &self.onsets,
-                        NodeKey {
-                            node: *witness,
-                            ..*key
-                        },
-                        *time,
-                    );
-                !is_common && working != Some(key.node)
-            });
+            history.witnesses.retain(|key, _| brokers.contains_key(key));
             for key in history.witnesses.keys() {
                 *self.failed_shards.entry(*key).or_default() += 1;
             }
-            state.shard(*id).is_some() && !history.brokers.is_empty()
+            let is_down = history.origin.is_some() && state.options(id.group).is_assignment();
+            if is_down && brokers.len() > 1 && now >= lapses.onset(*id) + WANDERING_MS {
+                self.wandering.insert(*id);
+            }
+            state.shard(*id).is_some() && !brokers.is_empty()
         });
     }
 
     /// A shard that has failed and is starting on the next broker has not worked yet, so it still counts as failing.
-    pub(super) fn annotate(&self, readiness: &mut Readiness) {
-        let explained: BTreeSet<ShardId> = readiness
-            .shards(ShardState::Failing)
-            .map(|it| it.shard)
-            .collect();
-        let starting = readiness
-            .unready
-            .iter_mut()
-            .filter(|it| it.leads && !explained.contains(&it.shard));
-        for unready in starting {
-            let history = self
-                .shards
-                .get(&unready.shard)
-                .filter(|it| !it.has_recovered);
-            if let Some((key, _)) =
-                history.and_then(|it| it.brokers.iter().max_by_key(|(_, time)| **time))
+    pub(super) fn annotate(&self, cluster: ClusterId, readiness: &mut Readiness) {
+        readiness.runs.blamed = self.blamed(cluster);
+        let failing = readiness.shards(ShardState::Failing);
+        let explained = BTreeSet::from_iter(failing.map(|unready| unready.shard));
+        for unready in readiness.unready.iter_mut().filter(|unready| unready.leads) {
+            if !explained.contains(&unready.shard)
+                && let Some(history) = self.shards.get(&unready.shard)
+                && let Some(NodeKey { node, .. }) = history.deposed
             {
                 unready.state = ShardState::Failing;
-                let now = if unready.detail.is_empty() {
-                    "starting"
-                } else {
-                    &unready.detail
-                };
-                unready.detail = format!("{now}, after it has failed on broker {}", key.node);
+                if unready.detail.is_empty() {
+                    unready.detail.push_str("starting");
+                }
+                unready.detail += &format!(", after it has failed on broker {node}");
             }
         }
     }
 
     /// The brokers of a cluster on which shards have failed that work elsewhere. Plans give them no leaderships.
-    pub(super) fn avoided(&self, cluster: ClusterId) -> BTreeSet<NodeId> {
-        let keys = self
-            .failed_shards
-            .keys()
-            .filter(|key| key.cluster == cluster);
-        keys.map(|key| key.node).collect()
+    pub(super) fn blamed(&self, cluster: ClusterId) -> BTreeSet<NodeId> {
+        let keys = self.failed_shards.keys();
+        keys.filter(|key| key.cluster == cluster)
+            .map(|key| key.node)
+            .collect()
     }
 
-    /// Drops a plan's transfers of failing shards, and to brokers on which shards have failed. Returns whether there
-    /// were any.
-    pub(super) fn restrict(&self, plan: &mut NewPlan) -> bool {
-        let (cluster, before) = (plan.cluster, plan.moves.len());
+    fn unsettled(&self) -> impl Iterator<Item = &History> {
+        let all = self.shards.iter();
+        all.filter(|(id, history)| history.origin.is_some() && !self.wandering.contains(id))
+            .map(|(_, history)| history)
+    }
+
+    /// Drops a plan's transfers of failing shards, and to brokers on which shards have failed.
+    pub(super) fn restrict(&self, NewPlan { cluster, moves, .. }: &mut NewPlan) {
+        let cluster = *cluster;
         // The broker that a failing shard is visiting is not really busier, and the one that it has left not idler.
-        let failing = self.shards.values().filter(|it| !it.has_recovered);
-        let visited: BTreeSet<&NodeKey> = failing.flat_map(|it| it.brokers.keys()).collect();
-        let mut surplus = self.shards.values().filter(|it| !it.has_recovered).count();
-        plan.moves.retain(|step| match *step {
-            Move::Leader { to: node, .. }
-                if surplus > 0 && visited.contains(&NodeKey { cluster, node }) =>
-            {
-                surplus -= 1;
-                false
-            }
+        let mut surplus = 0..self.unsettled().count();
+        let visited =
+            BTreeSet::from_iter(self.unsettled().flat_map(|history| history.brokers.keys()));
+        moves.retain(|step| match *step {
             Move::Replica { .. } => true,
-            Move::Leader {
-                shard, to: node, ..
-            } => {
-                self.shards.get(&shard).is_none_or(|it| it.has_recovered)
-                    && !self.failed_shards.contains_key(&NodeKey { cluster, node })
+            Move::Leader { shard, to: node } => {
+                let to = NodeKey { cluster, node };
+                !(visited.contains(&to) && surplus.next().is_some())
+                    && self
+                        .shards
+                        .get(&shard)
+                        .is_none_or(|history| history.origin.is_none())
+                    && !self.failed_shards.contains_key(&to)
             }
         });
-        plan.moves.len() < before
     }
 }
 
-/// Whether a shard has begun to fail on a broker shortly before `time`, or since.
-fn coincides(onsets: &BTreeMap<NodeKey, Millis>, key: NodeKey, time: Millis) -> bool {
-    onsets
-        .get(&key)
-        .is_some_and(|onset| onset + COINCIDENCE_MS >= time)
+/// Whether two brokers give the same cause, apart from numbers such as times and addresses.
+fn is_alike(one: &str, other: &str) -> bool {
+    let is_kept = |byte: &u8| !byte.is_ascii_digit();
+    !one.is_empty()
+        && one
+            .bytes()
+            .filter(is_kept)
+            .eq(other.bytes().filter(is_kept))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_failure_on_a_successor_must_last_ever_longer() {
+        let mut history = History::default();
+        for (second, failure, is_due) in [
+            (0, Some((1, "no answer for 3001 ms")), true),
+            (5, Some((2, "no answer for 3020 ms")), false),
+            (8, None, false),
+            (20, Some((2, "no answer for 3000 ms")), false),
+            (30, Some((2, "no answer for 3000 ms")), true),
+            (31, Some((3, "no answer for 3000 ms")), false),
+            (50, Some((3, "no answer for 3000 ms")), false),
+            (51, Some((3, "no answer for 3000 ms")), true),
+            (52, Some((1, "the disk is full")), true),
+            (400, Some((2, "the disk is full")), true),
+        ] {
+            let now = second * 1_000;
+            let Some((leader, cause)) = failure else {
+                history.deposed = None;
+                continue;
+            };
+            let node = NodeKey {
+                cluster: ClusterId(1),
+                node: NodeId(leader),
+            };
+            history.record(Session { node, epoch: 1 }, leader.into(), cause, now);
+            assert_eq!(
+                now >= history.since + history.patience,
+                is_due,
+                "second {second}"
+            );
+        }
+    }
 }

@@ -71,12 +71,13 @@ impl<H: Host> Core<H> {
         let known = known.filter(|known| Arc::ptr_eq(&known.balancer, &shared))?;
         let previous = known.latest.replace(Arc::clone(&sample));
         drop((loads, previous));
-        let mut commands = balancer.decide(&sample.snapshot);
+        let wandering = self.failures.lock().wandering.clone();
+        let mut commands = balancer.decide(&sample.snapshot.without(&wandering));
         commands.retain_mut(|command| {
             let Command::StoreLoadPlan(new) = command else {
                 return true;
             };
-            self.failures.lock().restrict(&mut new.plan);
+            self.restrict(&mut new.plan);
             !new.plan.moves.is_empty()
         });
         Some(commands)
@@ -130,7 +131,12 @@ impl<H: Host> Core<H> {
             let brokers: Vec<NodeId> = state.nodes(cluster).map(|broker| broker.id).collect();
             Some((Layout::of(state, cluster, now)?, brokers))
         })?;
-        layout.leave_out(&self.failures.lock().avoided(cluster));
+        layout.leave_out(&self.failures.lock().blamed(cluster));
+        layout.restarted = self
+            .shard_reports
+            .lock()
+            .lapses
+            .just_restarted(self.host.now_ms());
         let mut loads = self.loads.lock();
         let known = loads.entry(cluster).or_default();
         (known.reports).retain(|broker| brokers.binary_search(&broker).is_ok());

@@ -7,17 +7,20 @@
 mod churn;
 mod copies;
 mod failures;
+mod lapses;
 pub mod liveness;
 mod load;
 mod log_ends;
 mod pass;
 pub mod readiness;
+mod soak;
 mod succession;
 mod suspects;
 
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
+pub use soak::{Turn, Verdict};
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::constraints::{Obstacle, Targets};
@@ -49,6 +52,10 @@ pub trait Host {
     /// The brokers that were uncordoned since the last call, whether or not they were cordoned.
     fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
         BTreeSet::new()
+    }
+    /// The running turns of rolling restarts.
+    fn turns(&self) -> Vec<Turn> {
+        Vec::new()
     }
 }
 
@@ -107,6 +114,7 @@ pub struct Core<H> {
     /// Locked after the state, and before `failures` and `log_ends`.
     shard_reports: Mutex<readiness::ShardReports>,
     failures: Mutex<failures::Failures>,
+    soaks: Mutex<soak::Soaks>,
     copies: Mutex<copies::Copies>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
@@ -130,6 +138,7 @@ impl<H: Host> Core<H> {
             shard_reports: Mutex::default(),
             failures: Mutex::default(),
             copies: Mutex::default(),
+            soaks: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
             churn: Mutex::default(),
@@ -171,6 +180,7 @@ impl<H: Host> Core<H> {
         *self.successions.lock() = succession::Successions::default();
         *self.suspects.lock() = suspects::Suspects::default();
         *self.copies.lock() = copies::Copies::default();
+        *self.soaks.lock() = soak::Soaks::default();
         self.loads.lock().clear();
         self.fingerprints.lock().clear();
         self.churn.lock().clear();
@@ -303,7 +313,8 @@ impl<H: Host> Core<H> {
         let known = self.fingerprints.lock().get(&cluster).cloned();
         let (now, figures) = (self.host.log_time_ms(), self.figures(cluster));
         let unstable = self.unstable_for_long(cluster)?;
-        let avoided = self.failures.lock().avoided(cluster);
+        let avoided = self.failures.lock().blamed(cluster);
+        let wandering = self.failures.lock().wandering.clone();
         let left_out = &unstable | &avoided;
         let (fingerprint, inputs) = self.host.read(|state| {
             let has_unstable_replicas = unstable.iter().any(|node| {
@@ -315,7 +326,8 @@ impl<H: Host> Core<H> {
                     .is_some_and(|broker| !broker.is_ephemeral)
             });
             let only = has_unstable_replicas.then_some(GroupMode::Assignment);
-            let fingerprint = state.stable_fingerprint(cluster, &figures, &left_out, now)?;
+            let mut fingerprint = state.stable_fingerprint(cluster, &figures, &left_out, now)?;
+            fingerprint.omitted = wandering.len();
             let has_changed = known.as_ref() != Some(&fingerprint);
             has_changed.then(|| (fingerprint, state.planner_inputs_of(cluster, only, now)))
         })?;
@@ -324,6 +336,7 @@ impl<H: Host> Core<H> {
         // With an avoided broker among the unstable ones, the fingerprint does not show when it has become stable.
         let mut is_restricted = !unstable.is_disjoint(&avoided);
         let plans = inputs.into_iter().filter_map(|mut input| {
+            input.omit(&wandering);
             input.leave_out(&left_out);
             for attempt in 0..REPLANS_MAX {
                 let mut plan = input.rebalance()?;
@@ -339,7 +352,7 @@ impl<H: Host> Core<H> {
                 };
                 let obstacles = self.host.read(restrict);
                 if obstacles.is_empty() {
-                    is_restricted |= self.failures.lock().restrict(&mut plan);
+                    is_restricted |= self.restrict(&mut plan);
                     return (!plan.moves.is_empty()).then_some(plan);
                 }
                 is_restricted = true;
@@ -368,6 +381,19 @@ impl<H: Host> Core<H> {
             self.fingerprints.lock().insert(cluster, fingerprint);
         }
         plan.map(Command::Rebalance)
+    }
+
+    /// Drops the moves of a plan that failures or a rolling restart rule out. Returns whether there were any.
+    fn restrict(&self, plan: &mut NewPlan) -> bool {
+        let before = plan.moves.len();
+        self.failures.lock().restrict(plan);
+        if self.soaks.lock().holds_jobs(plan.cluster) {
+            self.host.read(|state| {
+                plan.moves
+                    .retain(|step| !state.options(step.shard().group).is_assignment())
+            });
+        }
+        plan.moves.len() < before
     }
 
     /// The first plan, with those of the others that only move leaders, among brokers that no earlier one involves.

@@ -1,6 +1,7 @@
 //! One pass of the controller: from what it has observed to the commands that are due.
 
 use super::liveness::{BrokerSnapshot, LivenessReport};
+use super::soak::{self, Turn};
 use super::{Core, Host, succession, suspects};
 use crate::entity::{Liveness, Millis};
 use crate::load::Figures;
@@ -22,6 +23,7 @@ impl<H: Host> Core<H> {
     /// Checks liveness and derives the pending commands. `None` if this member no longer leads in `term`.
     pub fn pass(&self, term: u64) -> Option<Pass> {
         let mut figures = self.sampled_figures();
+        let turns = self.host.turns();
         self.host.read(|state| {
             let report = self.check_liveness(term, state)?;
             for cluster in state
@@ -54,7 +56,7 @@ impl<H: Host> Core<H> {
                     .expired
                     .truncate(most.saturating_sub(recent.count()));
             }
-            let mut pass = self.decide(state, observed);
+            let mut pass = self.decide(state, observed, &turns);
             pass.probes.extend(report.probes.into_iter().map(|session| {
                 let serving = state
                     .node(session.node)
@@ -70,11 +72,14 @@ impl<H: Host> Core<H> {
         })
     }
 
-    fn decide(&self, state: &State, mut observed: Observations) -> Pass {
+    fn decide(&self, state: &State, mut observed: Observations, turns: &[Turn]) -> Pass {
         let now = self.host.now_ms();
         let mut reports = self.shard_reports.lock();
         let mut failures = self.failures.lock();
-        failures.pardon(&self.host.take_uncordoned());
+        for broker in self.host.take_uncordoned() {
+            failures.pardon(broker);
+        }
+        let log_time = self.host.log_time_ms();
         let mut log_ends = self.log_ends.lock();
         observed.copying = reports.update(state, now);
         self.copies.lock().update(state, &observed, now);
@@ -88,6 +93,7 @@ impl<H: Host> Core<H> {
             reports: &reports,
             now,
             wait_ms,
+            log_time,
         };
         let successions = self.successions.lock().decide(&inputs);
         observed.compared = successions.compared;
@@ -108,13 +114,28 @@ impl<H: Host> Core<H> {
                 .map(|batch| Command::ChooseLeaders(batch.to_vec())),
         );
         let rescues = failures.decide(state, &reports, &mut observed, now);
-        let checked = crate::checkers(state, &observed, self.host.log_time_ms());
+        let mut soaks = self.soaks.lock();
+        observed.stranded.retain(|id, _| {
+            state
+                .group(id.group)
+                .is_some_and(|group| !soaks.holds_jobs(group.cluster))
+        });
+        let checked = crate::checkers(state, &observed, log_time);
         commands.extend(
             checked
                 .into_iter()
                 .filter(|command| !succession::deposes(state, command, &successions.resting)),
         );
         commands.extend(rescues);
+        let inputs = soak::Inputs {
+            state,
+            observed: &observed,
+            reports: &reports,
+            blamed: &failures.failed_shards,
+            now,
+            log_time,
+        };
+        commands.extend(soaks.decide(turns, &inputs));
         let unclean = log_ends.decide(state, now, self.settings.unclean_wait_ms);
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
         let probes = findings.probes.into_iter().filter_map(|node| {

@@ -1,6 +1,8 @@
 //! What brokers report about their shards: starting, ready or failing. Reports are optional, and not replicated.
 
 pub use super::copies::CopyProgress;
+use super::lapses::Lapses;
+pub use super::lapses::Runs;
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
 use crate::{Rejection, Session, State};
@@ -44,6 +46,8 @@ pub struct ShardStatus {
     pub needs_administrator: bool,
     /// Not 0: for how long the broker has been stopping a leadership that it has lost.
     pub stopping_ms: Millis,
+    /// How often its program has ended by itself on this broker.
+    pub restarts: u32,
 }
 
 /// A broker's report on all of its shards.
@@ -68,6 +72,8 @@ pub struct Readiness {
     pub unready: Vec<Unready>,
     /// The brokers that have handed each shard over since it last worked.
     pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    /// What the current states do not show.
+    pub runs: Runs,
 }
 
 /// A shard that does not work on one broker.
@@ -122,13 +128,14 @@ pub(super) struct ShardReports {
     since: Millis,
     brokers: BTreeMap<NodeKey, ReportedShards>,
     /// See [`Readiness::taken_from`].
-    taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    pub(super) taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
     /// When the target of each shard's move has last reported that it is starting.
     copying: BTreeMap<ShardId, Millis>,
-    /// When each broker has last refused a new replica, until an administrator acts.
+    /// When each broker has last refused a new replica, or has had a failed one.
     pub(super) refusals: BTreeMap<(ShardId, NodeId), Millis>,
     /// Since when each replica that is outside the ISR of a working leader has been failing.
     failing_since: BTreeMap<(ShardId, NodeId), Millis>,
+    pub(super) lapses: Lapses,
 }
 
 #[derive(Debug)]
@@ -152,6 +159,7 @@ impl ShardReports {
     /// Returns the broker's current report; `None` if a full one is needed.
     fn record(
         &mut self,
+        state: &State,
         Session { node, epoch }: Session,
         report: ShardReport,
         now: Millis,
@@ -161,6 +169,17 @@ impl ShardReports {
         // A retry through another member can overtake a report.
         if known < Some((epoch, sequence)) {
             let shards = report.shards?;
+            let previous = self
+                .brokers
+                .get(&node)
+                .filter(|previous| previous.epoch == epoch);
+            self.lapses.compare(
+                state,
+                node,
+                previous.map(|previous| &previous.shards),
+                &shards,
+                now,
+            );
             let failing = shards
                 .iter()
                 .filter(|(_, it)| it.state == ShardState::Failing && !it.needs_administrator);
@@ -218,7 +237,7 @@ impl ShardReports {
     pub(super) fn failing_leaders<'a>(
         &'a self,
         state: &'a State,
-    ) -> impl Iterator<Item = (ShardId, Session)> + 'a {
+    ) -> impl Iterator<Item = (ShardId, &'a Shard, Session)> + 'a {
         self.brokers.iter().flat_map(move |(key, reported)| {
             let led = reported.failing.iter().filter(move |id| {
                 state
@@ -227,15 +246,11 @@ impl ShardReports {
                     && state.shard(**id).is_some_and(|it| it.is_led_by(key.node))
                     && self.state(state, **id, key.node) == Some(ShardState::Failing)
             });
-            led.map(|id| {
-                (
-                    *id,
-                    Session {
-                        node: *key,
-                        epoch: reported.epoch,
-                    },
-                )
-            })
+            let leader = Session {
+                node: *key,
+                epoch: reported.epoch,
+            };
+            led.filter_map(move |id| Some((*id, state.shard(*id)?, leader)))
         })
     }
 
@@ -243,6 +258,9 @@ impl ShardReports {
     pub(super) fn update(&mut self, state: &State, now: Millis) -> BTreeSet<ShardId> {
         self.brokers
             .retain(|key, it| state.node(*key).is_some_and(|node| node.epoch == it.epoch));
+        let mut lapses = std::mem::take(&mut self.lapses);
+        lapses.update(state, |id| !self.awaits_leader(state, id), now);
+        self.lapses = lapses;
         let mut taken_from = std::mem::take(&mut self.taken_from);
         for (from, _) in state.deposed_leaders().filter(|_| !self.brokers.is_empty()) {
             for id in state.handovers_from(from, u64::MAX) {
@@ -306,6 +324,7 @@ impl ShardReports {
                     let since = *failing_since.entry((id, key.node)).or_insert(now);
                     if now.saturating_sub(since) >= cluster.limits.replace_after {
                         failed.insert((id, key.node));
+                        self.refusals.insert((id, key.node), now);
                     }
                 }
             }
@@ -315,14 +334,21 @@ impl ShardReports {
     }
 
     /// Whether a shard has no leader, or one that reports and is not ready.
-    fn awaits_leader(&self, state: &State, id: ShardId) -> bool {
+    pub(super) fn awaits_leader(&self, state: &State, id: ShardId) -> bool {
         let is_unready = |it: Leader| self.state(state, id, it.node) > Some(ShardState::Ready);
         state
             .shard(id)
             .is_some_and(|it| it.leader.is_none_or(is_unready))
     }
 
-    fn incomplete_for(&self, now: Millis) -> Millis {
+    /// Whether any broker of a cluster reports on a shard.
+    pub(super) fn covers(&self, cluster: ClusterId) -> bool {
+        self.brokers
+            .iter()
+            .any(|(key, reported)| key.cluster == cluster && !reported.shards.is_empty())
+    }
+
+    pub(super) fn incomplete_for(&self, now: Millis) -> Millis {
         (self.since + COMPLETE_AFTER_MS).saturating_sub(now)
     }
 
@@ -365,6 +391,7 @@ impl ShardReports {
             reporting,
             unready,
             taken_from,
+            runs: self.lapses.summary(state, cluster),
         }
     }
 
@@ -418,8 +445,16 @@ impl<H: Host> Core<H> {
         Ok(self.check_session(session).map(|()| {
             let (now, revision) = (self.host.now_ms(), report.revision);
             self.copies.lock().record(session, report.copies.take());
-            let is_stopping = (self.shard_reports.lock().record(session, report, now))
-                .map(|it| it.shards.values().any(|it| it.stopping_ms > 0));
+            let is_stopping = self.host.read(|state| {
+                let mut reports = self.shard_reports.lock();
+                let reported = reports.record(state, session, report, now)?;
+                Some(
+                    reported
+                        .shards
+                        .values()
+                        .any(|status| status.stopping_ms > 0),
+                )
+            });
             if is_stopping == Some(true) {
                 self.sessions.lock().extend_handover(session, revision, now);
             }
@@ -450,7 +485,8 @@ impl<H: Host> Core<H> {
                 live.map(|it| it.id).collect(),
                 self.host.now_ms(),
             );
-            self.failures.lock().annotate(&mut readiness);
+            self.failures.lock().annotate(cluster, &mut readiness);
+            readiness.runs.failed_restart = self.soaks.lock().failure(cluster);
             readiness
         }))
     }

@@ -45,6 +45,7 @@ pub(super) struct Inputs<'a> {
     pub(super) reports: &'a ShardReports,
     pub(super) now: Millis,
     pub(super) wait_ms: Millis,
+    pub(super) log_time: Millis,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +89,10 @@ impl Successions {
                 group,
                 shard,
             };
+            if contest.awaits_second_log() {
+                decisions.compared.insert(id);
+                continue;
+            }
             let key = (id, shard.leader_epoch);
             let Some(since) = before
                 .get(&key)
@@ -140,11 +145,9 @@ impl Successions {
     }
 }
 
-/// Whether the logs of a broker's leaderless shards are compared. A synchronous one asks for that with this listener,
-/// which implies data format 4: after an outage, its disk may have lost records without its knowledge.
+/// Whether the logs of a broker's leaderless shards are compared.
 fn is_compared(broker: &Node) -> bool {
-    const LISTENER: &str = "replication";
-    broker.is_asynchronous || broker.listeners.contains_key(LISTENER)
+    broker.is_asynchronous || broker.compares_logs
 }
 
 /// Whether a checker's command may take a leadership from one of the brokers.
@@ -208,6 +211,31 @@ impl Contest<'_> {
         let from = self.shard.handover.as_ref()?.from;
         self.broker(from.node)
             .filter(|broker| broker.epoch == from.epoch)
+    }
+
+    /// Whether a replica has returned alone after an outage. Its disk may be an older copy, and as the leader it would
+    /// make the others truncate. It could commit nothing alone, so it waits for them until they are given up.
+    fn awaits_second_log(&self) -> bool {
+        let brokers = || self.shard.replicas().filter_map(|node| self.broker(node));
+        let wait_ms = self
+            .inputs
+            .state
+            .cluster(self.group.cluster)
+            .map_or(0, |cluster| cluster.limits.replace_after);
+        let is_expected = |broker: &Node| {
+            self.shard.is_complete_on(broker.id)
+                && matches!(broker.liveness, Liveness::Fenced | Liveness::Registered)
+                && !broker.draining
+        };
+        self.shard.leader.is_none()
+            && self.group.policy.min_isr > 1
+            && brokers().filter(|broker| broker.may_follow()).count() == 1
+            && brokers().any(is_expected)
+            && brokers().any(|broker| {
+                broker.may_follow()
+                    && broker.compares_logs
+                    && self.inputs.log_time < broker.since.saturating_add(wait_ms)
+            })
     }
 
     /// Whether no leader takes writes, and there are logs to compare.

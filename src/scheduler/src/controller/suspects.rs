@@ -244,7 +244,7 @@ impl Suspects {
             stranded.extend(
                 state
                     .unhealthy_shards()
-                    .filter_map(|id| evidence.stranded(cluster, id, &live, may_rejoin)),
+                    .filter_map(|id| evidence.stranded(cluster, id, &live, &links, may_rejoin)),
             );
         }
         let mut doubted = links.unfollowed();
@@ -416,6 +416,7 @@ impl<'a> Evidence<'a> {
         cluster: ClusterId,
         id: ShardId,
         live: &BTreeMap<NodeId, &'a Node>,
+        links: &Links,
         may_rejoin: impl Fn(NodeId) -> bool,
     ) -> Option<Stranded<'a>> {
         let shard = self
@@ -429,9 +430,23 @@ impl<'a> Evidence<'a> {
         let leader = *live.get(&shard.acting_leader()?.node)?;
         // No follower needs time to catch up with a leader that it cannot reach.
         let may_rejoin = |node| leader.symptom() == Some(Symptom::Unreachable) || may_rejoin(node);
-        let others = shard
-            .replicas()
-            .filter(|node| *node != leader.id && may_rejoin(*node) && !self.is_starting(id, *node));
+        // A replica also reports a failure if its leader is at fault, so that alone proves nothing.
+        let is_broken = |node| {
+            self.reports.state(self.state, id, node) == Some(ShardState::Failing)
+                && (links.works(leader.id, node)
+                    || self
+                        .reports
+                        .lapses
+                        .shards
+                        .get(&id)
+                        .is_some_and(|lapse| lapse.broker.node == node))
+        };
+        let others = shard.replicas().filter(|node| {
+            *node != leader.id
+                && !is_broken(*node)
+                && may_rejoin(*node)
+                && !self.is_starting(id, *node)
+        });
         let followers: Vec<&Node> = others.filter_map(|node| live.get(&node).copied()).collect();
         let has_eligible = shard
             .elr()

@@ -22,6 +22,8 @@ pub struct Node {
     pub listeners: BTreeMap<String, String>,
     /// By which the other brokers recognize this run. Opaque to the center.
     pub peer_key: String,
+    /// Whether its leaderless shards are elected by their log ends, in case a disk has silently lost records.
+    pub compares_logs: bool,
     /// Its location and other labels.
     pub labels: Labels,
     /// Its share of the load relative to other brokers. At least 1; typically 100.

@@ -65,6 +65,14 @@ impl IntentContext<'_> {
             let reason = format!("broker {to}, the target of shard {name}, is down");
             return Some((reason, format!("start broker {to}")));
         }
+        if let Some(to) = operator.to
+            && self.failed_replicas.contains(&(operator.shard, to))
+        {
+            return Some((
+                format!("the new replica of shard {name} fails on broker {to}"),
+                format!("see the log of broker {to}, or add a broker"),
+            ));
+        }
         let (_, shard) = self.shard(operator.shard)?;
         let is_copying = operator.to.is_some_and(|to| shard.isr().all(|it| it != to));
         self.leader_blocker(operator.shard).or_else(|| {
@@ -141,7 +149,8 @@ impl IntentContext<'_> {
             Obstacle::Constraint(Constraint::DiskFull)
             | Obstacle::NoRoom(_)
             | Obstacle::Unknown(_) => 1,
-            _ => 2,
+            Obstacle::Constraint(Constraint::ReplicaCap | Constraint::LeaderCap) => 2,
+            _ => 3,
         });
         let (rules, cluster) = (&self.state.options(id.group).rules, self.cluster.id);
         let labels = |node| Some(&self.state.node(NodeKey { cluster, node })?.labels);
@@ -216,7 +225,11 @@ impl IntentContext<'_> {
         }
         let led = self.shards().filter(|(_, shard)| shard.is_led_by(id));
         first_of_all(led.map(|(shard_id, shard)| {
-            self.state.after_leader_leaves(shard_id, shard, id).is_none().then(|| {
+            let stays = self.state.after_leader_leaves(shard_id, shard, id).is_none();
+            if stays && self.state.options(shard_id.group).is_assignment() {
+                return self.target_blocker(shard_id, Kind::Drain, Some(id));
+            }
+            stays.then(|| {
                 let reason = format!("no other in-sync replica can lead shard {}", self.name(shard_id));
                 let remedy = "start the brokers that are down, raise their leader caps, or raise the group's --replicas";
                 (reason, self.remedy_for(shard, remedy))
@@ -298,8 +311,12 @@ fn remedy(node: NodeId, obstacle: Obstacle) -> Option<String> {
         Constraint::Suspect => format!("fix broker {node} and uncordon it"),
         Constraint::Cordoned => format!("uncordon broker {node}"),
         Constraint::Maintenance => format!("end the maintenance of broker {node}"),
-        Constraint::ReplicaCap => format!("raise the replica cap of broker {node}"),
-        Constraint::LeaderCap => format!("raise the leader cap of broker {node}"),
+        Constraint::ReplicaCap => {
+            format!("raise the replica cap of broker {node} (`placement-ctl broker caps`)")
+        }
+        Constraint::LeaderCap => {
+            format!("raise the leader cap of broker {node} (`placement-ctl broker caps`)")
+        }
         Constraint::LeaderZone | Constraint::Labels => {
             format!("change the group's rules or the labels of broker {node}")
         }

@@ -35,6 +35,10 @@ pub struct Layout {
     pub(super) has_active_plan: bool,
     /// Whether repairs, drains or manual moves are running. A plan then leaves the copying to them.
     pub(super) is_repairing: bool,
+    /// See [`Cluster::enforces_caps`].
+    pub(super) enforces_caps: bool,
+    /// The shards that are down, or have just started again after a failure.
+    pub(crate) restarted: BTreeSet<ShardId>,
 }
 
 /// What the groups with the same placement constraints have in common.
@@ -105,6 +109,8 @@ impl Layout {
                 .node_entries(id)
                 .all(|entry| entry.node.is_ephemeral || entry.is_stable(cluster, now)),
             has_active_plan: plan.is_some(),
+            enforces_caps: cluster.enforces_caps,
+            restarted: BTreeSet::new(),
             is_repairing: state.running().any(is_repair),
         };
         layout.add_shards(state, &cooling(state, id, now));

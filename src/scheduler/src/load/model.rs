@@ -179,23 +179,31 @@ impl<'a> Model<'a> {
     pub(super) fn is_movable(&self, shard: u32) -> bool {
         let row = &self.snapshot.layout.shards[shard as usize];
         let measured = &self.snapshot.measured[shard as usize];
-        let is_known = measured.has_rates && !measured.awaits_memory;
+        let is_known = measured.has_rates && !measured.awaits_memory && !measured.must_rest;
         row.is_steady && is_known && !(row.is_cooling && self.is_patient)
     }
 
     /// Whether the shift keeps the rules, caps, watermarks and spread, and its effect on the target is known.
     pub(super) fn allows(&self, shift: Shift) -> bool {
-        self.allows_in_exchange(shift, &Resources::ZERO)
+        self.allows_in_exchange(shift, &Resources::ZERO, false)
     }
 
-    /// Whether a shift is allowed if its target gives away the sizes in `freed` in exchange.
-    pub(super) fn allows_in_exchange(&self, shift: Shift, freed: &Resources) -> bool {
+    /// Whether a shift is allowed if its target gives away the sizes in `freed` in exchange, and perhaps a slot.
+    pub(super) fn allows_in_exchange(
+        &self,
+        shift: Shift,
+        freed: &Resources,
+        frees_slot: bool,
+    ) -> bool {
         let Shift {
             shard, from, to, ..
         } = shift;
         let (class, target) = (self.class(shard), self.broker(to));
         let keeps_zone = class.is_preferred[to as usize] || !class.is_preferred[from as usize];
-        let may_lead = class.may_lead[to as usize] && target.spare.has_leader() && keeps_zone;
+        let mut spare = target.spare;
+        spare.replicas += i64::from(frees_slot);
+        spare.leaders += i64::from(frees_slot);
+        let may_lead = class.may_lead[to as usize] && spare.has_leader() && keeps_zone;
         if !target.is_member
             || !class.is_allowed[to as usize]
             || self.leads(shard, from) && !may_lead
@@ -206,7 +214,7 @@ impl<'a> Model<'a> {
             true => from != to && self.is_in_sync(shard, to),
             false => {
                 class.may_hold[to as usize]
-                    && target.spare.has_replica()
+                    && spare.has_replica()
                     && !self.holds(shard, to)
                     && (class.is_assignment
                         || self.has_disk_for(shift, freed) && self.may_copy(shift))

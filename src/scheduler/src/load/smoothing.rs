@@ -12,8 +12,12 @@ const WINDOW: u8 = 8;
 const OUTLIERS_MAX: u8 = 3;
 /// Samples that are skipped after a leader change, because their measurement may span both roles.
 const SETTLING_SAMPLES: u8 = 2;
-/// Most samples for which a job may cost more after a move without that counting: five minutes by default.
+/// Samples after that in which a shard does not shrink, because a late report of a new replica has only a part of it.
+const LATE_SAMPLES: u8 = 3;
+/// Most samples for which a job may cost more after a start without that counting: five minutes by default.
 const WARM_UP_SAMPLES: u8 = 60;
+/// A job that has moved this often without the time to warm up stays until it has had that time.
+const HASTY_MOVES_MAX: u8 = 3;
 /// A follower's rate that is within the leader's divided by this counts as the same. Otherwise noise would decide
 /// whether a leader transfer adds to a resource such as the inbound network.
 const SAME_RATE_DIVISOR: u64 = 20;
@@ -40,12 +44,18 @@ struct Smoothed {
     leader_epoch: u64,
     /// Samples still to skip.
     settling: u8,
+    /// See [`LATE_SAMPLES`].
+    late: u8,
     /// Whether the average of its CPU time has samples from a saturated leader.
     is_understated: bool,
     /// Whether it was ever sampled on a leader that was not saturated.
     is_known: bool,
-    /// Samples for which it may still be warming up on a new owner.
+    /// Samples for which it may still be warming up.
     warming: u8,
+    /// See [`HASTY_MOVES_MAX`].
+    hasty_moves: u8,
+    /// Samples since the last of those.
+    rested: u8,
 }
 
 /// Moving averages of the rates, indexed by resource. They damp noise and brief spikes, but follow a lasting change
@@ -68,6 +78,8 @@ pub(super) struct Measured {
     pub(super) has_rates: bool,
     /// Whether it is new, and has yet to show how much memory it needs. No load plan moves it meanwhile.
     pub(super) awaits_memory: bool,
+    /// Whether it is a job that has to finish warming up before a load plan moves it again.
+    pub(super) must_rest: bool,
 }
 
 /// Looks up what each broker has reported, for shards in ascending order.
@@ -125,11 +137,13 @@ impl Smoother {
                 let smoothed = old
                     .get_mut(&shard.id.group)?
                     .get_mut(shard.id.number as usize)?;
-                smoothed.warming =
-                    match smoothed.is_known && smoothed.leader_epoch != shard.leader_epoch {
-                        true => WARM_UP_SAMPLES,
-                        false => smoothed.warming.saturating_sub(1),
-                    };
+                smoothed.count_moves(shard.leader_epoch);
+                let has_started = smoothed.leader_epoch != shard.leader_epoch
+                    || layout.restarted.contains(&shard.id);
+                smoothed.warming = match smoothed.is_known && has_started {
+                    true => WARM_UP_SAMPLES,
+                    false => smoothed.warming.saturating_sub(1),
+                };
                 shard.current_leader.filter(|_| smoothed.warming > 0)
             });
         let warming = BTreeSet::from_iter(warming);
@@ -151,7 +165,7 @@ impl Smoother {
                 smoothed.note_saturation(percent);
                 let sample = smoothed.sample(shard, &mut cursors);
                 smoothed.is_known |= sample.is_some() && percent < SATURATED_PERCENT;
-                if smoothed.warming > 0
+                if (1..WARM_UP_SAMPLES).contains(&smoothed.warming)
                     && !is_distorted
                     && sample.is_some_and(|sample| before.leader.is_usual(sample))
                 {
@@ -191,6 +205,7 @@ impl Smoother {
                     size,
                     has_rates,
                     awaits_memory: false,
+                    must_rest: smoothed.hasty_moves >= HASTY_MOVES_MAX,
                 },
             ))
         };
@@ -200,6 +215,17 @@ impl Smoother {
 }
 
 impl Smoothed {
+    fn count_moves(&mut self, leader_epoch: u64) {
+        if ![0, leader_epoch].contains(&self.leader_epoch) {
+            self.hasty_moves = self.hasty_moves.saturating_add(1);
+            self.rested = 0;
+        } else if self.rested < WARM_UP_SAMPLES {
+            self.rested += 1;
+        } else {
+            self.hasty_moves = 0;
+        }
+    }
+
     /// Restarts the average of the CPU time once the leader has time to spare.
     fn note_saturation(&mut self, leader_percent: u64) {
         self.is_understated |= leader_percent >= SATURATED_PERCENT;
@@ -217,6 +243,7 @@ impl Smoothed {
         let known_epoch = std::mem::replace(&mut self.leader_epoch, shard.leader_epoch);
         if known_epoch != 0 && known_epoch != shard.leader_epoch {
             self.settling = SETTLING_SAMPLES;
+            self.late = LATE_SAMPLES;
         }
         let (mut size, mut leader) = (None, None);
         let (mut followers, mut count) = (Resources::default(), 0);
@@ -239,7 +266,10 @@ impl Smoothed {
             self.size = self.size.max(size.unwrap_or_default());
             return None;
         }
-        self.size = size.unwrap_or(self.size);
+        self.size = size
+            .filter(|size| self.late == 0 || *size > self.size)
+            .unwrap_or(self.size);
+        self.late = self.late.saturating_sub(1);
         let follower = (count > 0).then(|| Resources::from_fn(|it| followers[it] / count));
         if let Some(leader) = leader
             .as_mut()

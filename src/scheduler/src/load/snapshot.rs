@@ -5,7 +5,8 @@ use super::reports::{Freshness, Reports};
 use super::sizes::Space;
 use super::smoothing::Measured;
 use crate::entity::*;
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Report intervals in which a broker is expected to have fresh reports, after it or the center's leader has started.
 pub(super) const START_INTERVALS: u64 = 4;
@@ -42,6 +43,24 @@ pub(super) struct BrokerLoad {
 }
 
 impl Snapshot {
+    /// The snapshot in which these jobs take only their slots and their room.
+    pub(crate) fn without(&self, jobs: &BTreeSet<ShardId>) -> Cow<'_, Snapshot> {
+        let mut snapshot = Cow::Borrowed(self);
+        for at in jobs.iter().filter_map(|id| self.layout.position(*id)) {
+            let layout = &mut snapshot.to_mut().layout;
+            let job = &mut layout.shards[at];
+            job.is_steady = false;
+            job.leader = None;
+            for owner in job.replicas.drain(..) {
+                let caps = &mut layout.nodes[owner as usize].caps;
+                for cap in caps.replicas.iter_mut().chain(&mut caps.leaders) {
+                    *cap = cap.saturating_sub(1);
+                }
+            }
+        }
+        snapshot
+    }
+
     pub(super) fn new(
         layout: Layout,
         (loads, measured): (Vec<ShardLoad>, Vec<Measured>),

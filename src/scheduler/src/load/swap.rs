@@ -91,12 +91,14 @@ fn best_exchange(
                     .filter(|it| copied(model, *it) > 0);
                 let rating = highest + (relief / 8).min(before / 100) * (1 + copies.count() as u64);
                 if rating < best.map_or(before, |(rating, _)| rating)
-                    && model.allows_in_exchange(
-                        given,
-                        &taken.map_or(Resources::ZERO, |taken| model.added(taken)),
-                    )
-                    && taken
-                        .is_none_or(|taken| model.allows_in_exchange(taken, &model.added(given)))
+                    && match taken {
+                        None => model.allows(given),
+                        Some(taken) => {
+                            let swaps_slots = can_wait(model, given) && can_wait(model, taken);
+                            model.allows_in_exchange(given, &model.added(taken), swaps_slots)
+                                && model.allows_in_exchange(taken, &model.added(given), swaps_slots)
+                        }
+                    }
                 {
                     best = Some((rating, (given, taken)));
                 }
@@ -118,10 +120,21 @@ fn shifts(model: &Model<'_>, from: u32, to: u32) -> Vec<Shift> {
     });
     let shifts = shifts.filter(|it| !it.is_transfer || model.leads(it.shard, from));
     let shifts: Vec<Shift> = shifts
-        .filter(|shift| model.allows_in_exchange(*shift, &Resources::from_fn(|_| u64::MAX)))
+        .filter(|shift| {
+            model.allows_in_exchange(
+                *shift,
+                &Resources::from_fn(|_| u64::MAX),
+                can_wait(model, *shift),
+            )
+        })
         .collect();
     let stride = shifts.len().div_ceil(SHARDS_MAX).max(1);
     shifts.into_iter().step_by(stride).collect()
+}
+
+/// Whether the shard can be stopped first, and wait for a slot.
+fn can_wait(model: &Model<'_>, shift: Shift) -> bool {
+    model.snapshot.layout.enforces_caps && model.class(shift.shard).is_assignment
 }
 
 /// The bytes that a shift copies.

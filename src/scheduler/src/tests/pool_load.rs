@@ -178,6 +178,7 @@ fn a_worker_whose_programs_fail_does_not_stop_the_balancing() {
                         detail: String::new(),
                         needs_administrator: false,
                         stopping_ms: 0,
+                        restarts: 0,
                     },
                 )
             });

@@ -29,6 +29,8 @@ pub enum BrokerRequest {
     ReportShards(Session, ShardReport),
     /// See [`Core::readiness`]; if `complete`, after [`Core::reports_due_in`].
     Readiness { cluster: ClusterId, complete: bool },
+    /// The same, from a member that can decode [`Readiness::runs`].
+    ReadinessWithRuns { cluster: ClusterId, complete: bool },
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.

@@ -25,6 +25,7 @@ pub(super) struct Runs {
     /// How long the current run has to last before the shard is ready.
     probation: Duration,
     crashes: u32,
+    restarts: u32,
     backoff: Backoff,
     pub(super) restart_at: Time,
 }
@@ -35,6 +36,7 @@ impl Runs {
             started: Time::ZERO,
             probation: Duration::ZERO,
             crashes: 0,
+            restarts: 0,
             backoff: Backoff::long(),
             restart_at: Time::ZERO,
         }
@@ -42,6 +44,13 @@ impl Runs {
 
     pub(super) fn proven_at(&self) -> Time {
         self.started + self.probation
+    }
+}
+
+impl Shard {
+    /// How often the program has stopped leading by itself.
+    pub fn restarts(&self) -> u32 {
+        self.runs.restarts
     }
 }
 
@@ -122,6 +131,7 @@ impl Step<'_> {
     pub(super) fn crashed(&mut self) {
         let runs = &mut self.shard.runs;
         let uptime = self.core.since(runs.started);
+        runs.restarts = runs.restarts.saturating_add(1);
         runs.crashes = if uptime < LONG_RUN {
             runs.crashes + 1
         } else {

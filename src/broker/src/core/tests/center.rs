@@ -104,6 +104,7 @@ impl Center {
             node: node_key(node),
             incarnation: last.map_or(1, |last| last.incarnation + 1),
             weight: 100,
+            compares_logs: true,
             clean_shutdown_of: last.filter(|_| is_intact).map(|last| last.epoch),
             ..Registration::default()
         };
@@ -143,6 +144,7 @@ impl Center {
                     detail: status.detail,
                     needs_administrator: false,
                     stopping_ms: 0,
+                    restarts: 0,
                 },
             )
         });

@@ -107,6 +107,10 @@ features! {
     COPY_LIMITS: Format(4), ALWAYS;
     /// Voiding an unanswered ISR proposal; this never raises the format. Without it: The leader relies on a timeout.
     VOIDED_PROPOSALS: Format(4), ALWAYS;
+    /// Comparing logs after an outage; this never raises the format. Without it: The first replica to return leads.
+    COMPARED_LOGS: Format(4), ALWAYS;
+    /// The agent's count of restarts; this never raises the format. Without it: Only crash loops are counted.
+    RESTART_COUNTS: Format(4), ALWAYS;
 }
 
 impl Feature {

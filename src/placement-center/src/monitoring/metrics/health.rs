@@ -8,7 +8,7 @@ use state::placement::PlacementReader;
 use std::collections::BTreeSet;
 
 /// The problems that have a series while they are absent.
-const PROBLEMS: [&str; 17] = [
+const PROBLEMS: [&str; 19] = [
     "unavailable",
     "under_min_isr",
     "stalled",
@@ -26,6 +26,8 @@ const PROBLEMS: [&str; 17] = [
     "spread_broken",
     "no_capacity",
     "paused",
+    "restarting",
+    "avoided",
 ];
 
 pub(super) fn write(page: &mut Page, placement: &PlacementReader, history: &History) {

@@ -55,13 +55,18 @@ impl Controller {
                 Request::Update(update, signature) => {
                     Response::Updated(encode_reply(self.update(update, signature).await).into())
                 }
-                &Request::Readiness { cluster, complete } => {
+                &Request::Readiness { cluster, complete }
+                | &Request::ReadinessWithRuns { cluster, complete } => {
                     core.term().ok_or(NotLeader)?;
                     if complete {
                         sleep(Duration::from_millis(core.reports_due_in())).await;
                     }
                     let scan = self.blocking(move |core| core.readiness(cluster));
-                    Response::Readiness(scan.await.ok_or(NotLeader)??)
+                    let mut readiness = scan.await.ok_or(NotLeader)??;
+                    if matches!(request, Request::Readiness { .. }) {
+                        readiness.runs = Default::default();
+                    }
+                    Response::Readiness(readiness)
                 }
             })
         };

@@ -30,12 +30,17 @@ use crate::config::PlacementConfig;
 use consensus::{Handle, PendingReply, ReadError, Role};
 use parking_lot::Mutex;
 use proof::Proof;
+use registry::entity::RestartState;
+use scheduler::Session;
+use scheduler::controller::Turn;
 use scheduler::controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
 use scheduler::controller::{Core, Host, NotLeader, Settings};
 use scheduler::entity::{Millis, NodeKey};
 use scheduler::{Freeze, State};
 use state::machine::Reply;
+use state::machine::StateReaders;
 use state::placement::PlacementReader;
+use state::registry::RegistryReader;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -67,6 +72,7 @@ pub struct Counters {
 pub(crate) struct Member {
     handle: Handle<Reply>,
     placement: Arc<PlacementReader>,
+    registry: Arc<RegistryReader>,
     /// Origin of the monotonic clock.
     started: Instant,
 }
@@ -82,6 +88,26 @@ impl Host for Member {
 
     fn log_time_ms(&self) -> Millis {
         self.handle.time_ms()
+    }
+
+    fn turns(&self) -> Vec<Turn> {
+        self.registry.read(|registry| {
+            let turns = registry.all_running().filter_map(|(cluster, id, restart)| {
+                let RestartState::Running { node, epoch, since } = restart.state else {
+                    return None;
+                };
+                let node = NodeKey { cluster, node };
+                Some(Turn {
+                    restart: id,
+                    broker: Session { node, epoch },
+                    since,
+                    timeout: restart.timeout,
+                    is_forced: restart.is_forced,
+                    is_last: restart.waiting.is_empty(),
+                })
+            });
+            turns.collect()
+        })
     }
 
     fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
@@ -113,7 +139,7 @@ impl Controller {
     /// Creates the controller. It is inactive until this member becomes the Raft leader.
     pub fn new(
         handle: Handle<Reply>,
-        placement: Arc<PlacementReader>,
+        published: &StateReaders,
         config: &PlacementConfig,
     ) -> Controller {
         let liveness = LivenessConfig {
@@ -132,7 +158,8 @@ impl Controller {
         };
         let member = Member {
             handle: handle.clone(),
-            placement,
+            placement: Arc::clone(&published.placement),
+            registry: Arc::clone(&published.registry),
             started: Instant::now(),
         };
         Controller {

@@ -34,6 +34,7 @@ pub(super) async fn register_node(
         alias: request.alias,
         addresses: request.addresses,
         peer_key: request.peer_key,
+        compares_logs: request.compares_logs,
         listeners: request.listeners.into_iter().collect(),
         labels: labels_from(request.labels.unwrap_or_default()),
         weight: match request.weight {

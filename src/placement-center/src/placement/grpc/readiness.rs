@@ -30,7 +30,7 @@ pub(super) async fn report_shards(
         };
         Result::Ok((translate::shard_id_from(copy.shard)?, progress))
     });
-    let report = ShardReport {
+    let mut report = ShardReport {
         copies: request
             .enforces_copy_rate
             .then(|| copies.collect())
@@ -39,6 +39,16 @@ pub(super) async fn report_shards(
         revision: request.revision,
         shards: (!request.unchanged).then(|| shards.collect()).transpose()?,
     };
+    for restarts in request.restarts {
+        let id = translate::shard_id_from(restarts.shard)?;
+        if let Some(status) = report
+            .shards
+            .as_mut()
+            .and_then(|statuses| statuses.get_mut(&id))
+        {
+            status.restarts = restarts.count;
+        }
+    }
     let session = translate::session_from(request.session)?;
     let needs_full = services
         .readiness()
@@ -92,6 +102,7 @@ fn status_from(status: wire::ShardStatus) -> Result<(ShardId, ShardStatus)> {
         detail: status.detail,
         needs_administrator: status.needs_administrator,
         stopping_ms: status.stopping_ms,
+        restarts: 0,
     };
     Ok((translate::shard_id_from(status.shard)?, converted))
 }

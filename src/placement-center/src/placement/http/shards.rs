@@ -115,6 +115,7 @@ pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -
         recovering: shard.recovering,
         state: None,
         detail: None,
+        restarts: None,
         problem: None,
         id: Some(id),
     }
@@ -143,6 +144,9 @@ pub(super) fn add_readiness(shard: &mut ShardView, readiness: &Readiness) {
         .map(|it| it.state)
         .or(is_reported.then_some(ShardState::Ready))
         .map(Into::into);
+    shard.restarts = shard
+        .id
+        .and_then(|id| readiness.runs.restarts.get(&id).copied());
     shard.detail = worst.map(|it| match it.detail.as_str() {
         "" => format!("broker {}", it.node),
         detail => format!("broker {}: {detail}", it.node),

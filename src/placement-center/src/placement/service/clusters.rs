@@ -205,7 +205,7 @@ impl Clusters<'_> {
             let mut limits_copies = false;
             for (name, value) in &values {
                 if let Some(value) = value {
-                    limits_copies |= scheduler::check_copy_limit(node, name, value)?;
+                    limits_copies |= scheduler::check_setting(node, name, value)?;
                 }
             }
             let command = Command::SetConfig(ConfigChange {

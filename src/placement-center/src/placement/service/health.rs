@@ -175,7 +175,8 @@ impl Health<'_> {
         placement.read(|state| {
             problems.extend(problems::of_capacity(state, cluster));
             problems.extend(problems::of_suspects(state, cluster));
-            problems.extend(problems::of_readiness(state, &readiness, &intents));
+            problems.extend(problems::of_runs(state, cluster, &readiness));
+            problems.extend(problems::of_readiness(state, cluster, &readiness, &intents));
             problems.extend(problems::of_pause(state, cluster));
             problems.extend(problems::of_spread(state, &broken_spreads));
             problems.extend(problems::address_clashes(state, cluster));

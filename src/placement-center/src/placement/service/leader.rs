@@ -108,6 +108,10 @@ impl Leader<'_> {
     /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
     /// `complete`.
     pub(super) async fn readiness(self, cluster: ClusterId, complete: bool) -> Result<Readiness> {
+        let request = BrokerRequest::ReadinessWithRuns { cluster, complete };
+        if let Some(readiness) = self.ask_if_supported(cluster, request).await? {
+            return Ok(readiness);
+        }
         let request = BrokerRequest::Readiness { cluster, complete };
         Ok(self
             .ask_if_supported(cluster, request)
@@ -186,7 +190,9 @@ impl Leader<'_> {
             return Ok(Some(match request {
                 BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
                 BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
-                BrokerRequest::Readiness { .. } => BrokerResponse::Readiness(Readiness::default()),
+                BrokerRequest::ReadinessWithRuns { .. } => {
+                    BrokerResponse::Readiness(Readiness::default())
+                }
                 _ => return Err(ServiceError::NoLeader),
             }));
         }

@@ -30,6 +30,11 @@ impl ShardReports<'_> {
         report
             .copies
             .take_if(|_| !self.store.gate.is_enabled(Feature::COPY_LIMITS));
+        for (_, status) in report.shards.iter_mut().flatten() {
+            if status.restarts > 0 && !self.store.gate.is_enabled(Feature::RESTART_COUNTS) {
+                status.restarts = 0;
+            }
+        }
         let request = BrokerRequest::ReportShards(session, report.clone());
         let recorded: Option<bool> = self
             .leader

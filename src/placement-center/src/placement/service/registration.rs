@@ -7,6 +7,7 @@ use super::names::{ClusterName, SessionName, is_in_cluster};
 use super::store::{Dependents, Store};
 use crate::audit::Line;
 use crate::error::ServiceError;
+use crate::members::features::Feature;
 use crate::raft::Caller;
 use scheduler::entity::{Caps, ClusterId, IdentityClaim, Liveness, NodeEpoch, NodeId, NodeKey};
 use scheduler::{Command, Rejection, Session, State};
@@ -84,9 +85,14 @@ impl Registration<'_> {
         } else {
             (self.store.local()).read(|state| state.cluster_uuid(cluster).to_owned())
         };
+        let described = describe(NodeKey { cluster, node });
         let command = Command::RegisterNode(scheduler::Registration {
             identity: claim.filter(|_| !cluster_uuid.is_empty()).map(Box::new),
-            ..describe(NodeKey { cluster, node })
+            // Listeners raise the data format anyway.
+            compares_logs: described.compares_logs
+                && (!described.listeners.is_empty()
+                    || self.store.gate.is_enabled(Feature::COMPARED_LOGS)),
+            ..described
         });
         let ((epoch, liveness), revision) = self.store.propose(command).await?;
         let registered = |state: &State| {

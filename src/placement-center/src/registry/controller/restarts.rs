@@ -4,7 +4,12 @@ use super::RegistryController;
 use crate::placement::service::leader::ExpiredLeases;
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
+use scheduler::Session;
+use scheduler::controller::Verdict;
 use scheduler::entity::{Liveness, NodeKey};
+
+/// A restart that has failed is stopped this long before its timeout, which would not record the cause.
+const BEFORE_TIMEOUT_MS: u64 = 1_000;
 
 impl RegistryController {
     /// Returns a command for each rolling restart whose current broker is back, and whose next one can be stopped.
@@ -26,13 +31,30 @@ impl RegistryController {
         let key = |node| NodeKey { cluster, node };
         let returned = restart.turn().map(|(node, _)| node);
         let next = restart.waiting.first().copied();
+        if let RestartState::Running { node, epoch, since } = restart.state {
+            match core.verdict(Session {
+                node: key(node),
+                epoch,
+            }) {
+                Verdict::Passed => {}
+                Verdict::Failed(mut reason)
+                    if self.handle.time_ms() + BEFORE_TIMEOUT_MS >= since + restart.timeout =>
+                {
+                    reason.truncate(reason.floor_char_boundary(Restart::REASON_MAX));
+                    return Some(Command::StopRestart {
+                        cluster,
+                        restart: id,
+                        reason,
+                    });
+                }
+                _ => return None,
+            }
+        }
         let expired =
             ExpiredLeases::new(&self.brokers, cluster, core.expired_leases(cluster).ok()?);
         let command = self.placement.read(|state| {
             let command = match restart.state {
-                RestartState::Running { node, since, .. }
-                    if state.is_replaced(key(node), since) =>
-                {
+                RestartState::Running { node, .. } if state.node(key(node)).is_none() => {
                     Command::ProceedReplaced {
                         cluster,
                         restart: id,

@@ -11,6 +11,8 @@ use super::service::filter::{Filter, Kind, name_of};
 use crate::error::ServiceError;
 use crate::placement::http::names::{Named, cluster, in_cluster};
 use crate::placement::http::{Shared, next_page};
+use crate::placement::service::names::ClusterName;
+use crate::raft::last_known;
 use crate::server::http::ApiError;
 use crate::server::http::condition::etag;
 use crate::server::http::decode::{AFTER, LIMIT, Query};
@@ -20,6 +22,7 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use http::Uri;
 use registry::entity::{Entry, Purpose};
+use scheduler::{IntentKind, IntentState};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use view::EntryView;
@@ -123,8 +126,12 @@ async fn list(
     let next = (page.last.filter(|_| page.more)).map(|last| next_page(&uri, &name_of(&last)));
     let entries =
         (page.entries.iter()).filter_map(|(place, entry)| EntryView::of(&place.key, entry));
+    let mut entries = Vec::from_iter(entries);
+    for view in &mut entries {
+        add_blocker(&shared, &cluster, view).await?;
+    }
     Ok(Json(Page {
-        entries: BTreeMap::from([(path, entries.collect())]),
+        entries: BTreeMap::from([(path, entries)]),
         next,
         revision,
     }))
@@ -144,7 +151,35 @@ async fn one(
         Entry::Claim(claim) => Some(etag(claim.token)),
         _ => None,
     };
-    let view = EntryView::of(&key, &entry)
+    let mut view = EntryView::of(&key, &entry)
         .ok_or_else(|| ServiceError::internal("the registry entry has no JSON form"))?;
+    add_blocker(&shared, &cluster, &mut view).await?;
     Ok((tag, Json(view)))
+}
+
+/// Gives a running restart the status of its intent.
+async fn add_blocker(
+    shared: &Shared,
+    cluster: &ClusterName,
+    view: &mut EntryView,
+) -> Result<(), ApiError> {
+    if let EntryView::Restart(restart) = view
+        && restart.state == "running"
+        && !last_known::is_accepted()
+    {
+        let mut intents = shared
+            .services()
+            .health()
+            .intents(cluster)
+            .await?
+            .into_iter();
+        let wanted = (IntentKind::RollingRestart, restart.id, IntentState::Blocked);
+        if let Some(intent) =
+            intents.find(|intent| (intent.kind, intent.id, intent.state) == wanted)
+        {
+            restart.blocked_by = intent.reason;
+            restart.remedy = intent.remedy;
+        }
+    }
+    Ok(())
 }

@@ -212,5 +212,7 @@ fn restart_view(id: u64, restart: &Restart) -> RestartView {
         done: ids(&restart.done),
         waiting: ids(&restart.waiting),
         node_timeout_ms: restart.timeout,
+        blocked_by: None,
+        remedy: None,
     }
 }

@@ -104,6 +104,13 @@ impl Links {
         }
     }
 
+    /// Whether a follower is in sync on any shard of a leader.
+    pub(super) fn works(&self, leader: NodeId, follower: NodeId) -> bool {
+        self.0
+            .get(&(leader, follower))
+            .is_some_and(|link| link.in_sync > 0)
+    }
+
     fn working(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
         self.0
             .iter()

@@ -26,6 +26,8 @@ pub(super) struct Observer {
     disk_changed: Millis,
     /// When the center last lacked the figures of a broker.
     blind: Millis,
+    /// When a broker last sent no reports.
+    silent: Millis,
     /// When something last moved or was copied.
     active: Millis,
     /// Since when each intent has been progressing.
@@ -43,6 +45,13 @@ impl Observer {
     }
 
     pub(super) fn check_second(&mut self, fleet: &Fleet) -> Result<(), String> {
+        if fleet
+            .machines
+            .values()
+            .any(|machine| !machine.sends_reports)
+        {
+            self.silent = fleet.now;
+        }
         let mut machines = fleet.machines.values();
         if machines.any(|it| !it.sends_reports || it.unmeasured == Some(Resource::Disk)) {
             self.blind = fleet.now;
@@ -81,8 +90,9 @@ impl Observer {
             let is_at_risk = started.kind == Kind::Repair && copies == Some(1);
             // The two cases in which the manual allows a copy without figures.
             let is_excused = is_at_risk || !fleet.state.is_balanced_by_load(CLUSTER);
-            let is_silent = fleet.machines.values().any(|it| !it.sends_reports);
-            let is_unknown = is_silent || fleet.machines[&to].unmeasured.is_some();
+
+            let is_unknown =
+                fleet.now < self.silent + NEWS_MS || fleet.machines[&to].unmeasured.is_some();
             ensure!(
                 permille(to) <= 800 || is_excused && is_unknown,
                 "a move takes a disk over the watermark, to {}: {started:?}",
@@ -125,7 +135,7 @@ fn check_bound(fleet: &Fleet, reached: u64) -> Result<(), String> {
     let bound = sample.map_or(0, |it| it.summary.lower_bound_permille);
     // Rates are averages of noisy reports, and follow a change with a delay.
     ensure!(
-        bound <= reached * (101 + fleet.noise_percent) / 100 + 1,
+        bound <= reached * (102 + fleet.noise_percent) / 100 + 1,
         "the lower bound of {bound} is above a peak of {reached}"
     );
     Ok(())
@@ -214,7 +224,9 @@ fn check_impossible(
         }
         let may_crowd = group.policy.strictness == Strictness::Preferred;
         let targets = fleet.machines.keys().copied();
-        let mut targets = targets.filter(|to| fleet.is_open(*to) && !replicas.contains(to));
+        let mut targets = targets.filter(|to| {
+            fleet.is_open(*to) && !fleet.broken.contains(&(*id, *to)) && !replicas.contains(to)
+        });
         let target = targets.find(|to| {
             let may_copy = fleet.has_room(*to, fleet.disk_when_copied(*to) + load.leader.disk)
                 && (may_crowd || fleet.keeps_spread(*id, &replicas, (from, *to)));

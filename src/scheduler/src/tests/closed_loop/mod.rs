@@ -8,6 +8,7 @@ mod search;
 
 use super::fleet::{CLUSTER, Fleet};
 use crate::entity::Millis;
+use crate::entity::Shard;
 use crate::{Mutation, plant};
 use checks::Observer;
 
@@ -70,7 +71,25 @@ fn simulate(seed: u64, draw: fn(u64) -> Fleet) -> Result<(), String> {
                 it.capacity
             )
         });
-        let brokers: String = brokers.collect();
+        let unhealthy = fleet
+            .state
+            .unhealthy_shards()
+            .map(|id| format!("{id}: {:?}\n", fleet.state.shard(id).map(Shard::slots)));
+        let suspects = fleet
+            .state
+            .suspects(CLUSTER)
+            .map(|suspect| format!("{suspect:?}\n"));
+        let operators = fleet
+            .state
+            .operators()
+            .rev()
+            .take(3)
+            .map(|operator| format!("{operator:?}\n"));
+        let brokers: String = brokers
+            .chain(unhealthy)
+            .chain(suspects)
+            .chain(operators)
+            .collect();
         format!("seed {seed}, at {now} ms: {violation}\n{events:?}\n{utilization:?}\n{brokers}")
     })
 }
@@ -95,8 +114,22 @@ fn placement_stays_right_in_a_sample_of_seeds() {
 }
 
 #[test]
-fn an_irreplaceable_replica_does_not_move_leaders_back_and_forth() {
-    assert_eq!(simulate(158, events::draw_fleet), Ok(()));
+fn a_failed_replica_does_not_move_leaders_back_and_forth() {
+    for seed in [158, 741, 1_176] {
+        assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
+    }
+}
+
+#[test]
+fn a_copy_that_fails_on_its_target_goes_elsewhere_or_is_blocked() {
+    for seed in [2_851, 3_433, 4_475] {
+        assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
+    }
+}
+
+#[test]
+fn a_late_report_does_not_shrink_a_shard() {
+    assert_eq!(simulate(1_275, events::draw_fleet), Ok(()));
 }
 
 #[test]

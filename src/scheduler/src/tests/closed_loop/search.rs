@@ -152,14 +152,18 @@ impl Search<'_> {
         let (load, options) = (fleet.loads[&id], fleet.state.options(id.group));
         let (rules, labels) = (&options.rules, |node| &fleet.broker(node).labels);
         let leaves_zone = rules.prefers(labels(from)) && !rules.prefers(labels(to));
-        let is_allowed = rules.allows(labels(to)) && !(*leader == from && leaves_zone);
+        let works = |node: &NodeId| fleet.serves(*node) && !fleet.broken.contains(&(id, *node));
+        let is_allowed = rules.allows(labels(to))
+            && works(&to)
+            && fleet.broker(to).suspicion.is_none()
+            && !(*leader == from && leaves_zone);
         if !is_allowed || from == to || !replicas.contains(&from) || !fleet.is_open(*leader) {
             return None;
         }
         if replicas.contains(&to) {
             return (*leader == from).then_some(load.leader - load.follower);
         }
-        let may_copy = replicas.iter().all(|it| fleet.serves(*it))
+        let may_copy = replicas.iter().all(works)
             && fleet.has_room(to, self.used[&to].disk + load.leader.disk)
             && fleet.keeps_spread(id, replicas, (from, to));
         let moved = if *leader == from {

@@ -6,7 +6,7 @@ use crate::controller::readiness::ShardState;
 /// Runs the fleet, with a report from every broker in each second.
 fn run(fleet: &mut Fleet, seconds: u64, state: impl Fn(ShardId, NodeId) -> ShardState) {
     for _ in 0..seconds {
-        fleet.report_shards(&state);
+        fleet.report_shards(|id, broker| (state(id, broker), 0));
         fleet.run(1);
     }
 }

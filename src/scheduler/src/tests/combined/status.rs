@@ -192,3 +192,32 @@ fn an_approved_plan_is_blocked_while_its_target_is_silent() {
         (4, None)
     );
 }
+
+#[test]
+fn a_broker_that_stays_empty_during_a_maintenance_has_a_status() {
+    let mut fleet = Fleet::new(0);
+    fleet.balances_counts = true;
+    let [node, ..] = [(); 3].map(|()| fleet.add_broker(CAPACITY, 100));
+    fleet.add_group(GroupOptions::default(), &[ShardLoad::default(); 8]);
+    fleet.apply(Command::Maintenance {
+        node,
+        until: Some(120_000),
+    });
+    fleet.add_broker(CAPACITY, 100);
+    fleet.run(60);
+    let reason = fleet
+        .intent(IntentKind::Rebalance)
+        .and_then(|intent| intent.reason);
+    assert_eq!(
+        reason.as_deref(),
+        Some("no replicas are rebalanced while broker 1 is in maintenance")
+    );
+    fleet.run(120);
+    assert_eq!(fleet.counts(|counts| counts.replicas), [4, 8, 8, 4]);
+    assert!(
+        fleet
+            .intents()
+            .iter()
+            .all(|intent| intent.state == IntentState::Done)
+    );
+}

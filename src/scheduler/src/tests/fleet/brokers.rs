@@ -193,16 +193,16 @@ impl Fleet {
         if self.has_shard_reports {
             self.report_shards(|id, node| {
                 if self.broken.contains(&(id, node)) {
-                    ShardState::Failing
+                    (ShardState::Failing, 0)
                 } else {
-                    ShardState::Ready
+                    (ShardState::Ready, 0)
                 }
             });
         }
     }
 
-    /// Every running broker reports the state of its shards.
-    pub fn report_shards(&self, state: impl Fn(ShardId, NodeId) -> ShardState) {
+    /// Every running broker reports the state and the restarts of its shards.
+    pub fn report_shards(&self, state: impl Fn(ShardId, NodeId) -> (ShardState, u32)) {
         for node in self.processes(Process::Running) {
             let shards = self.loads.keys().filter_map(|id| {
                 let shard = self
@@ -213,7 +213,8 @@ impl Fleet {
                     *id,
                     ShardStatus {
                         leader_epoch: shard.leader_epoch,
-                        state: state(*id, node),
+                        state: state(*id, node).0,
+                        restarts: state(*id, node).1,
                         detail: String::new(),
                         needs_administrator: false,
                         stopping_ms: 0,

@@ -8,7 +8,7 @@ pub use brokers::{Machine, Process};
 pub use loads::{log_load, zipf};
 pub use test_random::Random;
 
-use scheduler::controller::{Core, Host, Settings};
+use scheduler::controller::{Core, Host, Settings, Turn};
 use scheduler::entity::*;
 use scheduler::load::{Report, Snapshot};
 use scheduler::*;
@@ -26,6 +26,7 @@ const PASSES: u32 = 10;
 pub struct Member {
     pub state: State,
     pub now: Millis,
+    pub turn: Option<Turn>,
     uncordoned: std::cell::Cell<BTreeSet<NodeKey>>,
 }
 
@@ -40,6 +41,10 @@ impl Host for Member {
 
     fn log_time_ms(&self) -> Millis {
         self.now
+    }
+
+    fn turns(&self) -> Vec<Turn> {
+        Vec::from_iter(self.turn)
     }
 
     fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
@@ -230,6 +235,7 @@ impl Fleet {
             state,
             now,
             uncordoned,
+            ..
         } = &mut self.core.host;
         if let Command::Cordon { node, on: false } = command {
             uncordoned.get_mut().insert(node);

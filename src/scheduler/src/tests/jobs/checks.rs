@@ -1,7 +1,9 @@
 //! Judges a pool by what its jobs really do.
 
-use super::{Checked, World};
+use super::world::LONG_RUN_SECONDS;
+use super::{Checked, Fault, World};
 use crate::entity::*;
+use crate::tests::fleet::CLUSTER;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +20,8 @@ type Place = (NodeId, u32);
 impl World {
     pub(super) fn check_blame(&self) -> Checked {
         for worker in self.fleet.machines.keys().copied() {
-            let is_sound = self.fault.is_none_or(|fault| fault.worker != Some(worker));
             ensure!(
-                !is_sound || self.fleet.broker(worker).suspicion.is_none(),
+                !self.is_sound(worker) || self.fleet.broker(worker).suspicion.is_none(),
                 "unfair blame: worker {worker}"
             );
         }
@@ -40,9 +41,28 @@ impl World {
             "no rest: {:?}",
             self.interruptions[0]
         );
+        self.check_status()?;
         self.check_matching()?;
         self.check_employment()?;
         self.fleet.moved.clear();
+        Ok(())
+    }
+
+    /// Health names the jobs that keep failing, and no others.
+    fn check_status(&self) -> Checked {
+        let runs = self.fleet.core.readiness(CLUSTER).expect("it leads").runs;
+        for (shard, worker) in self.owners() {
+            let fails = self.fault_of(shard, worker).is_some();
+            ensure!(
+                runs.unstable.contains_key(&shard) == fails,
+                "false status: shard {shard} fails: {fails}"
+            );
+        }
+        ensure!(
+            runs.blamed.iter().all(|worker| !self.is_sound(*worker)),
+            "unfair blame: {:?}",
+            runs.blamed
+        );
         Ok(())
     }
 
@@ -59,7 +79,7 @@ impl World {
     fn workers_for(&self, shard: ShardId) -> impl Iterator<Item = NodeId> {
         self.fleet.machines.keys().copied().filter(move |worker| {
             self.fleet.serves(*worker)
-                && self.fault.is_none_or(|fault| fault.worker != Some(*worker))
+                && self.is_sound(*worker)
                 && self
                     .fleet
                     .state
@@ -76,9 +96,11 @@ impl World {
         let mut matching = BTreeMap::new();
         shards.retain(|shard| self.augment(*shard, &mut matching, &mut BTreeSet::new()));
         let best = Vec::from_iter(shards.iter().map(|shard| self.priority(*shard)));
+        // A job that fails everywhere needs a slot to recover in, and one that fails slowly is only reported.
+        let works = |fault: Fault| fault.worker.is_none() || fault.uptime >= LONG_RUN_SECONDS;
         let working = self
             .owners()
-            .filter(|(shard, worker)| self.fault_of(*shard, *worker).is_none());
+            .filter(|(shard, worker)| self.fault_of(*shard, *worker).is_none_or(works));
         let mut running = Vec::from_iter(working.map(|(shard, _)| self.priority(shard)));
         running.sort_by_key(|priority| Reverse(*priority));
         ensure!(
@@ -112,15 +134,20 @@ impl World {
         false
     }
 
-    /// No sound worker is empty while another has three jobs that it could take.
+    /// No sound worker is empty while another has three jobs that it could take. Counts are balanced for each set of
+    /// rules by itself.
     fn check_employment(&self) -> Checked {
-        let mut offers: BTreeMap<(NodeId, NodeId), usize> = BTreeMap::new();
-        for (shard, owner) in self.owners() {
+        let mut offers: BTreeMap<_, usize> = BTreeMap::new();
+        for (shard, owner) in self
+            .owners()
+            .filter(|(shard, owner)| self.fault_of(*shard, *owner).is_none())
+        {
             for empty in self
                 .workers_for(shard)
                 .filter(|worker| self.owners().all(|(_, busy)| busy != *worker))
             {
-                *offers.entry((owner, empty)).or_default() += 1;
+                let class = (self.millicores == 0).then(|| self.fleet.state.options(shard.group));
+                *offers.entry((owner, empty, class)).or_default() += 1;
             }
         }
         ensure!(

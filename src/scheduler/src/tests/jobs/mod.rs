@@ -2,6 +2,7 @@
 //! priorities, and then disturbs the pool, which comes to rest in between.
 
 mod checks;
+mod releases;
 mod world;
 
 use super::closed_loop::seeds;
@@ -27,6 +28,9 @@ impl World {
             "broken job",
             "death",
             "arrival",
+            "two broken workers",
+            "poison job",
+            "release",
         ]);
         self.trace.push(format!(
             "{}: {kind}, shard {shard}, worker {worker}, uptime {uptime}",
@@ -39,28 +43,45 @@ impl World {
             }
             "outage" => {
                 let seconds = self.pick(&[4, 12, 45, 200]);
-                self.fault = Some(Fault {
+                self.faults.push(Fault {
                     worker: None,
                     shard: None,
                     uptime: uptime.min(2),
                 });
                 self.run(seconds)?;
-                self.fault = None;
+                self.faults.clear();
                 return Ok(owned.len());
             }
-            "broken worker" => {
-                self.fault = Some(Fault {
+            "broken worker" => self.faults.push(Fault {
+                worker: Some(worker),
+                shard: None,
+                uptime,
+            }),
+            "broken job" => self.faults.push(Fault {
+                worker: Some(worker),
+                shard: Some(shard),
+                uptime,
+            }),
+            "two broken workers" => {
+                let broken = [worker, self.pick(&owned).1];
+                self.faults.extend(broken.map(|worker| Fault {
                     worker: Some(worker),
                     shard: None,
                     uptime,
-                })
+                }));
+                return Ok(owned
+                    .iter()
+                    .filter(|(_, owner)| broken.contains(owner))
+                    .count());
             }
-            "broken job" => {
-                self.fault = Some(Fault {
-                    worker: Some(worker),
-                    shard: Some(shard),
-                    uptime,
-                })
+            "poison job" => self.faults.push(Fault {
+                worker: None,
+                shard: Some(shard),
+                uptime,
+            }),
+            "release" => {
+                self.release(worker)?;
+                return Ok(owned.len());
             }
             "death" if hosted < owned.len() => self.fleet.machine(worker).process = Process::Dead,
             _ => {
@@ -76,9 +97,10 @@ impl World {
         for _ in 0..DISTURBANCES {
             let touched = self.disturb()?;
             self.settle(touched)?;
-            if let Some(worker) = self.fault.take().and_then(|fault| fault.worker) {
+            let faults = std::mem::take(&mut self.faults);
+            if !faults.is_empty() {
                 self.trace.push(format!("{}: repair", self.fleet.now));
-                self.uncordon(worker)?;
+                self.uncordon(&faults)?;
                 self.settle(touched)?;
             }
         }
@@ -117,10 +139,20 @@ fn a_pool_comes_to_rest_in_thousands_of_seeds() {
 }
 
 #[test]
-fn a_rescued_job_is_not_sent_back() -> Checked {
-    [428, 563]
-        .into_iter()
-        .try_for_each(|seed| World::draw(seed).play())
+fn a_full_pool_is_balanced_by_a_swap() {
+    let mut world = World::new(0);
+    (0..2).for_each(|_| world.add_worker_with(&[], Some(2)));
+    world.add_jobs(5, 0, None);
+    world.fleet.run(1);
+    for (shard, worker) in Vec::from_iter(world.owners()) {
+        world.fleet.loads.entry(shard).or_default().leader.cpu =
+            if worker == NodeId(1) { 400 } else { 50 };
+    }
+    world.fleet.check =
+        Box::new(|state| assert!(state.above_caps(super::fleet::CLUSTER).is_empty()));
+    world.fleet.run(900);
+    assert_eq!((world.fleet.peak(), world.fleet.moved.len()), (450, 2));
+    assert_eq!(world.owners().count(), 4);
 }
 
 #[test]
@@ -155,14 +187,14 @@ fn a_failing_job_without_another_place_can_recover_during_a_drain() -> Checked {
     let mut world = World::new(0);
     (0..3).for_each(|_| world.add_worker_with(&[], Some(1)));
     world.add_jobs(3, 0, None);
-    world.fault = Some(Fault {
+    world.faults.push(Fault {
         worker: Some(NodeId(1)),
         shard: None,
         uptime: 0,
     });
     world.fleet.drain(NodeId(1), true);
     world.run(20)?;
-    world.fault = None;
+    world.faults.clear();
     world.run(20)?;
     assert_eq!(world.owners().count(), 3);
     Ok(())

@@ -14,6 +14,7 @@ const CAPACITY: Resources = Resources {
 const WARM_UP_FACTOR: u64 = 5;
 /// As under the agent.
 const CRASHES_MAX: u32 = 3;
+pub(super) const LONG_RUN_SECONDS: u64 = 30;
 const TEAMS: usize = 3;
 
 /// Makes jobs exit after `uptime` seconds. `None` stands for all.
@@ -30,6 +31,8 @@ struct Job {
     uptime: u64,
     last_uptime: u64,
     crashes: u32,
+    restarts: u32,
+    started: Millis,
 }
 
 impl Job {
@@ -46,14 +49,16 @@ impl Job {
 
 pub(super) struct World {
     pub(super) fleet: Fleet,
-    pub(super) fault: Option<Fault>,
+    pub(super) faults: Vec<Fault>,
+    /// The faults spare the processes that have started before this time.
+    pub(super) released: Millis,
     /// What a job needs once it is warm. With 0, the pool is balanced by counts.
     pub(super) millicores: u64,
     pub(super) warm_up_seconds: u64,
     pub(super) trace: Vec<String>,
     /// When each job was stopped although it worked.
     pub(super) interruptions: Vec<(Millis, ShardId, NodeId)>,
-    has_caps: bool,
+    pub(super) has_caps: bool,
     jobs: BTreeMap<(ShardId, NodeId), Job>,
 }
 
@@ -66,7 +71,8 @@ impl World {
         fleet.apply(Command::EnforceCaps(CLUSTER));
         World {
             fleet,
-            fault: None,
+            faults: Vec::new(),
+            released: 0,
             millicores: 0,
             warm_up_seconds: 0,
             trace: Vec::new(),
@@ -146,9 +152,19 @@ impl World {
 
     /// The fault that a job has on a worker.
     pub(super) fn fault_of(&self, shard: ShardId, worker: NodeId) -> Option<Fault> {
-        self.fault.filter(|fault| {
-            fault.shard.unwrap_or(shard) == shard && fault.worker.unwrap_or(worker) == worker
+        let is_spared = self
+            .jobs
+            .get(&(shard, worker))
+            .is_some_and(|job| job.started < self.released);
+        self.faults.iter().copied().find(|fault| {
+            !is_spared
+                && fault.shard.unwrap_or(shard) == shard
+                && fault.worker.unwrap_or(worker) == worker
         })
+    }
+
+    pub(super) fn is_sound(&self, worker: NodeId) -> bool {
+        self.faults.iter().all(|fault| fault.worker != Some(worker))
     }
 
     pub(super) fn kill(&mut self, shard: ShardId) {
@@ -156,10 +172,12 @@ impl World {
     }
 
     /// Health's remedy for a suspect, once its jobs have had the time to recover.
-    pub(super) fn uncordon(&mut self, worker: NodeId) -> Checked {
+    pub(super) fn uncordon(&mut self, repaired: &[Fault]) -> Checked {
         (0..70).for_each(|_| self.run_second());
-        let node = self.fleet.session(worker).node;
-        self.fleet.apply(Command::Cordon { node, on: false });
+        for worker in repaired.iter().filter_map(|fault| fault.worker) {
+            let node = self.fleet.session(worker).node;
+            self.fleet.apply(Command::Cordon { node, on: false });
+        }
         self.run(1)
     }
 
@@ -180,13 +198,22 @@ impl World {
             let known = continues.then(|| stopped.remove(&(id, worker))).flatten();
             let mut job = known.unwrap_or(Job {
                 leader_epoch,
+                started: self.fleet.now,
                 ..Job::default()
             });
             job.uptime += 1;
-            match self.fault_of(id, worker) {
+            match self
+                .fault_of(id, worker)
+                .filter(|_| job.started >= self.released)
+            {
                 Some(fault) if job.uptime > fault.uptime => {
                     job.last_uptime = std::mem::take(&mut job.uptime);
-                    job.crashes += 1;
+                    job.restarts += 1;
+                    job.crashes = if job.last_uptime < LONG_RUN_SECONDS {
+                        job.crashes + 1
+                    } else {
+                        0
+                    };
                 }
                 None if job.state() == ShardState::Ready => job.crashes = 0,
                 _ => {}
@@ -203,7 +230,7 @@ impl World {
         }
         for ((id, worker), job) in stopped {
             if job.state() == ShardState::Ready
-                && self.fault_of(id, worker).is_none()
+                && (self.fault_of(id, worker).is_none() || job.started < self.released)
                 && self.fleet.serves(worker)
             {
                 self.interruptions.push((self.fleet.now, id, worker));
@@ -212,7 +239,7 @@ impl World {
         self.fleet.report_shards(|id, worker| {
             self.jobs
                 .get(&(id, worker))
-                .map_or(ShardState::Starting, Job::state)
+                .map_or((ShardState::Starting, 0), |job| (job.state(), job.restarts))
         });
         self.fleet.run(1);
     }

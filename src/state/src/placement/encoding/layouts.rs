@@ -8,7 +8,7 @@ use crate::placement::messages::*;
 use scheduler::CopyStatus;
 use scheduler::controller::LogEnd;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
-use scheduler::controller::readiness::CopyProgress;
+use scheduler::controller::readiness::{CopyProgress, Runs};
 use scheduler::controller::readiness::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
@@ -25,7 +25,8 @@ structs! {
     Node {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
-    } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral } since 4 { 4: listeners, 5: peer_key };
+    } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral }
+    since 4 { 4: listeners, 5: peer_key, 6: compares_logs };
     Suspicion { symptom, since, probation };
     Run { process_id, started, hidden; labels };
     Labels { rack, zone, host, others };
@@ -118,7 +119,7 @@ structs! {
     Session { node, epoch };
     Registration {
         node, incarnation, alias, addresses, labels, weight, caps, clean_shutdown_of; run
-    } since 3 { 1: identity, 2: is_ephemeral } since 4 { 3: listeners, 4: peer_key };
+    } since 3 { 1: identity, 2: is_ephemeral } since 4 { 3: listeners, 4: peer_key, 5: compares_logs };
     IsrReport { leader, shard, leader_epoch, shard_epoch, isr };
     Recovery { shard, expected, reports, waited, approved };
     LogReport { node, node_epoch, last_epoch, end };
@@ -213,10 +214,11 @@ structs! {
     LastHeartbeat { silent_ms, heartbeat };
     ExpiredLease { session, frozen };
     LogEnd { shard, leader_epoch, last_epoch, end };
-    ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms };
+    ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms } since 4 { 1: restarts };
     ShardReport { sequence, revision, shards } since 4 { 1: copies };
     CopyProgress { copied_bytes, total_bytes, write_rate };
-    Readiness { reporting, unready, taken_from };
+    Readiness { reporting, unready, taken_from } since 4 { 1: runs };
+    Runs { restarts, unstable, blamed, failed_restart };
     Unready { shard, node, leads, state, detail };
     Summary { waiting, peak_permille, lower_bound_permille, nodes, hottest, too_hot };
     NodeUsage { node, reports, watermark, capacity, used };
@@ -241,7 +243,7 @@ enums! {
     BrokerRequest {
         0 Heartbeats(heartbeats), 1 Contacts(cluster), 2 ReportLogEnds(session, logs), 3 LogEnds(id),
         4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },
-        8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature),
+        8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns { cluster, complete },
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),

@@ -15,6 +15,8 @@ use std::ops::Bound;
 /// How long a broker may take to begin its shutdown, and to return, before its restart counts as blocked.
 const SHUTDOWN_GRACE: Millis = 5_000;
 const RETURN_GRACE: Millis = 60_000;
+const ROLLBACK: &str =
+    "see the log, go back to the previous version and uncordon the restarted broker";
 
 pub(super) async fn of(
     load: Load<'_>,
@@ -124,7 +126,10 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
             format!("see the log of broker {}{otherwise}", it.node),
         )
     });
-    *intent = intent.clone().blocked_by(leaderless.or(blocker));
+    let failed = restarted
+        .and(readiness.runs.failed_restart.clone())
+        .map(|reason| (reason, format!("{ROLLBACK}{otherwise}")));
+    *intent = intent.clone().blocked_by(leaderless.or(failed).or(blocker));
 }
 
 fn rolling_restart(id: u64, restart: Restart) -> Intent {
@@ -187,12 +192,13 @@ fn restart_blocker(
                  (docs/reference/coordination.md)";
             (reason, remedy.to_owned())
         }),
-        None if state.is_replaced(NodeKey { cluster, node }, since) => None,
+        None if state.replacement(NodeKey { cluster, node }, since).is_some() => None,
         None => (elapsed >= RETURN_GRACE).then(|| {
             let reason = format!("broker {node} is not back");
             (
                 reason,
-                "start it, and have a supervisor restart brokers that exit".to_owned(),
+                "start it, and have a supervisor restart brokers that exit; if it has left for good, stop the \
+                 restart and start another".to_owned(),
             )
         }),
         Some(_) if restart.is_forced => None,

@@ -15,6 +15,8 @@ const NAMED_MAX: usize = 10;
 const FINDINGS_MAX: usize = 3;
 /// The label of an agent whose program goes on leading while its followers are cut off from the center too.
 const FAILSAFE_LABEL: &str = "failsafe";
+const MORE_SLOTS: &str =
+    "start more workers, or raise a cap (--max-replicas, `placement-ctl broker caps`)";
 
 pub(super) fn find(
     counts: &ShardCounts,
@@ -149,8 +151,7 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
             ))
         });
     let message = format!("capacity is lacking: {}", listed(groups.collect())?);
-    let remedy = "start more workers, or check their caps, their cordons and the group's rules with \
-                  `placement-ctl shard explain`";
+    let remedy = &format!("{MORE_SLOTS}; `placement-ctl shard explain` shows cordons and rules");
     Some(Problem {
         severity: Severity::Critical.into(),
         ..warning("no_capacity", message, remedy)
@@ -184,6 +185,7 @@ pub(super) fn of_pause(placement: &State, cluster: ClusterId) -> Option<Problem>
 
 pub(super) fn of_readiness(
     placement: &State,
+    cluster: ClusterId,
     readiness: &Readiness,
     intents: &[Intent],
 ) -> Vec<Problem> {
@@ -226,10 +228,54 @@ pub(super) fn of_readiness(
         };
         if state == ShardState::Failing && readiness.unready.iter().any(is_down) {
             problem.severity = Severity::Critical.into();
+            if placement
+                .slots(cluster)
+                .is_some_and(|(wanted, slots)| wanted >= slots)
+            {
+                problem.remedy += &format!("; every worker is at its cap, so {MORE_SLOTS}");
+            }
         }
         Some(problem)
     });
     problems.collect()
+}
+
+/// Shards that keep failing although they work in between, and brokers that are left empty after failures.
+pub(super) fn of_runs(state: &State, cluster: ClusterId, readiness: &Readiness) -> Vec<Problem> {
+    let unstable = readiness.runs.unstable.iter().filter(|(id, _)| {
+        readiness
+            .worst(**id)
+            .is_none_or(|worst| worst.state != ShardState::Failing)
+    });
+    let unstable = listed(unstable.map(|(_, text)| text.clone()).collect()).map(|message| {
+        warning(
+            "restarting",
+            message,
+            "see the broker's log, or try another broker with `placement-ctl shard transfer`",
+        )
+    });
+    let empty = Vec::from_iter(readiness.runs.blamed.iter().copied().filter(|node| {
+        let key = NodeKey {
+            cluster,
+            node: *node,
+        };
+        state.node_load(key).replicas == 0
+            && state
+                .node(key)
+                .is_some_and(|broker| broker.may_receive() && broker.suspicion.is_none())
+    }));
+    let avoided = brokers(
+        "shards that work elsewhere have failed on the now empty",
+        &empty,
+    )
+    .map(|message| {
+        warning(
+            "avoided",
+            message,
+            "fix the cause, and run `placement-ctl broker uncordon`",
+        )
+    });
+    unstable.into_iter().chain(avoided).collect()
 }
 
 pub(super) fn describe(

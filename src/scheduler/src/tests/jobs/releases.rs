@@ -1,0 +1,139 @@
+//! Rolling restarts that bring in a release. The registry's part is left out: it only hands out the turns.
+
+use super::{Checked, Fault, World};
+use crate::controller::{Turn, Verdict};
+use crate::entity::*;
+use crate::tests::fleet::{CLUSTER, Process};
+use crate::{Command, ConfigChange, RESTART_SOAK};
+
+const TIMEOUT_SECONDS: u64 = 600;
+/// In a full pool, a job that is handed over can displace others, which then start anew.
+const DISPLACEMENT_FACTOR: usize = 4;
+
+impl World {
+    fn begin_turn(&mut self, worker: NodeId) -> Checked {
+        let broker = self.fleet.session(worker);
+        self.fleet.core.host.turn = Some(Turn {
+            restart: 1,
+            broker,
+            since: self.fleet.now,
+            timeout: TIMEOUT_SECONDS * 1_000,
+            is_forced: false,
+            is_last: false,
+        });
+        self.fleet.apply(Command::RequestShutdown(broker));
+        self.run(1)?;
+        self.fleet.machine(worker).process = Process::Starting;
+        Ok(())
+    }
+
+    /// Runs until the turn may end, or for `seconds`.
+    fn watch_turn(&mut self, seconds: u64) -> Result<Verdict, String> {
+        let broker = self.fleet.turn.expect("a turn").broker;
+        for _ in 0..seconds {
+            self.run(1)?;
+            let readiness = self.fleet.core.readiness(CLUSTER).expect("it leads");
+            if self.fleet.core.verdict(broker) == Verdict::Passed
+                && readiness.unready_after_restart(broker.node.node).is_none()
+            {
+                break;
+            }
+        }
+        Ok(self.fleet.core.verdict(broker))
+    }
+
+    /// A sound release reaches every worker. A bad one, on all disks or only on restarted workers, stops at the `first`
+    /// and is rolled back.
+    pub(super) fn release(&mut self, first: NodeId) -> Checked {
+        if let Some(uptime) = self.pick(&[None, Some(0), Some(5), Some(25)]) {
+            let worker = self.pick(&[None, Some(first)]);
+            let hosted = self.owners().filter(|(_, owner)| *owner == first).count();
+            self.trace
+                .push(format!("crashes after {uptime} s on {worker:?}"));
+            self.released = self.fleet.now;
+            self.faults.push(Fault {
+                worker,
+                shard: None,
+                uptime,
+            });
+            self.begin_turn(first)?;
+            let verdict = self.watch_turn(TIMEOUT_SECONDS)?;
+            let hit = self
+                .owners()
+                .filter(|(shard, owner)| self.fault_of(*shard, *owner).is_some())
+                .count();
+            ensure!(
+                matches!(verdict, Verdict::Failed(_)),
+                "a bad release goes on: {verdict:?}"
+            );
+            ensure!(
+                hit <= hosted
+                    * if self.has_caps {
+                        DISPLACEMENT_FACTOR
+                    } else {
+                        1
+                    },
+                "a bad release spreads: from {hosted} to {hit} jobs"
+            );
+            self.released = 0;
+            let faults = std::mem::take(&mut self.faults);
+            self.uncordon(&faults)?;
+        } else {
+            for worker in Vec::from_iter(
+                self.fleet
+                    .machines
+                    .keys()
+                    .copied()
+                    .filter(|worker| self.fleet.serves(*worker)),
+            ) {
+                self.begin_turn(worker)?;
+                let verdict = self.watch_turn(50)?;
+                ensure!(
+                    verdict == Verdict::Passed,
+                    "a sound release stops: {verdict:?}"
+                );
+            }
+        }
+        self.fleet.core.host.turn = None;
+        Ok(())
+    }
+}
+
+#[test]
+fn a_restart_without_a_soak_is_found() {
+    let mut violations = (0..100).filter_map(|seed| {
+        let mut world = World::draw(seed);
+        world.fleet.apply(Command::SetConfig(ConfigChange {
+            scope: ConfigScope {
+                cluster: CLUSTER,
+                node: None,
+            },
+            expected: None,
+            values: [(RESTART_SOAK.to_owned(), Some("0".to_owned()))].into(),
+        }));
+        world.play().err()
+    });
+    assert!(violations.any(|violation| violation.contains("a bad release goes on")));
+}
+
+#[test]
+fn a_new_leader_of_the_center_finds_a_bad_release_again() -> Checked {
+    for worker in [None, Some(NodeId(1))] {
+        let mut world = World::new(0);
+        (0..4).for_each(|_| world.add_worker_with(&[], None));
+        world.add_jobs(8, 0, None);
+        world.run(20)?;
+        world.released = world.fleet.now;
+        world.faults.push(Fault {
+            worker,
+            shard: None,
+            uptime: 5,
+        });
+        world.begin_turn(NodeId(1))?;
+        for _ in 0..2 {
+            assert!(matches!(world.watch_turn(120)?, Verdict::Failed(_)));
+            world.fleet.elect_new_center_leader();
+        }
+    }
+    Ok(())
+}
