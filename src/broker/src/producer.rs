@@ -62,9 +62,12 @@ struct Route {
 
 #[derive(Default)]
 struct Queues {
-    by_shard: HashMap<u32, mpsc::Sender<Queued>>,
+    by_shard: HashMap<u32, Queue>,
     tasks: JoinSet<()>,
 }
+
+/// The channel alone would let a record overtake one that has waited for room. The mutex is fair.
+type Queue = Arc<tokio::sync::Mutex<mpsc::Sender<Queued>>>;
 
 struct Queued {
     value: Bytes,
@@ -124,19 +127,21 @@ impl Producer {
             reply,
         };
         // Tokio's budget could otherwise let a later record overtake this one.
-        let _ = tokio::task::unconstrained(self.queue(shard).send(queued)).await;
+        let _ =
+            tokio::task::unconstrained(async { self.queue(shard).lock().await.send(queued).await })
+                .await;
         let offset = result
             .await
             .map_err(|_| Error::unknown("the delivery has panicked"))??;
         Ok(Written { shard, offset })
     }
 
-    fn queue(&self, shard: u32) -> mpsc::Sender<Queued> {
+    fn queue(&self, shard: u32) -> Queue {
         let Queues { by_shard, tasks } = &mut *self.queues.lock();
         let start = || {
             let (sender, queue) = mpsc::channel(RECORDS_MAX);
             tasks.spawn(self.route.clone().serve(shard, queue));
-            sender
+            Arc::new(sender.into())
         };
         by_shard.entry(shard).or_insert_with(start).clone()
     }

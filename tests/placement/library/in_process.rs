@@ -1,7 +1,10 @@
 //! The library's API: the producer, long polls, and who may replicate under TLS.
 
+use futures::FutureExt;
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -96,6 +99,29 @@ async fn producer_keeps_its_order_through_a_failover() -> Result<()> {
             .eq(["2999", "last"])
     );
     leader.writer(shard)?.put("offset", "3001").await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn record_that_waits_for_a_full_queue_is_not_overtaken() -> Result<()> {
+    const QUEUED: u64 = 1_024;
+    let server = Server::center()?;
+    let center = Client::new([server.url()])?;
+    let _brokers = start(&center, &server.dir().join("brokers")).await?;
+    let end = AtomicU64::new(0);
+    let deliver =
+        move |delivery: Delivery| ready(Ok(end.fetch_add(delivery.values.len() as u64, Relaxed)));
+    let producer = Producer::new(
+        center.leaders(cluster("log", "main"), "orders").await?,
+        DEADLINE,
+        deliver,
+    );
+    let mut sends = Vec::from_iter((0..=QUEUED).map(|_| Box::pin(producer.send("key", "early"))));
+    ensure!(sends.iter_mut().all(|send| send.now_or_never().is_none()));
+    let waiting = sends.pop().unwrap();
+    try_join_all(sends).await?;
+    let (later, earlier) = futures::future::try_join(producer.send("key", "late"), waiting).await?;
+    assert_eq!([earlier.offset, later.offset], [QUEUED, QUEUED + 1]);
     Ok(())
 }
 
