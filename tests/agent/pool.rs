@@ -150,3 +150,34 @@ fn cpu_and_memory_of_whole_process_trees_are_measured() -> Result<()> {
     ensure!(metric(&fleet, "placement_pool_utilization_ratio", "cpu")? > 0.0);
     Ok(())
 }
+
+#[test]
+fn statuses_name_a_slow_stop_a_cap_and_a_pause() -> Result<()> {
+    let fleet = Fleet::with_script(
+        2,
+        super::fleet::WORKER,
+        "trap 'await released; exit' TERM; work",
+    )?;
+    fleet.create_jobs(2, 1)?;
+    let old = fleet.wait_for_state("jobs/0", "ready", "")?;
+    let new = 3 - old;
+    let said = fleet.ctl(&format!("shard transfer jobs/0 --to {new}"))?;
+    ensure!(
+        said.contains(&format!("until broker {old} has stopped")),
+        "{said}"
+    );
+    fleet.touch("released")?;
+    fleet.ctl(&format!("broker caps {old} --replicas 0"))?;
+    fleet.ctl(&format!("broker maintenance {new} --minutes 5"))?;
+    fleet.wait_for("health", |health| {
+        health
+            .to_string()
+            .contains(&format!("raise the replica cap of broker {old}"))
+    })?;
+    fleet.ctl("cluster pause-moves")?;
+    fleet
+        .wait_for("health", |health| {
+            problems(health).iter().any(|code| *code == "paused")
+        })
+        .map(drop)
+}
