@@ -17,7 +17,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 HERE = Path(__file__).resolve().parent
 IN_TREE = HERE / "placement_client/_pb"
 PROTOS = [f"etcd/{name}" for name in ("kv", "rpc", "authpb", "auth", "lock")]
-PROTOS += [f"placement/v1/{name}" for name in ("kv", "placement", "shards", "scheduling", "coordination")]
+PROTOS += [f"placement/v1/{name}" for name in ("kv", "placement", "shards", "scheduling", "coordination", "consumers")]
 MODULE = 'from placement_client._descriptors import load\n\nglobals().update(load("{}.proto"))\n'
 
 

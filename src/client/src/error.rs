@@ -45,8 +45,8 @@ pub enum Error {
     /// A lease has ended, and with it the lock, leadership or registration that depended on it.
     #[error("{0}")]
     Lost(String),
-    /// A [fenced write](crate::broker::ShardWriter) had no effect, because the broker has lost the shard.
-    #[error("not applied: the broker does not lead the shard in that epoch")]
+    /// A [fenced write](crate::broker::ShardWriter) or a commit had no effect, because the shard was lost.
+    #[error("not applied: the sender does not hold the shard in that epoch")]
     Deposed,
 }
 

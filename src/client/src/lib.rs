@@ -7,6 +7,7 @@ pub mod balance;
 pub mod broker;
 mod client;
 pub mod cluster;
+mod consumer;
 mod credential_files;
 mod election;
 mod endpoint;
@@ -25,6 +26,7 @@ mod retry;
 mod watch;
 
 pub use client::Client;
+pub use consumer::{ConsumedShard, Consumer};
 pub use election::{Leadership, Observer};
 pub use error::{Error, Outcome};
 pub use kv::{

@@ -3,6 +3,7 @@
 from ._async_worker import AsyncWorker
 from ._broadcasts import Broadcast
 from ._client import Client
+from ._consumer import ConsumedShard, Consumer
 from ._errors import (
     CompactedError,
     DeposedError,
@@ -30,6 +31,8 @@ __all__ = [
     "Client",
     "CompactedError",
     "Condition",
+    "ConsumedShard",
+    "Consumer",
     "DeposedError",
     "Error",
     "Event",

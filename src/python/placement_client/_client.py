@@ -10,6 +10,7 @@ from typing import Self
 
 from . import _arguments as check
 from ._arguments import Data
+from ._consumer import Consumer
 from ._errors import InvalidError, UnavailableError
 from ._groups import Groups
 from ._keys import Condition, Item, Listing, Operation, TxnResult, item, transact
@@ -131,6 +132,10 @@ class Client:
         """Like `locate_shard`, without blocking the event loop."""
         check.integer("number", number)
         return await self._poll(self._lookup(group, lambda _: number))
+
+    def consume(self, group: str, name: str) -> Consumer:
+        """Joins the consumer group `name` of a group, and creates it if need be."""
+        return Consumer(self._transport, check.cluster(self._cluster), group, name, self._listener)
 
     @property
     def groups(self) -> Groups:

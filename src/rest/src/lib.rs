@@ -20,6 +20,7 @@ pub mod auth;
 pub mod brokers;
 pub mod claims;
 pub mod clusters;
+pub mod consumers;
 pub mod fleet;
 pub mod groups;
 pub mod health;

@@ -1,8 +1,10 @@
 //! Placement commands: observed facts, and requests from administrators and checkers. No command carries a whole shard,
 //! so none can overwrite changes that it has not seen.
 
+mod consumers;
 mod group;
 
+pub use consumers::{NewConsumer, OffsetCommit};
 pub use group::{GroupChange, NewGroup, Origin};
 
 use std::collections::BTreeMap;
@@ -239,6 +241,12 @@ pub enum Command {
     Preempt(ShardId, u64),
     /// Begins to maintain [`Cluster::plans_valid_from`].
     KeepPlans(ClusterId),
+    /// Adds a member to a consumer group, which it creates if need be. `FenceNode` removes the member.
+    JoinConsumers(NewConsumer),
+    /// Stores how far the holder of a consumer group's shard has read. It does not advance the revision.
+    CommitOffset(OffsetCommit),
+    /// Sets or clears offsets of a consumer group, by shard number. Their holders start over.
+    ResetOffsets(GroupId, BTreeMap<u32, Option<u64>>),
     /// Like `ReportIsr`, but begins a new shard epoch even if the ISR stays, which voids every earlier proposal.
     ReplaceIsr(IsrReport),
 }

@@ -51,4 +51,4 @@ pub use record::{Counters, Key, Record};
 pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use simulate::{Simulator, WhatIf};
 pub use stability::LoadFingerprint;
-pub use state::{NodeLoad, RestoreError, ShardLeader, State, StrayAction};
+pub use state::{ConsumerGroup, NodeLoad, RestoreError, ShardLeader, State, StrayAction};

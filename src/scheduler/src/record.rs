@@ -38,6 +38,8 @@ pub enum Key {
     PlanLoad(PlanId),
     /// The address of a replica.
     Address(ShardId, NodeId),
+    /// The offset of a consumer group's shard.
+    Offset(ShardId),
 }
 
 /// A record: what the state holds under a [`Key`].
@@ -75,6 +77,8 @@ pub enum Record {
     PlanLoad(PlanId, LoadEffect),
     /// The address of a replica. Needs data format 2.
     Address(ShardId, NodeId, ReplicaAddress),
+    /// The offset of a consumer group's shard. Needs data format 4.
+    Offset(ShardId, u64),
 }
 
 /// Monotonic counters that keep ids and epochs unique.
@@ -119,6 +123,7 @@ impl Record {
             Record::DiskPressure(node, _) => Key::DiskPressure(*node),
             Record::PlanLoad(plan, _) => Key::PlanLoad(*plan),
             Record::Address(shard, node, _) => Key::Address(*shard, *node),
+            Record::Offset(shard, _) => Key::Offset(*shard),
         }
     }
 }

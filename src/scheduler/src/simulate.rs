@@ -54,6 +54,7 @@ pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
         listeners: Default::default(),
         peer_key: String::new(),
         compares_logs: false,
+        consumes: None,
         labels,
         weight,
         caps: Caps::default(),

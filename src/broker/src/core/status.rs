@@ -66,6 +66,17 @@ impl Core {
         status
     }
 
+    /// The committed offsets of the shards that it leads, for
+    /// [`report_extents`](placement_client::broker::Broker::report_extents).
+    pub fn extents(&self) -> Vec<(ShardId, std::ops::Range<u64>)> {
+        let led = self
+            .replicas
+            .values()
+            .filter(|replica| replica.leader.is_some());
+        led.filter_map(|replica| Some((replica.id, replica.committed_offsets().ok()?)))
+            .collect()
+    }
+
     /// The logs of leaderless shards, for [`report_log_ends`](placement_client::broker::Broker::report_log_ends).
     pub fn leaderless(&self) -> Vec<ShardLogEnd> {
         self.replicas

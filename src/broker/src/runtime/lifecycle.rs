@@ -148,6 +148,7 @@ impl Broker {
         let restart = Arc::new(Notify::new());
         let mut tasks = JoinSet::new();
         tasks.spawn(reports::states(Arc::clone(&session), calls.clone()));
+        tasks.spawn(reports::extents(Arc::clone(&session), calls.clone()));
         tasks.spawn(reports::logs(Arc::clone(&session), calls.clone()));
         tasks.spawn(reports::load(
             Arc::clone(&session),

@@ -56,6 +56,26 @@ pub(super) async fn states(session: Arc<Session>, calls: Calls) -> Result<Infall
     }
 }
 
+/// Reports the committed offsets while consumer groups need them for their lag.
+pub(super) async fn extents(session: Arc<Session>, calls: Calls) -> Result<Infallible, Error> {
+    let mut refusals = Refusals::default();
+    let mut is_wanted = false;
+    loop {
+        sleep(LOGS_INTERVAL).await;
+        let extents = if is_wanted {
+            calls.ask(|state| state.core.extents()).await?
+        } else {
+            Vec::new()
+        };
+        is_wanted = refusals
+            .check(
+                "the committed offsets",
+                session.report_extents(&extents).await,
+            )
+            .unwrap_or(is_wanted);
+    }
+}
+
 /// Reports the logs of leaderless shards, and deletes the strays that the center has removed.
 pub(super) async fn logs(session: Arc<Session>, calls: Calls) -> Result<Infallible, Error> {
     let mut refusals = [Refusals::default(), Refusals::default()];

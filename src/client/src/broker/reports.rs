@@ -17,6 +17,36 @@ use protocol::placement::v1::{
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
 
 impl Broker {
+    /// Reports the committed offsets of all shards that this broker leads, for the lag of consumer groups. Call it
+    /// about every second. Returns whether the cluster has any consumer group; the next report can be empty otherwise.
+    pub async fn report_extents(
+        &self,
+        extents: &[(ShardId, std::ops::Range<u64>)],
+    ) -> Result<bool, Error> {
+        let shards = extents.iter().map(|(id, offsets)| wire::ShardExtent {
+            shard: Some(*id),
+            start: offsets.start,
+            end: offsets.end,
+        });
+        let request = wire::ReportExtentsRequest {
+            session: Some(self.session.clone()),
+            shards: shards.collect(),
+        };
+        let call = |channel, request| async move {
+            crate::consumer::service(channel)
+                .report_extents(request)
+                .await
+        };
+        match self
+            .client
+            .call(CallOptions::IDEMPOTENT, request, call)
+            .await
+        {
+            Err(error) if error.code() == Some(crate::Code::Unimplemented) => Ok(false),
+            result => Ok(result?.wanted),
+        }
+    }
+
     /// Proposes a new ISR, including the leader, for a shard that this broker leads. Returns the new shard epoch.
     ///
     /// From this call until the outcome is known, a record is committed only when the members of **both** the old and

@@ -42,6 +42,13 @@ pub enum PlacementCommand {
     /// Inspect, move and recover shards
     #[command(after_help = "Example:\n  placement-ctl shard explain orders/17")]
     Shard(Shard),
+    /// Inspect, reset and delete consumer groups
+    #[command(after_help = "Example:\n  placement-ctl consumer show orders billing")]
+    Consumer {
+        /// Subcommand
+        #[command(subcommand)]
+        command: super::consumers::ConsumerCommand,
+    },
     /// Print HOST:PORT of the leader of a key's shard; JSON also has the shard, its epoch and its replicas
     #[command(after_help = "Example:\n  placement-ctl locate orders customer-7")]
     Locate(Locate),

@@ -65,6 +65,7 @@ pub fn question(
                     ..
                 },
         }) => Ok(of_update(&group(name)?, *shards, policy.replicas)),
+        PlacementCommand::Consumer { command } => Ok(command.question()),
         PlacementCommand::Node(Node {
             command: NodeCommand::Remove { node, force },
         }) => {

@@ -3,6 +3,7 @@
 
 pub mod arguments;
 pub mod confirm;
+mod consumers;
 mod coordination;
 mod copy_limits;
 mod groups;
@@ -47,6 +48,9 @@ pub async fn run(
         PlacementCommand::Node(node) => nodes::run(client, output, node).await,
         PlacementCommand::Group(group) => groups::run(client, output, group).await,
         PlacementCommand::Shard(shard) => shards::run(client, output, shard).await,
+        PlacementCommand::Consumer { command } => {
+            command.run(&ClusterApi::find(client, output, None)?)
+        }
         PlacementCommand::Locate(key) => locate::run(&ClusterApi::find(client, output, None)?, key),
         PlacementCommand::Operator(operator) => plans::operators(client, output, operator),
         PlacementCommand::Plan(plan) => plans::plans(client, output, plan).await,

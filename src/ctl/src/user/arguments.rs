@@ -127,7 +127,7 @@ pub enum RoleCommand {
         /// Role name
         role: String,
         /// Level of access; each includes those before it
-        #[arg(value_parser = ["read", "registry", "broker", "admin"])]
+        #[arg(value_parser = ["read", "consume", "registry", "broker", "admin"])]
         access: String,
         /// The cluster, which need not exist yet
         #[arg(value_name = "KIND:NAME")]

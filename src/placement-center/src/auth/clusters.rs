@@ -34,6 +34,11 @@ impl AuthService {
             {
                 return Err(Rejection::PermissionNotGranted.into());
             }
+            if access == ClusterAccess::Consume {
+                self.gate
+                    .require(Feature::CONSUMER_GROUPS, deadline)
+                    .await?;
+            }
             let grant = ClusterGrant {
                 role,
                 cluster,

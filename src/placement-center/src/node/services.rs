@@ -36,6 +36,7 @@ use state::watch::Hub;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::service::Routes;
+use wire::consumer_service_server::ConsumerServiceServer;
 use wire::coordination_service_server::CoordinationServiceServer;
 use wire::kv_service_server::KvServiceServer;
 use wire::placement_service_server::PlacementServiceServer;
@@ -148,6 +149,7 @@ impl Services {
         let election = ElectionServer::new(Grpc::new(front, &self.concurrency));
         let placement = PlacementServiceServer::new(Grpc::new(front, &self.placement));
         let scheduling = SchedulingServiceServer::new(Grpc::new(front, &self.placement));
+        let consumers = ConsumerServiceServer::new(Grpc::new(front, &self.placement));
         let shards = ShardServiceServer::new(Grpc::new(front, &self.placement));
         let registry = CoordinationServiceServer::new(Grpc::new(front, &self.placement));
         let routes = Routes::new(kv.clone())
@@ -157,6 +159,7 @@ impl Services {
             .add_service(election.max_decoding_message_size(bytes_max))
             .add_service(placement.max_decoding_message_size(bytes_max))
             .add_service(scheduling.max_decoding_message_size(bytes_max))
+            .add_service(consumers.max_decoding_message_size(bytes_max))
             .add_service(shards.max_decoding_message_size(bytes_max))
             .add_service(registry.max_decoding_message_size(bytes_max))
             .add_service(LeaseServer::new(Grpc::new(front, &self.lease)))

@@ -1,5 +1,6 @@
 //! Placement metrics.
 
+mod consumers;
 mod load;
 mod pool;
 
@@ -52,6 +53,7 @@ pub fn brokers(page: &mut Page, placement: &PlacementReader, controller: &Contro
     troubled(page, placement, controller, &clusters);
     availability(page, placement, controller, &clusters);
     load::write(page, placement, controller, &clusters);
+    consumers::write(page, placement, controller, &clusters);
     pool::write(page, placement, controller, &clusters);
     counters(page, placement, controller);
 }

@@ -30,6 +30,11 @@ impl Edit<'_> {
         };
         self.state.counters.clusters = number;
         let id = ClusterId(number);
+        self.insert_cluster(id, name, kind);
+        Ok(Reply::Cluster(id))
+    }
+
+    pub(super) fn insert_cluster(&mut self, id: ClusterId, name: String, kind: String) {
         let limits = Limits::default();
         let layout = self.revision;
         self.state.clusters.insert(
@@ -45,7 +50,6 @@ impl Edit<'_> {
             },
         );
         self.touched.push(Key::Cluster(id));
-        Ok(Reply::Cluster(id))
     }
 
     pub(super) fn delete_cluster(&mut self, id: ClusterId, force: bool) -> ApplyResult {

@@ -50,9 +50,7 @@ impl Edit<'_> {
             None => self.place(&group, 0, shards, request.completes_later)?,
         };
         if id.is_none() {
-            let next = self.state.counters.groups.checked_add(1);
-            let next = next.ok_or_else(|| Rejection::Limit("no group ids are left".to_owned()))?;
-            self.state.counters.groups = next;
+            self.state.counters.groups = self.next_group()?.0;
         }
         let id = id.unwrap_or(GroupId(self.state.counters.groups));
         group.id = id;
@@ -61,6 +59,12 @@ impl Edit<'_> {
         self.layout_changed.insert(cluster);
         self.add_shards(cluster, id, assignment)?;
         Ok(Reply::Group(id))
+    }
+
+    pub(super) fn next_group(&self) -> Result<GroupId, Rejection> {
+        let next = self.state.counters.groups.checked_add(1);
+        next.map(GroupId)
+            .ok_or_else(|| Rejection::Limit("no group ids are left".to_owned()))
     }
 
     pub(super) fn update_group(&mut self, change: GroupChange) -> ApplyResult {
@@ -144,6 +148,7 @@ impl Edit<'_> {
             self.touched.push(Key::Group(id));
             self.layout_changed.insert(old.cluster);
             self.add_shards(old.cluster, id, assignment)?;
+            self.grow_consumer_groups(id)?;
         }
         Ok(Reply::Done)
     }
@@ -171,6 +176,7 @@ impl Edit<'_> {
 
     pub(super) fn delete_group(&mut self, id: GroupId) -> ApplyResult {
         let cluster = self.group(id)?.cluster;
+        self.delete_consumption(id)?;
         let running = self
             .state
             .running()
@@ -219,7 +225,7 @@ impl Edit<'_> {
     }
 
     /// Adds empty shards, whose replicas start in sync unless their broker is absent.
-    fn add_shards(
+    pub(super) fn add_shards(
         &mut self,
         cluster: ClusterId,
         group: GroupId,

@@ -4,6 +4,7 @@
 mod address;
 pub(crate) mod advance;
 mod cluster;
+mod consumers;
 pub(crate) mod election;
 pub(crate) mod group;
 mod identity;
@@ -143,6 +144,9 @@ impl Edit<'_> {
             Command::MarkAsynchronous(session) => self.mark_asynchronous(session),
             Command::ChooseLeaders(choices) => self.choose_leaders(&choices),
             Command::EnforceCaps(cluster) => self.enforce_caps(cluster),
+            Command::JoinConsumers(consumer) => self.join_consumers(consumer),
+            Command::CommitOffset(commit) => self.commit_offset(&commit),
+            Command::ResetOffsets(group, offsets) => self.reset_offsets(group, offsets),
             Command::KeepPlans(cluster) => self.keep_plans(cluster),
             Command::Preempt(shard, expected) => self.preempt(shard, expected),
         }
@@ -150,8 +154,9 @@ impl Edit<'_> {
 
     /// Returns the changed keys, and advances the revision if there are any.
     fn finish(mut self) -> Vec<Key> {
-        if self.touched.is_empty() {
-            return Vec::new();
+        // Commits are frequent, and a revision would wake the controller and every watcher.
+        if matches!(self.touched[..], [] | [Key::Offset(_)]) {
+            return self.touched;
         }
         self.state.counters.revision = self.revision;
         self.state.counters.time = self.now;

@@ -92,7 +92,7 @@ impl Edit<'_> {
         Ok(Reply::Registered { epoch, liveness })
     }
 
-    fn new_node(&self, registration: Registration) -> Node {
+    pub(super) fn new_node(&self, registration: Registration) -> Node {
         Node {
             id: registration.node.node,
             alias: registration.alias,
@@ -102,6 +102,7 @@ impl Edit<'_> {
             listeners: registration.listeners,
             peer_key: registration.peer_key,
             compares_logs: registration.compares_logs,
+            consumes: None,
             labels: registration.labels,
             weight: registration.weight,
             caps: registration.caps,
@@ -150,6 +151,9 @@ impl Edit<'_> {
 
     pub(super) fn fence(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
+        if let Some(group) = node.consumes {
+            return self.remove_consumer(group, session.node);
+        }
         if matches!(node.liveness, Liveness::Registered | Liveness::Serving) {
             self.set_liveness(session.node, Liveness::Fenced);
         }

@@ -6,6 +6,7 @@
 
 mod churn;
 mod copies;
+mod extents;
 mod failures;
 mod lapses;
 pub mod liveness;
@@ -17,6 +18,7 @@ mod soak;
 mod succession;
 mod suspects;
 
+pub use extents::{Extent, Extents};
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
@@ -115,6 +117,8 @@ pub struct Core<H> {
     shard_reports: Mutex<readiness::ShardReports>,
     failures: Mutex<failures::Failures>,
     soaks: Mutex<soak::Soaks>,
+    /// Each broker's report, and when it has arrived.
+    extents: Mutex<BTreeMap<NodeKey, (Millis, Extents)>>,
     copies: Mutex<copies::Copies>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
@@ -138,6 +142,7 @@ impl<H: Host> Core<H> {
             shard_reports: Mutex::default(),
             failures: Mutex::default(),
             copies: Mutex::default(),
+            extents: Mutex::default(),
             soaks: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
@@ -182,6 +187,7 @@ impl<H: Host> Core<H> {
         *self.copies.lock() = copies::Copies::default();
         *self.soaks.lock() = soak::Soaks::default();
         self.loads.lock().clear();
+        self.extents.lock().clear();
         self.fingerprints.lock().clear();
         self.churn.lock().clear();
         self.unstable_since.lock().clear();

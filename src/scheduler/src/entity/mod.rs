@@ -50,6 +50,11 @@ use utoipa::ToSchema;
 )]
 pub struct ClusterId(pub u32);
 
+impl ClusterId {
+    /// The hidden pool of all consumer groups and their members.
+    pub const CONSUMERS: ClusterId = ClusterId(u32::MAX);
+}
+
 /// Broker id, unique within its cluster. Chosen by the broker's administrator.
 #[derive(
     Clone,

@@ -24,6 +24,8 @@ pub struct Node {
     pub peer_key: String,
     /// Whether its leaderless shards are elected by their log ends, in case a disk has silently lost records.
     pub compares_logs: bool,
+    /// The consumer group of a member of [`ClusterId::CONSUMERS`](super::ClusterId::CONSUMERS).
+    pub consumes: Option<super::GroupId>,
     /// Its location and other labels.
     pub labels: Labels,
     /// Its share of the load relative to other brokers. At least 1; typically 100.

@@ -103,6 +103,15 @@ pub enum InSync {
 }
 
 impl Shard {
+    /// Who may write on its behalf, and in which leader epoch. Until a successor has started, the old leader may still
+    /// store where it has stopped.
+    pub fn holder(&self) -> Option<(Leader, u64)> {
+        match &self.handover {
+            Some(handover) => Some((handover.from, self.leader_epoch.checked_sub(1)?)),
+            None => Some((self.leader?, self.leader_epoch)),
+        }
+    }
+
     /// All replicas including learners, in preference order.
     pub fn slots(&self) -> &[Slot] {
         &self.slots

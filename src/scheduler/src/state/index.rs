@@ -40,7 +40,7 @@ impl State {
         entry.group.policy = policy.clone();
         for (number, shard) in (0..).zip(&entry.shards) {
             let shard_id = ShardId { group: id, number };
-            self.unhealthy.update(shard_id, shard, policy);
+            self.unhealthy.update(shard_id, shard, &entry.group);
         }
     }
 
@@ -79,7 +79,7 @@ impl State {
             number: u32::try_from(entry.shards.len()).ok()?,
         };
         let cluster = entry.group.cluster;
-        self.unhealthy.update(id, &shard, &entry.group.policy);
+        self.unhealthy.update(id, &shard, &entry.group);
         self.handovers.update(cluster, id, None, Some(&shard));
         adjust_loads(&mut self.nodes, cluster, &shard, None, 1);
         entry.shards.push(shard);
@@ -97,7 +97,7 @@ impl State {
         let Some(place) = place else {
             return;
         };
-        self.unhealthy.update(id, &shard, &entry.group.policy);
+        self.unhealthy.update(id, &shard, &entry.group);
         let cluster = entry.group.cluster;
         self.handovers
             .update(cluster, id, Some(place), Some(&shard));

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod assignment;
+mod consumers;
 mod evacuation;
 mod handovers;
 mod identities;
@@ -17,6 +18,7 @@ mod walk;
 
 pub use addresses::ShardLeader;
 pub(crate) use addresses::split_port;
+pub use consumers::ConsumerGroup;
 pub(crate) use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
 use identities::Identities;
@@ -48,6 +50,7 @@ pub struct State {
     pub(crate) identities: Identities,
     pub(crate) scheduling: Scheduling,
     pub(crate) addresses: BTreeMap<(ShardId, NodeId), ReplicaAddress>,
+    pub(crate) offsets: BTreeMap<ShardId, u64>,
     /// Derived: groups by name.
     names: BTreeMap<(ClusterId, String), GroupId>,
     /// Derived: groups by cluster and descending priority.
@@ -85,9 +88,11 @@ impl State {
         self.counters.time
     }
 
-    /// Every cluster, by id.
+    /// Every cluster of brokers, by id.
     pub fn clusters(&self) -> impl Iterator<Item = &Cluster> {
-        self.clusters.values()
+        self.clusters
+            .values()
+            .filter(|cluster| cluster.id != ClusterId::CONSUMERS)
     }
 
     /// A cluster.
@@ -250,6 +255,7 @@ impl State {
             Key::ClusterLoad(id) => Record::ClusterLoad(id, *self.cluster_load(id)?),
             Key::DiskPressure(key) => Record::DiskPressure(key, *self.scheduling.disks.get(&key)?),
             Key::PlanLoad(id) => Record::PlanLoad(id, self.plan_load(id)?.clone()),
+            Key::Offset(id) => Record::Offset(id, self.offset(id)?),
             Key::Address(shard, node) => {
                 Record::Address(shard, node, self.addresses.get(&(shard, node))?.clone())
             }
@@ -271,7 +277,7 @@ impl State {
             })
         });
         std::iter::once(Record::Counters(self.counters))
-            .chain(self.clusters().cloned().map(Record::Cluster))
+            .chain(self.clusters.values().cloned().map(Record::Cluster))
             .chain(
                 self.configs
                     .iter()
@@ -297,6 +303,11 @@ impl State {
                 self.addresses
                     .iter()
                     .map(|((shard, node), it)| Record::Address(*shard, *node, it.clone())),
+            )
+            .chain(
+                self.offsets
+                    .iter()
+                    .map(|(id, offset)| Record::Offset(*id, *offset)),
             )
     }
 

@@ -28,17 +28,30 @@ impl State {
             }
             return Ok(registration.node);
         }
-        let key = |node| NodeKey { cluster, node };
         let earlier = self.nodes(cluster).find(|worker| {
             let is_same = worker.incarnation == registration.incarnation
                 || Some(worker.epoch) == registration.clean_shutdown_of;
             is_same && worker.is_ephemeral && worker.liveness != Liveness::Removed
         });
-        let mut unused = (self.counters.last_worker.max(WORKER_IDS_ABOVE)..u32::MAX)
-            .map(|last| key(NodeId(last + 1)));
-        earlier
-            .map(|worker| key(worker.id))
-            .or_else(|| unused.find(|next| self.node(*next).is_none()))
+
+        earlier.map_or_else(
+            || self.next_worker(cluster),
+            |worker| {
+                Ok(NodeKey {
+                    cluster,
+                    node: worker.id,
+                })
+            },
+        )
+    }
+
+    pub(crate) fn next_worker(&self, cluster: ClusterId) -> Result<NodeKey, Rejection> {
+        (self.counters.last_worker.max(WORKER_IDS_ABOVE)..u32::MAX)
+            .map(|last| NodeKey {
+                cluster,
+                node: NodeId(last + 1),
+            })
+            .find(|next| self.node(*next).is_none())
             .ok_or_else(|| Rejection::Limit("no worker ids are left".to_owned()))
     }
 

@@ -109,6 +109,10 @@ impl State {
                 self.plan(plan)?;
                 self.scheduling.plans.insert(plan, effect);
             }
+            Record::Offset(id, offset) => {
+                self.shard(id)?;
+                self.offsets.insert(id, offset);
+            }
             Record::Address(shard, node, address) => {
                 self.shard(shard)?.slot(node)?;
                 self.addresses.insert((shard, node), address);

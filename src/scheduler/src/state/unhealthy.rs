@@ -17,9 +17,13 @@ pub(crate) struct UnhealthyShards {
 
 impl UnhealthyShards {
     /// Updates the indexes for a new or changed shard.
-    pub(super) fn update(&mut self, id: ShardId, shard: &Shard, policy: &Policy) {
+    pub(super) fn update(&mut self, id: ShardId, shard: &Shard, group: &Group) {
+        // A consumer group needs no repair, and may have no members.
+        if group.cluster == ClusterId::CONSUMERS {
+            return;
+        }
         let is_leaderless = shard.leader.is_none();
-        let is_urgent = is_leaderless || shard.slots.len() != usize::from(policy.replicas);
+        let is_urgent = is_leaderless || shard.slots.len() != usize::from(group.policy.replicas);
         let healthy = |slot: &Slot| slot.role == Role::Member && slot.sync == InSync::Yes;
         let waits = shard.recovering || shard.handover.is_some();
         let is_unhealthy = is_urgent || waits || !shard.slots.iter().all(healthy);

@@ -15,6 +15,7 @@ mod balanced;
 mod changed;
 mod closed_loop;
 mod combined;
+mod consumers;
 mod disruption;
 mod explained;
 mod failover;

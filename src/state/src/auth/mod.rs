@@ -27,7 +27,8 @@ pub use store::Store;
 pub use tokens::{SKEW_SECONDS, TOKEN_TTL_DEFAULT, Token, Tokens};
 
 pub use protocol::authpb::Permission;
-pub use protocol::placement::internal::v1::{Author, ClusterAccess};
+pub use protocol::placement::internal::v1::Author;
+pub use rule::ClusterAccess;
 
 use storage::Family;
 

@@ -1,12 +1,49 @@
 //! Per-endpoint access rules, independent of the keys in a request, and a user's access to clusters of brokers.
 
-use super::{ClusterAccess, State, User};
+use super::{State, User};
+use protocol::placement::internal::v1::{ClusterAccess as Stored, ClusterGrant};
 
 /// The role that may run brokers in every open cluster.
 const BROKER: &str = "broker";
 
+/// What a user may do in a cluster of brokers. Each level includes those before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "docs/guides/teams.md describes the levels")]
+pub enum ClusterAccess {
+    #[default]
+    None,
+    Read,
+    Consume,
+    Registry,
+    Broker,
+    Admin,
+}
+
+/// The stored numbers are not in the order of the levels.
+const STORED: [(ClusterAccess, Stored); 6] = [
+    (ClusterAccess::None, Stored::None),
+    (ClusterAccess::Read, Stored::Read),
+    (ClusterAccess::Consume, Stored::Consume),
+    (ClusterAccess::Registry, Stored::Registry),
+    (ClusterAccess::Broker, Stored::Broker),
+    (ClusterAccess::Admin, Stored::Admin),
+];
+
+impl ClusterAccess {
+    pub(crate) fn of(grant: &ClusterGrant) -> ClusterAccess {
+        let known = STORED.iter().find(|(_, stored)| *stored == grant.access());
+        known.map_or(ClusterAccess::None, |(access, _)| *access)
+    }
+}
+
+impl From<ClusterAccess> for i32 {
+    fn from(access: ClusterAccess) -> i32 {
+        STORED[access as usize].1.into()
+    }
+}
+
 /// The names of the levels of [`ClusterAccess`], in ascending order.
-pub const ACCESS_NAMES: [&str; 5] = ["none", "read", "registry", "broker", "admin"];
+pub const ACCESS_NAMES: [&str; 6] = ["none", "read", "consume", "registry", "broker", "admin"];
 
 /// The name of a level in the API.
 pub fn access_name(access: ClusterAccess) -> &'static str {

@@ -53,7 +53,7 @@ impl Store {
                 }
                 Some(&GRANT) => {
                     let grant = ClusterGrant::decode(value).map_err(corrupt)?;
-                    let access = grant.access();
+                    let access = ClusterAccess::of(&grant);
                     state
                         .grants
                         .entry(grant.role)
@@ -351,13 +351,13 @@ impl Store {
             .grants
             .entry(grant.role.clone())
             .or_default();
-        if grant.access() == ClusterAccess::None {
+        if ClusterAccess::of(grant) == ClusterAccess::None {
             grants
                 .remove(&grant.cluster)
                 .ok_or(Rejection::PermissionNotGranted)?;
             batch.delete(AUTH, &key);
         } else {
-            grants.insert(grant.cluster.clone(), grant.access());
+            grants.insert(grant.cluster.clone(), ClusterAccess::of(grant));
             batch.put(AUTH, &key, &grant.encode_to_vec());
         }
         self.put_role(role, batch);

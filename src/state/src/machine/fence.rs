@@ -94,11 +94,7 @@ pub fn check(state: &State, fence: &Fence) -> Result<(), Rejection> {
                 number: *number,
             })
         });
-    let holder = shard.and_then(|shard| match &shard.handover {
-        // No successor has started yet, so the old leader may still store where it has stopped.
-        Some(handover) => Some((handover.from, shard.leader_epoch.checked_sub(1)?)),
-        None => Some((shard.leader?, shard.leader_epoch)),
-    });
+    let holder = shard.and_then(scheduler::entity::Shard::holder);
     (holder == Some((writer, *leader_epoch)))
         .then_some(())
         .ok_or(Rejection::Deposed)

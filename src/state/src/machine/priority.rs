@@ -10,13 +10,20 @@ const ORDINARY: [u32; 6] = [1, 2, 3, 6, 7, 31];
 const AUTH: u32 = 21;
 const LOGIN: u32 = 11;
 /// `Command.placement` and `Command.registry`, which members also propose themselves.
-const CLUSTER_COMMANDS: [u32; 2] = [30, 31];
+const CLUSTER_COMMANDS: [u32; 2] = [PLACEMENT, 31];
+const PLACEMENT: u32 = 30;
 
 /// The priority of an encoded command. A malformed one is ordinary; it is not rejected here.
 pub fn priority(command: &[u8]) -> Priority {
     match kind(command) {
         Some((AUTH, Some(LOGIN))) | None => Priority::Ordinary,
         Some((kind, _)) if ORDINARY.contains(&kind) => Priority::Ordinary,
+        Some((PLACEMENT, _))
+            if first_field(command)
+                .is_some_and(|(_, body)| crate::placement::is_from_consumer(body)) =>
+        {
+            Priority::Ordinary
+        }
         Some(_) => Priority::Urgent,
     }
 }
@@ -29,14 +36,19 @@ pub fn is_trusted_unsigned(command: &[u8]) -> bool {
 
 /// The number of the first field, which is the command kind, and of the first field nested in it.
 pub(super) fn kind(command: &[u8]) -> Option<(u32, Option<u32>)> {
+    let (kind, mut body) = first_field(command)?;
+    let within = decode_key(&mut body).ok();
+    Some((kind, within.map(|(field, _)| field)))
+}
+
+fn first_field(command: &[u8]) -> Option<(u32, &[u8])> {
     let mut body = command.get(1..)?;
     let (kind, wire) = decode_key(&mut body).ok()?;
     if wire != WireType::LengthDelimited {
         return None;
     }
     decode_varint(&mut body).ok()?;
-    let within = decode_key(&mut body).ok();
-    Some((kind, within.map(|(field, _)| field)))
+    Some((kind, body))
 }
 
 #[cfg(test)]

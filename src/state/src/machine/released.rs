@@ -3,6 +3,7 @@
 //! command is a variant of `Command`.
 
 use super::encode_whole;
+use crate::auth::ClusterAccess;
 use crate::integrity::Alarm;
 use bytes::Bytes;
 use prost::Message;
@@ -37,9 +38,16 @@ fn encode(integrity: command::Integrity) -> Bytes {
 
 /// Encodes a grant on a cluster, or its closing or opening, for the log.
 pub fn encode_cluster_change(change: Change) -> Bytes {
+    const CONSUME_FORMAT: u8 = 4;
     let mut encoded = super::encode(command::Command::Auth(AuthChange::default())).to_vec();
     change.encode(&mut encoded);
-    super::with_format(crate::placement::TAGGED_FORMAT, &encoded)
+    let format = match &change {
+        Change::GrantCluster(grant) if ClusterAccess::of(grant) == ClusterAccess::Consume => {
+            CONSUME_FORMAT
+        }
+        _ => crate::placement::TAGGED_FORMAT,
+    };
+    super::with_format(format, &encoded)
 }
 
 /// `message` is the whole command that has `carrier`, if its format allows such a change.

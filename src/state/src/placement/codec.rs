@@ -23,6 +23,13 @@ pub fn encode_command(command: &Command) -> Bytes {
     released::encode_command(command).into()
 }
 
+/// Whether an encoded command is a consumer's join or commit, of which clients can send many.
+pub(crate) fn is_from_consumer(command: &[u8]) -> bool {
+    /// Their indexes in the layout.
+    const INDEXES: [u8; 2] = [59, 60];
+    command.get(1).is_some_and(|index| INDEXES.contains(index))
+}
+
 /// The data format that a value needs for its added fields and variants; `None` if it uses none.
 pub fn added_format<T: Encodable>(value: &T) -> Option<u8> {
     Some(encode(value)[0]).filter(|format| *format >= TAGGED_FORMAT)
@@ -149,6 +156,7 @@ pub(super) fn encode_key(key: Key) -> Vec<u8> {
         Key::DeletedGroup(cluster, group) => table(11, &[cluster.0, group.0]),
         Key::ClusterLoad(id) => table(13, &[id.0]),
         Key::DiskPressure(key) => table(14, &[key.cluster.0, key.node.0]),
+        Key::Offset(id) => table(17, &[id.group.0, id.number]),
         Key::Address(id, node) => table(16, &[id.group.0, id.number, node.0]),
         Key::PlanLoad(id) => {
             table(15, &[]);

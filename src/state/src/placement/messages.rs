@@ -3,12 +3,15 @@
 
 #[cfg(doc)]
 use scheduler::controller::Core;
+use scheduler::controller::Extents;
 use scheduler::controller::LogEnd;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::{Readiness, ShardReport};
+use scheduler::entity::GroupId;
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::load::{LoadExplanation, Report, Summary};
 use scheduler::{Intent, LogReport, NewPlan, PartialUpdate, Rejection, Session, WhatIf};
+use std::collections::BTreeSet;
 
 /// A request that only the leader can handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +34,10 @@ pub enum BrokerRequest {
     Readiness { cluster: ClusterId, complete: bool },
     /// The same, from a member that can decode [`Readiness::runs`].
     ReadinessWithRuns { cluster: ClusterId, complete: bool },
+    /// See [`Core::record_extents`].
+    ReportExtents(Session, Extents),
+    /// See [`Core::extents`].
+    Extents(BTreeSet<GroupId>),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
@@ -48,6 +55,7 @@ pub enum BrokerResponse {
     Load(Result<LoadResponse, Rejection>),
     ShardsReported(Result<bool, Rejection>),
     Readiness(Readiness),
+    Extents(Extents),
     TakesUpdates,
     /// See [`crate::machine::encode_reply`].
     Updated(Vec<u8>),

@@ -13,6 +13,7 @@ mod rows;
 mod scan;
 mod store;
 
+pub(crate) use codec::is_from_consumer;
 pub use codec::{
     added_format, decode_peer_message, decode_placed, encode_command, encode_peer_message,
     encode_placed,

@@ -107,6 +107,7 @@ impl ChangeHistory {
             self.changes
                 .reserve_exact(room.saturating_sub(self.changes.len()));
         }
+        let is_watched = |cluster: &ClusterId| *cluster != ClusterId::CONSUMERS;
         let cluster_of = |group: GroupId| state.group(group).map(|group| group.cluster);
         for key in changed.keys {
             let (cluster, subject) = match *key {
@@ -127,9 +128,12 @@ impl ChangeHistory {
                 | Key::DeletedGroup(..)
                 | Key::ClusterLoad(_)
                 | Key::DiskPressure(_)
-                | Key::PlanLoad(_) => continue,
+                | Key::PlanLoad(_)
+                | Key::Offset(_) => continue,
             };
-            let Some(cluster) = cluster else { continue };
+            let Some(cluster) = cluster.filter(is_watched) else {
+                continue;
+            };
             let change = Change {
                 revision,
                 cluster,
@@ -146,7 +150,7 @@ impl ChangeHistory {
             }
         }
         for (id, node) in changed.removed_replicas {
-            if let Some(cluster) = cluster_of(id.group) {
+            if let Some(cluster) = cluster_of(id.group).filter(is_watched) {
                 let subject = Subject::Shard(*id);
                 let serial = self.push(Change {
                     revision,

@@ -69,7 +69,9 @@ impl Store {
             .published
             .apply(context.index, context.time_ms, command);
         for key in &outcome.changes {
-            if let Key::Node(key) = key {
+            if let Key::Node(key) = key
+                && key.cluster != ClusterId::CONSUMERS
+            {
                 let status = state.node(*key).map(|node| BrokerStatus {
                     epoch: node.epoch,
                     serves: node.liveness == Liveness::Serving,

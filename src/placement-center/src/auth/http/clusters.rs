@@ -15,8 +15,9 @@ use state::auth::{ACCESS_NAMES, ClusterAccess, access_name};
 use std::collections::BTreeMap;
 
 const HINT_CLOSE: &str = "send {\"closed\": true}";
-const GRANTABLE: [ClusterAccess; 4] = [
+const GRANTABLE: [ClusterAccess; 5] = [
     ClusterAccess::Read,
+    ClusterAccess::Consume,
     ClusterAccess::Registry,
     ClusterAccess::Broker,
     ClusterAccess::Admin,
@@ -78,7 +79,7 @@ async fn grant(
     let access = access.ok_or_else(|| {
         ApiError::bad_request(
             format!("parameter access is {given:?}"),
-            "access is read, registry, broker or admin",
+            "access is read, consume, registry, broker or admin",
         )
     })?;
     shared

@@ -105,6 +105,8 @@ features! {
     LISTENERS: Format(4), ALWAYS;
     /// A copy rate, or a pause of moves. Without it: The request is refused, and statuses show no bytes.
     COPY_LIMITS: Format(4), ALWAYS;
+    /// A consumer group, or a grant of `consume`. Without it: The request is refused.
+    CONSUMER_GROUPS: Format(4), ALWAYS;
     /// Voiding an unanswered ISR proposal; this never raises the format. Without it: The leader relies on a timeout.
     VOIDED_PROPOSALS: Format(4), ALWAYS;
     /// Comparing logs after an outage; this never raises the format. Without it: The first replica to return leads.

@@ -51,6 +51,11 @@ impl Controller {
                 Request::ReportShards(session, report) => {
                     Response::ShardsReported(core.record_shards(*session, report.clone())?)
                 }
+                Request::ReportExtents(session, extents) => {
+                    core.record_extents(*session, extents.clone())?;
+                    Response::Reported
+                }
+                Request::Extents(groups) => Response::Extents(core.extents(groups)?),
                 Request::TakesUpdates => Response::TakesUpdates,
                 Request::Update(update, signature) => {
                     Response::Updated(encode_reply(self.update(update, signature).await).into())

@@ -7,6 +7,7 @@ use crate::members::features::Gate;
 use crate::placement::service::Placement;
 use consensus::Role;
 use scheduler::controller::Host;
+use scheduler::entity::ClusterId;
 use scheduler::entity::{Millis, NodeKey, Symptom};
 use scheduler::{Command, Recovery, Session, State};
 use state::machine::{self, Reply};
@@ -214,6 +215,9 @@ impl Controller {
             (_, scheduler::Reply::Refused(rejection)) => {
                 log::debug!("{command:?} was rejected: {rejection}");
                 return false;
+            }
+            (Command::FenceNode(session), _) if session.node.cluster == ClusterId::CONSUMERS => {
+                log::info!("the lease of consumer {} has expired", session.node.node)
             }
             (Command::FenceNode(session), _) => {
                 self.counters.fenced.fetch_add(1, Relaxed);

@@ -24,9 +24,7 @@ pub(super) async fn register_node(
             ));
         }
     };
-    let incarnation = request.incarnation[..].try_into().map(u128::from_be_bytes);
-    let incarnation =
-        incarnation.map_err(|_| ServiceError::Invalid("incarnation must be 16 bytes"))?;
+    let incarnation = translate::incarnation_from(&request.incarnation)?;
     let cluster = translate::cluster_parts(request.cluster)?;
     let describe = |node| Registration {
         node,

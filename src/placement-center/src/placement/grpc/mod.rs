@@ -2,6 +2,7 @@
 
 mod brokers;
 mod clusters;
+mod consumers;
 mod deprecated;
 mod groups;
 mod heartbeats;
@@ -27,6 +28,7 @@ use protocol::Encoded;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
+use wire::consumer_service_server::ConsumerService;
 use wire::placement_service_server::PlacementService;
 use wire::scheduling_service_server::SchedulingService;
 use wire::shard_service_server::ShardService;
@@ -168,5 +170,15 @@ native_service! {
     unary {
         ReportShards: readiness::report_shards(ReportShardsRequest) -> ReportShardsResponse;
         Locate: lookup::locate(LocateKeyRequest) -> Location;
+    }
+}
+
+native_service! {
+    impl ConsumerService for Grpc<Placement> {}
+    unary {
+        Consume: consumers::consume(ConsumeRequest) -> ConsumeResponse;
+        CommitOffset: consumers::commit_offset(CommitOffsetRequest) -> CommitOffsetResponse;
+        LeaveConsumerGroup: consumers::leave_consumer_group(Consumer) -> LeaveConsumerGroupResponse;
+        ReportExtents: consumers::report_extents(ReportExtentsRequest) -> ReportExtentsResponse;
     }
 }

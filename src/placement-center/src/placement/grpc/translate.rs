@@ -11,6 +11,13 @@ use scheduler::entity::*;
 use sha2::{Digest, Sha256};
 use wire::Unclean as WireUnclean;
 
+pub(super) fn incarnation_from(bytes: &[u8]) -> std::result::Result<u128, ServiceError> {
+    bytes
+        .try_into()
+        .map(u128::from_be_bytes)
+        .map_err(|_| ServiceError::Invalid("incarnation must be 16 bytes"))
+}
+
 /// Default and maximum page size.
 const PAGE: usize = 1_000;
 const PAGE_MAX: usize = 10_000;

@@ -2,6 +2,7 @@
 //! naming and response types. The scheduler defines the semantics.
 
 mod bulk_recovery;
+mod consumers;
 mod explain;
 mod groups;
 mod health;
@@ -122,6 +123,7 @@ pub(crate) fn routes() -> Api<Shared> {
         .merge(groups::routes())
         .merge(shards::routes())
         .merge(lookup::routes())
+        .merge(consumers::routes())
         .merge(recovery::routes())
         .merge(bulk_recovery::routes())
         .merge(moves::routes())

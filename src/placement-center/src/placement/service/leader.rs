@@ -8,6 +8,7 @@ use crate::raft::peers::BROKERS;
 use crate::raft::reply::{FromReply, replies, typed};
 use crate::raft::write::{is_between_leaders, permitted};
 use crate::raft::{Deadline, Raft, last_known, not_applied};
+use scheduler::controller::Extents;
 use scheduler::controller::Host;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::Readiness;
@@ -27,6 +28,7 @@ replies! { BrokerResponse:
     Vec<Option<HeartbeatAck>> { BrokerResponse::Heartbeats(acks) => acks }
     Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
     Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
+    Extents { BrokerResponse::Extents(extents) => extents }
     Readiness { BrokerResponse::Readiness(readiness) => readiness }
     bool { BrokerResponse::ShardsReported(is_recorded) => is_recorded? }
     Vec<LogReport> { BrokerResponse::LogEnds(logs) => logs }
@@ -188,6 +190,7 @@ impl Leader<'_> {
     pub(super) async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
         if last_known::is_accepted() {
             return Ok(Some(match request {
+                BrokerRequest::Extents(_) => BrokerResponse::Extents(Extents::new()),
                 BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
                 BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
                 BrokerRequest::ReadinessWithRuns { .. } => {

@@ -6,6 +6,8 @@
 pub(crate) mod brokers;
 mod bulk;
 pub(crate) mod clusters;
+pub(crate) mod consumer_groups;
+pub(crate) mod consumers;
 pub(crate) mod following;
 pub(crate) mod groups;
 pub(crate) mod health;
@@ -87,6 +89,8 @@ services! {
     groups: groups::Groups { store, leader, load, clusters }
     shards: shards::Shards { store, leader, load }
     readiness: readiness::ShardReports { store, leader }
+    consumers: consumers::Consumers { store, leader }
+    consumer_groups: consumer_groups::ConsumerGroups { store, leader }
     lookup: lookup::Lookup { store }
     recovery: recovery::Recovery { store, leader }
     moves: moves::Moves { store, load }

@@ -4,6 +4,7 @@ use super::Result;
 use crate::error::ServiceError;
 use crate::raft::Caller;
 use crate::server::cluster_name::check_cluster;
+use scheduler::ConsumerGroup;
 use scheduler::State;
 use scheduler::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
 use std::fmt;
@@ -108,6 +109,34 @@ impl fmt::Display for ShardName {
             f,
             "shard {}/{} of {}",
             self.group, self.number, self.cluster
+        )
+    }
+}
+
+pub(crate) struct ConsumerGroupName {
+    pub(crate) cluster: ClusterName,
+    pub(crate) group: String,
+    pub(crate) name: String,
+}
+
+impl ConsumerGroupName {
+    pub(super) fn topic<'a>(&self, state: &'a State) -> Result<&'a Group> {
+        find_group(state, self.cluster.find(state)?.id, &self.group)
+    }
+
+    pub(super) fn find<'a>(&self, state: &'a State) -> Result<ConsumerGroup<'a>> {
+        state
+            .consumer_group(self.topic(state)?.id, &self.name)
+            .ok_or_else(|| missing(self))
+    }
+}
+
+impl fmt::Display for ConsumerGroupName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "consumer group {:?} of group {:?} in {}",
+            self.name, self.group, self.cluster
         )
     }
 }

@@ -145,7 +145,7 @@ impl Call {
     pub(crate) fn audit_denial(&self, status: &Status) {
         let is_program = matches!(
             self.rpc.rule(),
-            Rule::Cluster(ClusterAccess::Registry | ClusterAccess::Broker)
+            Rule::Cluster(ClusterAccess::Consume | ClusterAccess::Registry | ClusterAccess::Broker)
         );
         if is_program && status.code() == Code::PermissionDenied {
             audit_result(

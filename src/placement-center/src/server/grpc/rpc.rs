@@ -7,6 +7,7 @@ use state::auth::{ClusterAccess, Rule};
 const PUBLIC: Rule = Rule::Public;
 const USER: Rule = Rule::User;
 const READ: Rule = Rule::Cluster(ClusterAccess::Read);
+const CONSUME: Rule = Rule::Cluster(ClusterAccess::Consume);
 const REGISTRY: Rule = Rule::Cluster(ClusterAccess::Registry);
 const BROKER: Rule = Rule::Cluster(ClusterAccess::Broker);
 const ADMIN: Rule = Rule::Cluster(ClusterAccess::Admin);
@@ -161,6 +162,12 @@ rpcs! {
         WatchLeaders: READ, ServerStream, list_leaders watch_leaders;
         FollowLeaders: READ, BidiStream, follow_leaders;
     }
+    "placement.v1.ConsumerService" {
+        Consume: CONSUME, Unary;
+        CommitOffset: CONSUME, Unary;
+        LeaveConsumerGroup: CONSUME, Unary;
+        ReportExtents: BROKER, Unary;
+    }
     "placement.v1.CoordinationService" {
         Acquire: REGISTRY, Waiting, take_name take_lock take_election;
         Release: REGISTRY, Unary, free_name free_lock free_election;
@@ -218,7 +225,8 @@ rpcs! {
         PUBLIC: get_health get_liveness get_liveness_check get_readiness get_readiness_check get_metrics;
         PUBLIC: get_version get_openapi;
         USER: get_status_history follow_events check_member;
-        READ: get_cluster get_cluster_health list_intents preview_recovery;
+        READ: get_cluster get_cluster_health list_intents preview_recovery list_consumer_groups get_consumer_group;
+        ADMIN: reset_consumer_group delete_consumer_group;
         ROOT: list_audit get_config get_log_level set_log_level raise_data_format set_cluster_access;
         // Unlike `LeaseLeases`, it shows the leases of other users.
         ROOT: list_leases;

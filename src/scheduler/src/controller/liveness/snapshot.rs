@@ -28,7 +28,7 @@ impl BrokerSnapshot {
     /// Takes a snapshot of all brokers.
     pub fn take(state: &State) -> BrokerSnapshot {
         let mut brokers = Vec::new();
-        for cluster in state.clusters() {
+        for cluster in state.clusters.values() {
             for node in state.nodes(cluster.id) {
                 let key = NodeKey {
                     cluster: cluster.id,

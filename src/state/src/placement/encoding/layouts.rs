@@ -6,10 +6,10 @@
 use super::macros::{enums, structs};
 use crate::placement::messages::*;
 use scheduler::CopyStatus;
-use scheduler::controller::LogEnd;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
 use scheduler::controller::readiness::{CopyProgress, Runs};
 use scheduler::controller::readiness::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
+use scheduler::controller::{Extent, LogEnd};
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
 use scheduler::*;
@@ -26,7 +26,7 @@ structs! {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
     } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral }
-    since 4 { 4: listeners, 5: peer_key, 6: compares_logs };
+    since 4 { 4: listeners, 5: peer_key, 6: compares_logs, 7: consumes };
     Suspicion { symptom, since, probation };
     Run { process_id, started, hidden; labels };
     Labels { rack, zone, host, others };
@@ -98,11 +98,14 @@ enums! {
         14 DiskPressure(broker, pressure),
         15 PlanLoad(plan, effect),
         16 Address(id, broker, address),
+        17 @ 4 Offset(id, offset),
     }
 }
 
 // Commands and their replies.
 structs! {
+    NewConsumer { topic, name, incarnation, alias };
+    OffsetCommit { shard, incarnation, epoch, offset };
     NewAddress { shard, leader_epoch, address };
     LeaderChoice { shard, expected, to, ends_handover };
     LoadPlan { plan, effect, is_automatic };
@@ -180,6 +183,9 @@ enums! {
         56 @ 3 Preempt(shard, expected),
         57 @ 4 KeepPlans(cluster),
         58 @ 4 ReplaceIsr(report),
+        59 @ 4 JoinConsumers(consumer),
+        60 @ 4 CommitOffset(commit),
+        61 @ 4 ResetOffsets(group, offsets),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },
@@ -213,6 +219,7 @@ structs! {
     HeartbeatAck { lease_ms, state, leaders, config_version };
     LastHeartbeat { silent_ms, heartbeat };
     ExpiredLease { session, frozen };
+    Extent { start, end };
     LogEnd { shard, leader_epoch, last_epoch, end };
     ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms } since 4 { 1: restarts };
     ShardReport { sequence, revision, shards } since 4 { 1: copies };
@@ -244,11 +251,12 @@ enums! {
         0 Heartbeats(heartbeats), 1 Contacts(cluster), 2 ReportLogEnds(session, logs), 3 LogEnds(id),
         4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },
         8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns { cluster, complete },
+        11 @ 4 ReportExtents(session, extents), 12 @ 4 Extents(groups),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
         5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
-        8 @ 3 TakesUpdates, 9 @ 3 Updated(reply),
+        8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),

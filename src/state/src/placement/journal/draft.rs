@@ -229,7 +229,7 @@ impl Draft {
 
     /// Completes the entry, or returns `None` if the command changed nothing. `state` is the state after the command.
     pub(crate) fn finish(self, state: &State, time_ms: u64, outcome: &Outcome) -> Option<Entry> {
-        if outcome.changes.is_empty() {
+        if outcome.changes.is_empty() || self.cluster == ClusterId::CONSUMERS {
             return None;
         }
         let text = match (self.end, &outcome.reply) {

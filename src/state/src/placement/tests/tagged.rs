@@ -167,3 +167,20 @@ fn one_command_adopts_with_the_whole_policy_and_only_the_source_in_sync() {
     );
     assert_eq!(state, rig.state());
 }
+
+#[test]
+fn a_commit_needs_format_4_and_does_not_compete_with_failovers() {
+    let shard = ShardId {
+        group: GroupId(1),
+        number: 2,
+    };
+    let commit = Command::CommitOffset(scheduler::OffsetCommit {
+        shard,
+        incarnation: 3,
+        epoch: 4,
+        offset: 5,
+    });
+    assert_eq!(crate::placement::encode_command(&commit)[..2], [4, 60]);
+    let priority = |command| crate::machine::priority(&crate::machine::encode_placement(&command));
+    assert_ne!(priority(commit), priority(Command::Preempt(shard, 1)));
+}

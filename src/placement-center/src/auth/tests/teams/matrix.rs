@@ -22,6 +22,7 @@ fn is_allowed(rule: Rule, user: &str, cluster: &str) -> bool {
         ("own-admin", "own") => ClusterAccess::Admin,
         ("own-broker", "own") | ("fleet", "open") => ClusterAccess::Broker,
         ("own-registry", "own") | (_, "open") => ClusterAccess::Registry,
+        ("own-consume", "own") => ClusterAccess::Consume,
         ("own-read", "own") => ClusterAccess::Read,
         _ => ClusterAccess::None,
     };

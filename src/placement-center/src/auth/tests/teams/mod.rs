@@ -12,11 +12,12 @@ use std::collections::BTreeMap;
 use tonic::Request;
 use tonic::transport::Channel;
 
-/// `plain` has no grant and `fleet` has the role `broker`. The next four have the grant in their name on `log:own`.
-const USERS: [&str; 7] = [
+/// `plain` has no grant and `fleet` has the role `broker`. The next five have the grant in their name on `log:own`.
+const USERS: [&str; 8] = [
     "plain",
     "fleet",
     "own-read",
+    "own-consume",
     "own-registry",
     "own-broker",
     "own-admin",

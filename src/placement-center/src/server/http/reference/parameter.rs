@@ -48,7 +48,7 @@ impl Values {
 }
 
 /// The path parameters, each with an example. A route can override a description.
-pub(crate) const PATH_PARAMETERS: [(Parameter, &str); 14] = [
+pub(crate) const PATH_PARAMETERS: [(Parameter, &str); 15] = [
     (
         Parameter::new(
             "key",
@@ -98,6 +98,10 @@ pub(crate) const PATH_PARAMETERS: [(Parameter, &str); 14] = [
             "`cordon` keeps new replicas off the broker and `drain` moves its replicas away; `uncordon` and `undrain` undo that.",
         ),
         "cordon",
+    ),
+    (
+        Parameter::new("consumer", NAME, "A consumer group."),
+        "billing",
     ),
     (
         Parameter::new("group", NAME, "A group of shards."),

@@ -1,0 +1,254 @@
+//! What administrators do with consumer groups, and their lag.
+
+use super::leader::Leader;
+use super::lookup::shard_count;
+use super::names::{ClusterName, ConsumerGroupName, SessionName, find_group, missing};
+use super::store::Store;
+use super::{Page, Result};
+use crate::audit::audit_change;
+use crate::placement::controller::BrokerRequest;
+use rest::consumers::{
+    ConsumedShardView, ConsumerGroupView, ConsumerView, OffsetReset, ResetTarget,
+};
+use scheduler::controller::Extents;
+use scheduler::entity::{ClusterId, GroupId, NodeKey, ShardId};
+use scheduler::{Command, ConsumerGroup, Rejection, State};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Copy)]
+pub(crate) struct ConsumerGroups<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+/// Describes consumer groups, without their shards.
+pub(crate) fn views<'a>(
+    state: &'a State,
+    groups: impl IntoIterator<Item = ConsumerGroup<'a>>,
+    extents: &Extents,
+) -> Vec<ConsumerGroupView> {
+    let cluster = ClusterId::CONSUMERS;
+    let mut members: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for member in state.nodes(cluster) {
+        let shards = state
+            .node_load(NodeKey {
+                cluster,
+                node: member.id,
+            })
+            .leaders;
+        members
+            .entry(member.consumes)
+            .or_default()
+            .push(ConsumerView {
+                id: member.id,
+                alias: member.alias.clone(),
+                shards,
+            });
+    }
+    let views = groups.into_iter().map(|group| ConsumerGroupView {
+        id: group.id,
+        group: group.topic.name.clone(),
+        name: group.name.to_owned(),
+        members: members.remove(&Some(group.id)).unwrap_or_default(),
+        lag: shards(state, group, extents)
+            .try_fold(0, |sum: u64, shard| Some(sum.saturating_add(shard.lag?))),
+        shards: Vec::new(),
+    });
+    views.collect()
+}
+
+fn shards(
+    state: &State,
+    group: ConsumerGroup<'_>,
+    extents: &Extents,
+) -> impl Iterator<Item = ConsumedShardView> {
+    (0..)
+        .zip(state.shards(group.id))
+        .map(move |(number, shard)| {
+            let id = |group| ShardId { group, number };
+            let offset = state.offset(id(group.id));
+            let extent = extents.get(&id(group.topic.id));
+            ConsumedShardView {
+                number,
+                member: shard.holder().map(|(holder, _)| holder.node),
+                next_member: shard
+                    .handover
+                    .as_ref()
+                    .and(shard.leader)
+                    .map(|owner| owner.node),
+                offset,
+                end: extent.map(|extent| extent.end),
+                lag: extent.map(|extent| extent.lag(offset)),
+            }
+        })
+}
+
+impl ConsumerGroups<'_> {
+    /// The consumer groups of a cluster or of one `topic`, oldest first.
+    pub(crate) async fn list(
+        self,
+        cluster: &ClusterName,
+        topic: Option<&str>,
+        after: u64,
+        limit: usize,
+    ) -> Result<Page<ConsumerGroupView>> {
+        let select = |state: &State, cluster| {
+            let mut groups = match topic {
+                Some(name) => state.consumer_groups_of(find_group(state, cluster, name)?.id),
+                None => state.consumer_groups().collect(),
+            };
+            groups.retain(|group| group.topic.cluster == cluster && u64::from(group.id.0) > after);
+            groups.sort_by_key(|group| group.id);
+            Ok(Page::of(
+                groups
+                    .iter()
+                    .map(|group| (group.topic.id, group.name.to_owned())),
+                limit,
+            ))
+        };
+        let (Page { items, more }, _) = self.store.read_cluster(cluster, select).await?;
+        let extents = self
+            .extents(items.iter().map(|(topic, _)| *topic).collect())
+            .await?;
+        let items = self.store.local().read(|state| {
+            views(
+                state,
+                items
+                    .iter()
+                    .filter_map(|(topic, name)| state.consumer_group(*topic, name)),
+                &extents,
+            )
+        });
+        Ok(Page { items, more })
+    }
+
+    pub(crate) async fn get(self, name: &ConsumerGroupName) -> Result<ConsumerGroupView> {
+        let extents = self.extents_of(name).await?;
+        self.store.local().read(|state| {
+            let group = name.find(state)?;
+            let view = views(state, [group], &extents)
+                .pop()
+                .ok_or_else(|| missing(name))?;
+            Ok(ConsumerGroupView {
+                shards: shards(state, group, &extents).collect(),
+                ..view
+            })
+        })
+    }
+
+    pub(crate) async fn reset(self, name: &ConsumerGroupName, reset: OffsetReset) -> Result<u64> {
+        let resetting = async {
+            let extents = self.extents_of(name).await?;
+            let command = self
+                .store
+                .local()
+                .read(|state| reset_command(state, name.find(state)?, &reset, &extents))?;
+            self.store.change(command).await
+        };
+        let shards = reset
+            .shard
+            .map_or("all shards".to_owned(), |number| format!("shard {number}"));
+        audit_change(
+            &format!("reset {shards} of {name} to {:?}", reset.to),
+            resetting,
+        )
+        .await
+    }
+
+    pub(crate) async fn delete(self, name: &ConsumerGroupName) -> Result<u64> {
+        let command = |state: &State, _| {
+            Ok(Command::DeleteGroup {
+                group: name.find(state)?.id,
+            })
+        };
+        self.store
+            .administer(format!("delete {name}"), &name.cluster, command)
+            .await
+    }
+
+    /// Returns whether the broker's cluster has any consumer group.
+    pub(crate) async fn report_extents(
+        self,
+        session: &SessionName,
+        extents: Extents,
+    ) -> Result<bool> {
+        let session = self.store.session(session).await?;
+        let is_wanted = self.store.local().read(|state| {
+            state
+                .consumer_groups()
+                .any(|group| group.topic.cluster == session.node.cluster)
+        });
+        if is_wanted {
+            self.leader
+                .ask::<()>(BrokerRequest::ReportExtents(session, extents))
+                .await?;
+        }
+        Ok(is_wanted)
+    }
+
+    async fn extents_of(self, name: &ConsumerGroupName) -> Result<Extents> {
+        let (topic, _) = self
+            .store
+            .read(|state| Ok(name.find(state)?.topic.id))
+            .await?;
+        self.extents(BTreeSet::from([topic])).await
+    }
+
+    async fn extents(self, topics: BTreeSet<GroupId>) -> Result<Extents> {
+        // Until there is a consumer group, the leader may be too old for the request.
+        if topics.is_empty() {
+            return Ok(Extents::new());
+        }
+        self.leader.ask(BrokerRequest::Extents(topics)).await
+    }
+}
+
+fn reset_command(
+    state: &State,
+    group: ConsumerGroup<'_>,
+    reset: &OffsetReset,
+    extents: &Extents,
+) -> Result<Command> {
+    let topic = &group.topic.name;
+    let count = shard_count(state, group.id);
+    let numbers = match reset.shard {
+        Some(number) if number >= count => {
+            return Err(missing(format_args!("shard {topic}/{number}")));
+        }
+        Some(number) => number..number + 1,
+        None => 0..count,
+    };
+    let offsets = numbers.map(|number| {
+        let offset = match (
+            reset.to,
+            extents.get(&ShardId {
+                group: group.topic.id,
+                number,
+            }),
+        ) {
+            (ResetTarget::Earliest, _) => None,
+            (ResetTarget::Latest, Some(extent)) => Some(extent.end),
+            (ResetTarget::Latest, None) => {
+                return Err(Rejection::Waiting(format!(
+                    "no leader has reported the end of shard {topic}/{number}"
+                ))
+                .into());
+            }
+            (ResetTarget::Offset(offset), Some(extent))
+                if !(extent.start..=extent.end).contains(&offset) =>
+            {
+                return Err(Rejection::Invalid(format!(
+                    "shard {topic}/{number} has the offsets {} to {}",
+                    extent.start, extent.end
+                ))
+                .into());
+            }
+            (ResetTarget::Offset(offset), _) => Some(offset),
+        };
+        Ok((number, offset))
+    });
+    Ok(Command::ResetOffsets(
+        group.id,
+        offsets.collect::<Result<_>>()?,
+    ))
+}

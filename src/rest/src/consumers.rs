@@ -1,0 +1,70 @@
+//! Consumer groups.
+
+use scheduler::entity::{GroupId, NodeId};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = ConsumerGroup)]
+pub struct ConsumerGroupView {
+    pub id: GroupId,
+    /// The group that it reads.
+    pub group: String,
+    pub name: String,
+    pub members: Vec<ConsumerView>,
+    /// The records that it has yet to read; null unless the leaders of all shards report their ends.
+    pub lag: Option<u64>,
+    /// Absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: Vec<ConsumedShardView>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Consumer)]
+pub struct ConsumerView {
+    pub id: NodeId,
+    /// Usually its host and its process id.
+    pub alias: String,
+    /// The number of shards that are assigned to it.
+    pub shards: u32,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = ConsumedShard)]
+pub struct ConsumedShardView {
+    pub number: u32,
+    /// The member that holds it.
+    pub member: Option<NodeId>,
+    /// The member that gets it once the holder has stopped.
+    pub next_member: Option<NodeId>,
+    /// Of the next record to read; null if nothing is committed.
+    pub offset: Option<u64>,
+    /// The offset after its last record; null unless its leader reports that.
+    pub end: Option<u64>,
+    pub lag: Option<u64>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct ConsumerGroups {
+    pub consumers: Vec<ConsumerGroupView>,
+    /// The path of the next page.
+    pub next: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OffsetReset {
+    pub to: ResetTarget,
+    /// The number of one shard; by default all are reset.
+    pub shard: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ResetTarget {
+    /// The first record that retention has left.
+    Earliest,
+    /// The end that each shard's leader has last reported.
+    Latest,
+    Offset(u64),
+}

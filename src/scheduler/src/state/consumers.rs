@@ -1,0 +1,75 @@
+//! Consumer groups. Each is an assignment group in [`ClusterId::CONSUMERS`], with one shard for each of its topic and
+//! the name `TOPIC_ID/NAME`. Its members are ephemeral workers there, so they have leases and handovers like any other.
+
+use super::State;
+use crate::entity::*;
+
+/// A consumer group, while the state is locked.
+#[derive(Clone, Copy, Debug)]
+pub struct ConsumerGroup<'a> {
+    /// Its assignment group.
+    pub id: GroupId,
+    /// The group that it reads.
+    pub topic: &'a Group,
+    /// Unique for that topic.
+    pub name: &'a str,
+}
+
+impl ConsumerGroup<'_> {
+    pub(crate) fn stored_name(topic: GroupId, name: &str) -> String {
+        format!("{}/{name}", topic.0)
+    }
+}
+
+impl State {
+    /// The consumer groups of all clusters.
+    pub fn consumer_groups(&self) -> impl Iterator<Item = ConsumerGroup<'_>> {
+        self.groups_by_name(ClusterId::CONSUMERS, "")
+            .filter_map(|group| self.as_consumer_group(group))
+    }
+
+    /// The consumer groups of a topic, by name.
+    pub fn consumer_groups_of(&self, topic: GroupId) -> Vec<ConsumerGroup<'_>> {
+        let prefix = ConsumerGroup::stored_name(topic, "");
+        let later = self
+            .groups_by_name(ClusterId::CONSUMERS, &prefix)
+            .filter_map(|group| self.as_consumer_group(group));
+        later.take_while(|group| group.topic.id == topic).collect()
+    }
+
+    /// A topic's consumer group of this name.
+    pub fn consumer_group(&self, topic: GroupId, name: &str) -> Option<ConsumerGroup<'_>> {
+        self.as_consumer_group(self.group_named(
+            ClusterId::CONSUMERS,
+            &ConsumerGroup::stored_name(topic, name),
+        )?)
+    }
+
+    fn as_consumer_group<'a>(&'a self, group: &'a Group) -> Option<ConsumerGroup<'a>> {
+        let (topic, name) = group.name.split_once('/')?;
+        Some(ConsumerGroup {
+            id: group.id,
+            topic: self.group(GroupId(topic.parse().ok()?))?,
+            name,
+        })
+    }
+
+    /// The members of a consumer group, oldest first. Scans those of all groups.
+    pub fn consumers(&self, group: GroupId) -> impl Iterator<Item = &Node> {
+        self.nodes(ClusterId::CONSUMERS)
+            .filter(move |member| member.consumes == Some(group))
+    }
+
+    /// A member of any consumer group.
+    pub fn consumer(&self, node: NodeId) -> Option<&Node> {
+        self.node(NodeKey {
+            cluster: ClusterId::CONSUMERS,
+            node,
+        })
+    }
+
+    /// The committed offset of a consumer group's shard.
+    pub fn offset(&self, id: ShardId) -> Option<u64> {
+        self.offsets.get(&id).copied()
+    }
+}

@@ -1,0 +1,226 @@
+//! Random histories of one consumer group.
+
+use super::fleet::{CLUSTER, Fleet};
+use crate::entity::*;
+use crate::{Command, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State};
+use std::collections::BTreeMap;
+
+const STEPS: u64 = 150;
+
+struct Rig {
+    fleet: Fleet,
+    topic: GroupId,
+    group: GroupId,
+}
+
+impl Rig {
+    fn new(seed: u64) -> Rig {
+        let mut fleet = Fleet::new(seed);
+        (0..3).for_each(|_| _ = fleet.add_broker(Resources::ZERO, 100));
+        let topic = fleet.add_group(
+            GroupOptions::default(),
+            &vec![ShardLoad::default(); 1 + seed as usize % 9],
+        );
+        fleet.check =
+            Box::new(|state| assert_eq!(State::restore(state.records()).as_ref(), Ok(state)));
+        let mut rig = Rig {
+            fleet,
+            topic,
+            group: GroupId(topic.0 + 1),
+        };
+        rig.join(0);
+        rig
+    }
+
+    fn join(&mut self, incarnation: u128) {
+        let consumer = NewConsumer {
+            topic: self.topic,
+            name: "billing".to_owned(),
+            incarnation,
+            alias: String::new(),
+        };
+        assert_eq!(
+            self.fleet.apply(Command::JoinConsumers(consumer)),
+            Reply::Done
+        );
+    }
+
+    fn members(&self) -> Vec<Session> {
+        let members = self.fleet.state.consumers(self.group);
+        members
+            .map(|member| Session {
+                node: NodeKey {
+                    cluster: ClusterId::CONSUMERS,
+                    node: member.id,
+                },
+                epoch: member.epoch,
+            })
+            .collect()
+    }
+
+    fn owners(&self) -> Vec<Option<Leader>> {
+        self.fleet
+            .state
+            .shards(self.group)
+            .iter()
+            .map(|shard| shard.leader)
+            .collect()
+    }
+
+    fn moved_since(&self, before: &[Option<Leader>]) -> usize {
+        self.owners()
+            .iter()
+            .zip(before)
+            .filter(|(now, before)| now != before)
+            .count()
+    }
+
+    /// A commit of the member that has started a shard.
+    fn commit(&self, number: u32, offset: u64) -> Option<OffsetCommit> {
+        let id = ShardId {
+            group: self.group,
+            number,
+        };
+        let shard = self.fleet.state.shard(id)?;
+        let incarnation = self
+            .fleet
+            .state
+            .consumer(shard.acting_leader()?.node)?
+            .incarnation;
+        Some(OffsetCommit {
+            shard: id,
+            incarnation,
+            epoch: shard.leader_epoch,
+            offset,
+        })
+    }
+}
+
+#[test]
+fn shards_are_even_move_only_if_they_must_and_take_commits_from_one_member() {
+    for seed in 0..200 {
+        let mut rig = Rig::new(seed);
+        // For shard 0: each member that has started it, and whether the last of them may still commit.
+        let mut starts = Vec::from_iter(rig.commit(0, 0));
+        let mut may_commit = true;
+        for step in 1..STEPS {
+            let before = rig.owners();
+            let members = rig.members();
+            let member = members.get(rig.fleet.random.below(4) as usize).copied();
+            match (rig.fleet.random.below(12), member) {
+                (0, _) => {
+                    _ = rig.fleet.apply(Command::UpdateGroup(GroupChange {
+                        group: rig.topic,
+                        shards: Some(before.len() as u32 + 1),
+                        ..GroupChange::default()
+                    }))
+                }
+                (1, _) => {
+                    rig.fleet.apply(Command::ResetOffsets(
+                        rig.group,
+                        BTreeMap::from([(0, None)]),
+                    ));
+                    may_commit = false;
+                }
+                (2..=7, Some(member)) => {
+                    let owned = rig.fleet.state.node_load(member.node).leaders as usize;
+                    may_commit &= rig
+                        .fleet
+                        .state
+                        .node(member.node)
+                        .map(|node| node.incarnation)
+                        != starts.last().map(|start| start.incarnation);
+                    rig.fleet.apply(Command::FenceNode(member));
+                    assert_eq!(rig.moved_since(&before), owned, "seed {seed}");
+                }
+                (_, Some(from)) => {
+                    _ = rig.fleet.apply(Command::FinishHandovers {
+                        from,
+                        revision: u64::MAX,
+                        only: None,
+                    })
+                }
+                (_, None) => {
+                    (0..2).for_each(|_| rig.join(step.into()));
+                    assert_eq!(
+                        rig.moved_since(&before),
+                        before.len() / (members.len() + 1),
+                        "seed {seed}"
+                    );
+                }
+            }
+            let state = &rig.fleet.state;
+            let shares = Vec::from_iter(
+                rig.members()
+                    .iter()
+                    .map(|member| state.node_load(member.node).leaders),
+            );
+            let shards = state.shards(rig.topic).len() as u32;
+            assert!(
+                shares.is_empty() || shares.iter().sum::<u32>() == shards,
+                "seed {seed}"
+            );
+            assert!(
+                shares.iter().max().copied() <= shares.iter().min().map(|least| least + 1),
+                "seed {seed}"
+            );
+            if let Some(start) = rig
+                .commit(0, 0)
+                .filter(|start| Some(start) != starts.last())
+            {
+                starts.push(start);
+                may_commit = true;
+            }
+            for (age, start) in starts.iter().rev().take(3).enumerate() {
+                let reply = rig.fleet.apply(Command::CommitOffset(OffsetCommit {
+                    offset: step,
+                    ..*start
+                }));
+                assert_eq!(
+                    reply == Reply::Done,
+                    age == 0 && may_commit,
+                    "seed {seed}, step {step}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn offsets_outlast_the_members_and_go_with_the_topic() {
+    let mut rig = Rig::new(3);
+    let commit = rig.commit(1, 7).unwrap();
+    let revision = rig.fleet.state.revision();
+    rig.fleet.apply(Command::CommitOffset(commit.clone()));
+    for refused in [
+        Command::CommitOffset(OffsetCommit {
+            offset: 6,
+            ..commit
+        }),
+        Command::DeleteGroup { group: rig.group },
+    ] {
+        assert!(matches!(rig.fleet.apply(refused), Reply::Refused(_)));
+    }
+    assert_eq!(rig.fleet.state.revision(), revision);
+    rig.fleet.run(6);
+    assert_eq!(rig.members(), []);
+    assert_eq!(rig.fleet.state.offset(commit.shard), Some(7));
+    assert_eq!(rig.fleet.state.unhealthy_shards().len(), 0);
+    assert!(
+        rig.fleet
+            .state
+            .clusters()
+            .map(|cluster| cluster.id)
+            .eq([CLUSTER])
+    );
+    rig.join(1);
+    rig.fleet.apply(Command::DeleteCluster {
+        cluster: CLUSTER,
+        force: true,
+    });
+    assert_eq!(
+        rig.fleet.state.records().count(),
+        2,
+        "the counters and the empty pool"
+    );
+}
