@@ -90,9 +90,38 @@ fn job_that_exits_after_every_long_run_is_counted_and_reported() -> Result<()> {
         has_problem(
             health,
             "restarting",
-            "jobs/0 has failed 3 times, last on broker 1",
+            "jobs/0 has failed 3 times in a row, last on broker 1",
         )
     })?;
     ensure!(fleet.ctl("shard list")?.contains("RESTARTS"));
+    Ok(())
+}
+
+#[test]
+fn stopping_a_worker_whose_release_has_failed_does_not_pass_for_scaling_in() -> Result<()> {
+    let mut fleet = Fleet::with_script(
+        0,
+        WORKER,
+        "[[ -e new$PLACEMENT_NODE ]] && exit 3; exec sleep 600",
+    )?;
+    let mut first = 0;
+    for number in 1..=3 {
+        fleet.start_worker(number, &[])?;
+        first = fleet.wait_for_exactly(number as usize)?[0];
+    }
+    fleet.create_jobs(3, 3)?;
+    fleet.wait_for("health", |health| health["writable"] == 3)?;
+    fleet.touch(&format!("new{first}"))?;
+    fleet.ctl("restart start")?;
+    fleet.wait_for("restarts", |all| {
+        all["restarts"][0]["blocked_by"]
+            .to_string()
+            .contains("has failed")
+    })?;
+    fleet.process(1).signal(Signal::Terminate)?;
+    fleet.wait_for_exactly(2)?;
+    super::fleet::outlast(40);
+    let all = fleet.wait_for("restarts", |_| true)?;
+    ensure!(all["restarts"][0]["node"] == first, "{all}");
     Ok(())
 }

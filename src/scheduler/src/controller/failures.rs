@@ -247,6 +247,12 @@ impl Failures {
             .collect()
     }
 
+    /// The brokers on which each shard has failed.
+    pub(super) fn sites(&self) -> impl Iterator<Item = (ShardId, impl Iterator<Item = NodeKey>)> {
+        let all = self.shards.iter();
+        all.map(|(id, history)| (*id, history.brokers.keys().copied()))
+    }
+
     fn unsettled(&self) -> impl Iterator<Item = &History> {
         let all = self.shards.iter();
         all.filter(|(id, history)| history.origin.is_some() && !self.wandering.contains(id))

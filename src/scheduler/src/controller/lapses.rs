@@ -31,6 +31,8 @@ pub struct Runs {
     pub blamed: BTreeSet<NodeId>,
     /// Why a rolling restart does not trust the broker that it has restarted.
     pub failed_restart: Option<String>,
+    /// The shards that were failing before that restart.
+    pub excused: BTreeSet<ShardId>,
 }
 
 #[derive(Debug, Default)]
@@ -65,7 +67,7 @@ impl Lapse {
     pub(super) fn describe(&self, state: &State, id: ShardId) -> String {
         let group = state.group(id.group).map_or("", |group| &group.name);
         let times = if self.in_a_row > 1 {
-            format!(" {} times, last", self.in_a_row)
+            format!(" {} times in a row, last", self.in_a_row)
         } else {
             String::new()
         };

@@ -131,7 +131,7 @@ impl<H: Host> Core<H> {
             state,
             observed: &observed,
             reports: &reports,
-            blamed: &failures.failed_shards,
+            failures: &failures,
             now,
             log_time,
         };

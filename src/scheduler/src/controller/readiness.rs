@@ -110,6 +110,7 @@ impl Readiness {
         self.unready
             .iter()
             .filter(|unready| unready.leads && (unready.node == broker || was_its(&unready.shard)))
+            .filter(|unready| !self.runs.excused.contains(&unready.shard))
             .max_by_key(|unready| unready.state)
     }
 
@@ -486,7 +487,7 @@ impl<H: Host> Core<H> {
                 self.host.now_ms(),
             );
             self.failures.lock().annotate(cluster, &mut readiness);
-            readiness.runs.failed_restart = self.soaks.lock().failure(cluster);
+            self.soaks.lock().annotate(cluster, &mut readiness.runs);
             readiness
         }))
     }

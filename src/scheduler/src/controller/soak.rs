@@ -1,8 +1,10 @@
 //! Watches the broker that a rolling restart has restarted, so that a release that fails after a while goes no further.
 //!
 //! A new version runs on that broker, and also wherever its jobs have gone if it is on those disks already. Both must
-//! work for the soak time. A worker returns empty, so the first one gets a job back as a canary.
+//! work for the soak time. A worker returns empty, so it gets canaries: a job of each group that is untested.
 
+use super::failures::Failures;
+use super::readiness::Runs;
 use super::readiness::ShardReports;
 use super::{Core, Host};
 use crate::constraints::Urgency;
@@ -59,6 +61,8 @@ struct Soak {
     has_ephemeral: bool,
     /// Whether a broker has passed while it led a shard.
     is_tested: bool,
+    /// The groups whose canaries have passed.
+    tested: BTreeSet<GroupId>,
     /// Whether the previous worker has never returned. A release that cannot start looks the same.
     has_skipped: bool,
     turn: Watch,
@@ -76,6 +80,11 @@ struct Watch {
     moved: BTreeSet<ShardId>,
     starting: BTreeSet<ShardId>,
     working_since: Option<Millis>,
+    gone_since: Option<Millis>,
+    /// The groups of its canaries; `None` until they are chosen.
+    canaries: Option<BTreeSet<GroupId>>,
+    /// Whether any verdict was a failure.
+    has_failed: bool,
     verdict: Verdict,
 }
 
@@ -84,7 +93,7 @@ pub(super) struct Inputs<'a> {
     pub(super) state: &'a State,
     pub(super) observed: &'a Observations,
     pub(super) reports: &'a ShardReports,
-    pub(super) blamed: &'a BTreeMap<NodeKey, usize>,
+    pub(super) failures: &'a Failures,
     pub(super) now: Millis,
     pub(super) log_time: Millis,
 }
@@ -103,6 +112,7 @@ impl Soaks {
             soak.follow_shards(turn, inputs);
             let serving = soak.follow_broker(turn, inputs.state);
             soak.turn.verdict = soak.judge(turn, serving, inputs, &mut canaries);
+            soak.turn.has_failed |= matches!(soak.turn.verdict, Verdict::Failed(_));
         }
         canaries
     }
@@ -114,10 +124,13 @@ impl Soaks {
             .is_some_and(|soak| !soak.is_tested || soak.turn.working_since.is_none())
     }
 
-    pub(super) fn failure(&self, cluster: ClusterId) -> Option<String> {
-        match &self.0.get(&cluster)?.turn.verdict {
-            Verdict::Failed(reason) => Some(reason.clone()),
-            _ => None,
+    pub(super) fn annotate(&self, cluster: ClusterId, runs: &mut Runs) {
+        let Some(soak) = self.0.get(&cluster) else {
+            return;
+        };
+        runs.excused.clone_from(&soak.excused);
+        if let Verdict::Failed(reason) = &soak.turn.verdict {
+            runs.failed_restart = Some(reason.clone());
         }
     }
 }
@@ -136,10 +149,8 @@ impl Soak {
                 .state
                 .walk(cluster, None)
                 .map(|(cursor, _)| cursor.shard);
-            soak.turn
-                .moved
+            soak.shards
                 .extend(all.filter(|id| inputs.state.options(id.group).is_assignment()));
-            soak.shards.clone_from(&soak.turn.moved);
         } else {
             soak.excused.extend(
                 inputs
@@ -183,9 +194,9 @@ impl Soak {
             }
         }
         let is_led = |id| state.shard(id).is_some_and(|shard| shard.leader.is_some());
-        self.turn
-            .starting
-            .retain(|id| is_led(*id) && reports.awaits_leader(state, *id));
+        self.turn.starting.retain(|id| {
+            is_led(*id) && !self.excused.contains(id) && reports.awaits_leader(state, *id)
+        });
         let lapsed = reports
             .lapses
             .open(cluster)
@@ -220,6 +231,8 @@ impl Soak {
             epoch: broker.epoch,
         });
         watch.has_left = false;
+        watch.gone_since = None;
+        watch.canaries = None;
         watch.working_since = None;
         self.brokers.insert(broker.id);
         Some(key)
@@ -247,6 +260,7 @@ impl Soak {
         if soak_ms > 0
             && let Some(verdict) = self.trouble(cluster, inputs)
         {
+            self.turn.canaries = None;
             self.turn.working_since = None;
             return verdict;
         }
@@ -259,11 +273,10 @@ impl Soak {
             Some(key) => {
                 let leads = state.node_load(key).leaders > 0;
                 if self.turn.working_since.is_none() && self.turn.starting.is_empty() {
-                    let canary = (!leads && !self.is_tested)
-                        .then(|| self.canary(key, inputs))
-                        .flatten();
-                    self.turn.working_since = canary.is_none().then_some(now);
-                    canaries.extend(canary);
+                    match self.turn.canaries {
+                        None => canaries.extend(self.choose_canaries(key, inputs)),
+                        Some(_) => self.turn.working_since = Some(now),
+                    }
                 }
                 let lapsed = reports
                     .lapses
@@ -276,6 +289,8 @@ impl Soak {
                         || is_late && lapsed <= since && !self.turn.has_crashed
                 });
                 self.is_tested |= has_soaked && leads;
+                self.tested
+                    .extend(self.turn.canaries.iter().flatten().filter(|_| has_soaked));
                 has_soaked
             }
         };
@@ -290,7 +305,7 @@ impl Soak {
         }
     }
 
-    /// The verdict while a shard that may run the new version is not trusted, or a restarted broker is blamed.
+    /// The verdict while a shard that may run the new version is not trusted, or has failed only on restarted brokers.
     fn trouble(&self, cluster: ClusterId, inputs: &Inputs<'_>) -> Option<Verdict> {
         let lapses = inputs
             .reports
@@ -304,10 +319,21 @@ impl Soak {
                 Verdict::Pending
             });
         }
+        let is_new = |key: &NodeKey| key.cluster == cluster && self.brokers.contains(&key.node);
         let blamed = inputs
-            .blamed
+            .failures
+            .failed_shards
             .keys()
-            .find(|key| key.cluster == cluster && self.brokers.contains(&key.node))?;
+            .copied()
+            .find(is_new)
+            .or_else(|| {
+                inputs.failures.sites().find_map(|(id, mut sites)| {
+                    let first = sites.next().filter(is_new)?;
+                    let has_escaped = !self.brokers.contains(&inputs.state.shard(id)?.leader?.node);
+                    (has_escaped && !self.excused.contains(&id) && sites.all(|key| is_new(&key)))
+                        .then_some(first)
+                })
+            })?;
         Some(match &self.turn.verdict {
             failed @ Verdict::Failed(_) => failed.clone(),
             _ => Verdict::Failed(format!(
@@ -319,43 +345,67 @@ impl Soak {
 
     fn is_scaled_in(&mut self, turn: &Turn, state: &State, now: Millis) -> bool {
         let key = turn.broker.node;
-        if !self.has_ephemeral || state.node(key).is_some() {
+        if !self.has_ephemeral
+            || self.turn.has_failed
+            || self.turn.has_crashed
+            || state.node(key).is_some()
+        {
             return false;
         }
-        if self.turn.returned.is_some() {
-            return self.turn.has_left;
-        }
+
         let has_spare = state
             .nodes(key.cluster)
             .filter(|broker| broker.may_follow())
             .count()
             > 1;
-        let has_waited = now >= *self.turn.working_since.get_or_insert(now) + REPLACEMENT_MS;
-        has_waited && !self.has_skipped && (has_spare || turn.is_last && !self.brokers.is_empty())
+        let has_waited = now >= *self.turn.gone_since.get_or_insert(now) + REPLACEMENT_MS;
+        let may_skip = !self.has_skipped && (has_spare || turn.is_last && !self.brokers.is_empty());
+        has_waited && (self.turn.has_left || may_skip)
     }
 
-    /// Gives a worker back the job of the lowest priority.
-    fn canary(
-        &mut self,
-        worker: NodeKey,
-        Inputs {
-            state, observed, ..
-        }: &Inputs<'_>,
-    ) -> Option<Command> {
-        let jobs = self.turn.moved.difference(&self.excused).filter_map(|id| {
-            let group = state
-                .group(id.group)
-                .filter(|group| group.options.is_assignment())?;
-            Some((group.policy.priority, *id))
-        });
-        let mut targets = observed.targets(state, worker.cluster);
-        BTreeSet::from_iter(jobs).into_iter().find_map(|(_, id)| {
-            let to = targets.leader_by(id, Urgency::Failover, |node| {
-                (node == worker.node).then_some(())
-            })?;
-            self.turn.starting.insert(id);
-            Some(Command::transfer(id, state.shard(id)?, to))
-        })
+    /// Gives a worker back one job of each untested group, the lowest priority first. If it had none and nothing is
+    /// tested, it gets any one job.
+    fn choose_canaries(&mut self, worker: NodeKey, inputs: &Inputs<'_>) -> Vec<Command> {
+        let state = inputs.state;
+        let is_job = |id: &ShardId| {
+            state.options(id.group).is_assignment()
+                && !self.excused.contains(id)
+                && !self.tested.contains(&id.group)
+        };
+        let mut jobs = Vec::from_iter(
+            state
+                .walk(worker.cluster, None)
+                .map(|(cursor, shard)| (cursor.shard, shard))
+                .filter(|(id, _)| is_job(id)),
+        );
+        let mut groups = BTreeSet::from_iter(
+            jobs.iter()
+                .filter(|(_, shard)| shard.is_led_by(worker.node))
+                .map(|(id, _)| id.group),
+        );
+        let takes_any = !self.is_tested && !self.turn.moved.iter().any(is_job);
+        jobs.retain(|(id, _)| takes_any || self.turn.moved.contains(id));
+        let mut targets = inputs.observed.targets(state, worker.cluster);
+        let mut transfers = Vec::new();
+        for (id, shard) in jobs.into_iter().rev() {
+            let is_needed = if takes_any {
+                groups.is_empty()
+            } else {
+                !groups.contains(&id.group)
+            };
+            if is_needed
+                && let Some(to) = targets.leader_by(id, Urgency::Failover, |node| {
+                    (node == worker.node).then_some(())
+                })
+            {
+                groups.insert(id.group);
+                self.turn.starting.insert(id);
+                transfers.push(Command::transfer(id, shard, to));
+            }
+        }
+        // A transfer can be refused, so the choice stands only once the worker has them all.
+        self.turn.canaries = transfers.is_empty().then_some(groups);
+        transfers
     }
 }
 

@@ -70,6 +70,11 @@ impl Suspicion {
             Symptom::Isolated => "that the other brokers can replicate from its address",
             Symptom::Unreachable => "its firewall and its registered address",
         };
+        if self.symptom == Symptom::Failing {
+            return format!(
+                "check {cause}, and then drain it or run `placement-ctl broker uncordon {broker}`"
+            );
+        }
         let seconds = self.probation / 1_000;
         format!(
             "check {cause}, or drain it; it is trusted again after {seconds} s without the fault, or after \

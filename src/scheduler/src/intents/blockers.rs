@@ -52,7 +52,7 @@ impl IntentContext<'_> {
             return Some((reason, UNREACHABLE_REMEDY.to_owned()));
         }
         let is_led = shard.leader.is_some_and(|it| !self.down.contains(it.node));
-        (!is_led).then(|| {
+        (!is_led && !shard.is_waiting()).then(|| {
             let reason = format!("shard {} has no live leader to copy from", self.name(id));
             let remedy = "start the brokers that are down; `placement-ctl shard recover --all --dry-run` shows the rest";
             (reason, remedy.to_owned())

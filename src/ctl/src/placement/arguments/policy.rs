@@ -22,7 +22,7 @@ pub struct Policy {
     /// Whether an incomplete replica may become leader when no other is left [default: ask]
     #[arg(long, value_enum, value_name = "WHEN")]
     pub unclean: Option<Unclean>,
-    /// Groups with a higher priority get new leaders first [default: 0]
+    /// Groups with a higher priority get new leaders first, and displace others in a full pool [default: 0]
     #[arg(long, value_name = "N")]
     pub priority: Option<u8>,
 }

@@ -210,7 +210,7 @@ pub enum RestartCommand {
         /// Broker ids in restart order [default: all serving brokers]
         #[arg(value_name = "BROKERS")]
         nodes: Vec<u32>,
-        /// Stop each broker even if shards then refuse writes
+        /// Stop each broker even if shards then refuse writes, and do not watch the new version for failures
         #[arg(long)]
         force: bool,
         #[command(flatten)]

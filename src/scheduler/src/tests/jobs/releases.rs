@@ -137,3 +137,60 @@ fn a_new_leader_of_the_center_finds_a_bad_release_again() -> Checked {
     }
     Ok(())
 }
+
+/// Three workers, of which the last has no jobs.
+fn pool() -> Result<World, String> {
+    let mut world = World::new(0);
+    (0..2).for_each(|_| world.add_worker_with(&[], None));
+    world.add_jobs(2, 0, None);
+    world.add_jobs(2, 9, None);
+    world.fleet.balances_counts = false;
+    world.add_worker_with(&[], None);
+    world.run(20)?;
+    Ok(world)
+}
+
+#[test]
+fn canaries_cover_each_group_and_a_worker_without_jobs() -> Checked {
+    let urgent = ShardId {
+        group: GroupId(2),
+        number: 0,
+    };
+    for shard in [Some(urgent), None] {
+        let mut world = pool()?;
+        let worker = world
+            .owners()
+            .find(|(id, _)| Some(*id) == shard)
+            .map_or(NodeId(3), |(_, owner)| owner);
+        world.released = world.fleet.now;
+        world.faults.push(Fault {
+            worker: Some(worker),
+            shard,
+            uptime: 5,
+        });
+        world.begin_turn(worker)?;
+        assert!(matches!(world.watch_turn(300)?, Verdict::Failed(_)));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_job_that_was_failing_before_does_not_hold_up_a_restart() -> Checked {
+    let mut world = pool()?;
+    let shard = ShardId {
+        group: GroupId(1),
+        number: 0,
+    };
+    world.faults.push(Fault {
+        worker: None,
+        shard: Some(shard),
+        uptime: 0,
+    });
+    world.run(60)?;
+    let (_, worker) = world.owners().next().expect("an owner");
+    world.begin_turn(worker)?;
+    let began = world.fleet.now;
+    world.watch_turn(100)?;
+    assert!(world.fleet.now < began + 50_000);
+    Ok(())
+}

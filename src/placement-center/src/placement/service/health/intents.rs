@@ -15,8 +15,8 @@ use std::ops::Bound;
 /// How long a broker may take to begin its shutdown, and to return, before its restart counts as blocked.
 const SHUTDOWN_GRACE: Millis = 5_000;
 const RETURN_GRACE: Millis = 60_000;
-const ROLLBACK: &str =
-    "see the log, go back to the previous version and uncordon the restarted broker";
+const ROLLBACK: &str = "install the previous version and restart the broker that has the new one; the restart goes on \
+    once the shards have lasted. To roll out a fix instead, run `placement-ctl restart stop` and start again";
 
 pub(super) async fn of(
     load: Load<'_>,
@@ -119,7 +119,10 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
     let failing = awaited
         .into_iter()
         .find(|it| it.state == ShardState::Failing);
-    let otherwise = restarted.map_or("", |_| ", or stop the restart and start it with --force");
+    let otherwise = restarted.map_or(
+        "",
+        |_| ", or stop the restart and start it with --force, which checks nothing",
+    );
     let blocker = failing.map(|it| {
         (
             describe(state, it),
@@ -128,7 +131,7 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
     });
     let failed = restarted
         .and(readiness.runs.failed_restart.clone())
-        .map(|reason| (reason, format!("{ROLLBACK}{otherwise}")));
+        .map(|reason| (reason, ROLLBACK.to_owned()));
     *intent = intent.clone().blocked_by(leaderless.or(failed).or(blocker));
 }
 

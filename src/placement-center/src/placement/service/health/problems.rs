@@ -7,7 +7,7 @@ use scheduler::controller::readiness::{Readiness, ShardState, Unready};
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Resource, ShardId};
 use scheduler::load::{Freshness, Summary};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum brokers listed in one message.
 const NAMED_MAX: usize = 10;
@@ -133,7 +133,15 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
                       restart any worker that has a cap";
         return Some(warning("no_capacity", message, remedy));
     }
-    let shards: Vec<ShardId> = waiting(state, cluster).collect();
+    // The shards of a swap wait only for each other.
+    let planned = BTreeSet::from_iter(
+        state
+            .active_plan(cluster)
+            .into_iter()
+            .flat_map(|plan| &plan.moves)
+            .map(|step| step.shard()),
+    );
+    let shards = Vec::from_iter(waiting(state, cluster).filter(|id| !planned.contains(id)));
     let groups = shards
         .chunk_by(|one, next| one.group == next.group)
         .filter_map(|shards| {
@@ -251,7 +259,7 @@ pub(super) fn of_runs(state: &State, cluster: ClusterId, readiness: &Readiness) 
         warning(
             "restarting",
             message,
-            "see the broker's log, or try another broker with `placement-ctl shard transfer`",
+            "see the broker's log, or try another broker with `placement-ctl shard transfer --to`",
         )
     });
     let empty = Vec::from_iter(readiness.runs.blamed.iter().copied().filter(|node| {
