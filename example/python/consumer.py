@@ -3,6 +3,8 @@
 import argparse
 import json
 import logging
+import signal
+import sys
 import time
 from urllib.parse import quote
 from urllib.request import urlopen
@@ -32,6 +34,7 @@ def main() -> None:
     parser.add_argument("name", help="the consumer group")
     parser.add_argument("--center", default="127.0.0.1:8871")
     flags = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     with Client(flags.center, cluster="tiny:main") as client, client.consume(flags.topic, flags.name) as consumer:
         for shard in consumer:
             try:

@@ -333,6 +333,12 @@ impl ConsumedShard {
             .await
             .map_err(|error| match error {
                 Error::Unavailable { message, leader } => Error::OutcomeUnknown { message, leader },
+                Error::Deposed => {
+                    self.shared
+                        .state
+                        .send_modify(|state| drop(state.assigned.remove(&self.key)));
+                    Error::Deposed
+                }
                 error => error,
             })?;
         self.shared.state.send_modify(|state| {

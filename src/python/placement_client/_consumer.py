@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Self
 
 from . import _arguments as check
-from ._errors import Error, InvalidError, OutcomeUnknownError, UnavailableError
+from ._errors import DeposedError, Error, InvalidError, OutcomeUnknownError, UnavailableError
 from ._fork import check_process
 from ._pb.placement.v1 import consumers_pb2 as pb
 from ._pb.placement.v1.placement_pb2 import ClusterName
@@ -129,6 +129,10 @@ class Consumer:
             self._transport.call(SERVICE + "CommitOffset", request, pb.CommitOffsetResponse)
         except UnavailableError as error:
             raise OutcomeUnknownError(*error.args) from None
+        except DeposedError as error:
+            with self._changed:
+                self._assigned.pop(key, None)
+            raise DeposedError("the consumer has lost the shard, or its offset was reset", error.code) from None
         with self._changed:
             if held := self._assigned.get(key):
                 held.offset = max(held.offset, offset)

@@ -41,6 +41,7 @@ pub struct ConsumedShardView {
     pub offset: Option<u64>,
     /// The offset after its last record; null unless its leader reports that.
     pub end: Option<u64>,
+    /// Null without `end`, or if `offset` stays beyond it.
     pub lag: Option<u64>,
 }
 

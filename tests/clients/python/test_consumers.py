@@ -32,6 +32,10 @@ class Consumers(unittest.TestCase):
         self.assertEqual(len(self.center.show("consumer show orders billing")["members"]), 1)
         self.client.groups.update("orders", shards=5)
         until("all shards", lambda: len(first.poll()) == 5)
+        stale = first.poll()[0]
+        self.center.ctl("consumer reset orders billing --shard 0 --to 3")
+        self.assertRaises(DeposedError, stale.commit, 9)
+        self.assertNotIn(stale, first.poll())
         self.assertIsNone(self.center.show("consumer list")["consumers"][0]["lag"])
         self.client.groups.delete("orders")
         self.assertRaisesRegex(RefusedError, "no group", until, "the end", lambda: first.poll(1) is None)

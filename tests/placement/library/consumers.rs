@@ -107,6 +107,8 @@ fn consumers_read_each_record_through_the_death_of_a_member_and_of_a_broker() ->
             .is_none()
             .then_some(())
     })?;
+    own.block_on(async { first.poll().await?[0].commit(999).await })?;
+    fleet.shows("consumer show orders billing", "beyond the end")?;
     own.block_on(first.leave())?;
     ctl.run("consumer reset orders billing --to latest")?;
     let shown: Value = serde_json::from_str(&ctl.run("consumer show orders billing -o json")?)?;

@@ -126,7 +126,10 @@ fn details(view: &ConsumerGroupView) -> String {
             ("SHARD", |shard| cell(&shard.number)),
             ("OFFSET", |shard| cell(&shard.offset)),
             ("END", |shard| cell(&shard.end)),
-            ("LAG", |shard| cell(&shard.lag)),
+            ("LAG", |shard| match (shard.end, shard.lag) {
+                (Some(_), None) => "beyond the end".to_owned(),
+                _ => cell(&shard.lag),
+            }),
             ("MEMBER", |shard| cell(&shard.member)),
         ],
         &[("MOVING TO", |shard| cell(&shard.next_member))],

@@ -117,8 +117,7 @@ pub struct Core<H> {
     shard_reports: Mutex<readiness::ShardReports>,
     failures: Mutex<failures::Failures>,
     soaks: Mutex<soak::Soaks>,
-    /// Each broker's report, and when it has arrived.
-    extents: Mutex<BTreeMap<NodeKey, (Millis, Extents)>>,
+    extents: Mutex<extents::ExtentReports>,
     copies: Mutex<copies::Copies>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
@@ -187,7 +186,7 @@ impl<H: Host> Core<H> {
         *self.copies.lock() = copies::Copies::default();
         *self.soaks.lock() = soak::Soaks::default();
         self.loads.lock().clear();
-        self.extents.lock().clear();
+        *self.extents.lock() = extents::ExtentReports::default();
         self.fingerprints.lock().clear();
         self.churn.lock().clear();
         self.unstable_since.lock().clear();

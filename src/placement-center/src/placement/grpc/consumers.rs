@@ -105,7 +105,14 @@ pub(super) async fn report_extents(
         .shards
         .into_iter()
         .map(|ShardExtent { shard, start, end }| {
-            Ok((shard_id_from(shard)?, Extent { start, end }))
+            Ok((
+                shard_id_from(shard)?,
+                Extent {
+                    start,
+                    end,
+                    overrun: None,
+                },
+            ))
         });
     let extents = extents.collect::<Result<_>>()?;
     let wanted = services

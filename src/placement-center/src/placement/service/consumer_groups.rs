@@ -78,7 +78,7 @@ fn shards(
                     .map(|owner| owner.node),
                 offset,
                 end: extent.map(|extent| extent.end),
-                lag: extent.map(|extent| extent.lag(offset)),
+                lag: extent.and_then(|extent| extent.lag(offset)),
             }
         })
 }
@@ -227,7 +227,14 @@ fn reset_command(
             }),
         ) {
             (ResetTarget::Earliest, _) => None,
-            (ResetTarget::Latest, Some(extent)) => Some(extent.end),
+            (ResetTarget::Latest, Some(extent)) => {
+                // The report may be older than a commit.
+                let committed = state.offset(ShardId {
+                    group: group.id,
+                    number,
+                });
+                Some(extent.end).max(extent.lag(committed).and(committed))
+            }
             (ResetTarget::Latest, None) => {
                 return Err(Rejection::Waiting(format!(
                     "no leader has reported the end of shard {topic}/{number}"

@@ -6,6 +6,7 @@ use super::lookup::check_listener;
 use super::names::ConsumerGroupName;
 use super::store::Store;
 use crate::error::ServiceError;
+use scheduler::controller::Host;
 use scheduler::controller::liveness::Heartbeat;
 use scheduler::entity::{ClusterId, Node, NodeId, NodeKey, ShardId};
 use scheduler::{Command, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State};
@@ -132,9 +133,13 @@ impl Consumers<'_> {
             Ok(Some(found)) if found.1.revision >= progress.seen => Some(found),
             _ => self.store.read(read).await?.0,
         };
-        let Some((session, held)) = found else {
+        let Some((session, mut held)) = found else {
             return Ok(None);
         };
+        if self.follows_restore(name, progress.seen) {
+            held.shards.clear();
+            held.revision = progress.seen;
+        }
         let heartbeat = Heartbeat {
             session,
             applied_revision: progress.applied,
@@ -151,6 +156,20 @@ impl Consumers<'_> {
             Err(ServiceError::NotFound(_) | ServiceError::Placement(_)) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether members that a backup does not know may still have leases from before its restore.
+    fn follows_restore(self, name: &ConsumerGroupName, seen: u64) -> bool {
+        let times = self.leader.lease_times();
+        let restored_at = |state: &State| {
+            Some(
+                state
+                    .cluster_identity(name.topic(state).ok()?.cluster)?
+                    .restored_at,
+            )
+        };
+        self.leader.controller.core.host.now_ms() < u64::from(times.lease) + u64::from(times.drift)
+            && self.store.local().read(restored_at) > Some(seen)
     }
 
     pub(crate) async fn commit(

@@ -219,7 +219,7 @@ structs! {
     HeartbeatAck { lease_ms, state, leaders, config_version };
     LastHeartbeat { silent_ms, heartbeat };
     ExpiredLease { session, frozen };
-    Extent { start, end };
+    Extent { start, end, overrun };
     LogEnd { shard, leader_epoch, last_epoch, end };
     ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms } since 4 { 1: restarts };
     ShardReport { sequence, revision, shards } since 4 { 1: copies };
