@@ -49,6 +49,8 @@ pub struct Observations {
     pub stranded: BTreeMap<ShardId, BTreeSet<NodeId>>,
     /// Brokers on which shards fail, or have failed and then worked elsewhere.
     pub avoided: BTreeSet<NodeKey>,
+    /// Shards that have failed and are not trusted yet. They do not move to make way, or they could be sent back.
+    pub on_trial: BTreeSet<ShardId>,
 }
 
 impl Observations {

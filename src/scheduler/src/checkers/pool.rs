@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// Most commands per call; the next call proposes the rest.
 const COMMANDS_MAX: usize = 512;
 
-/// The numbers of one broker's shards, by priority and group.
-type Owned = BTreeMap<(u8, GroupId), Vec<u32>>;
+/// The numbers of one broker's shards, by priority, group and whether they may move to make way.
+type Owned = BTreeMap<(u8, GroupId, bool), Vec<u32>>;
 
 struct Pool<'a, 't> {
     state: &'a State,
@@ -174,15 +174,14 @@ impl Pool<'_, '_> {
                 end = Some(broker);
                 break;
             }
-            for (priority, id) in Vec::from_iter(self.owned(broker).keys().copied()) {
+            for (priority, id, may_move) in Vec::from_iter(self.owned(broker).keys().copied()) {
                 if priority < lowest {
                     lowest = priority;
                     end = Some(broker);
                 }
                 let other = self.state.group(id)?;
-                let targets = expanded
-                    .insert(&other.options)
-                    .then(|| self.eligible(other));
+                let targets =
+                    (may_move && expanded.insert(&other.options)).then(|| self.eligible(other));
                 for target in targets
                     .into_iter()
                     .flatten()
@@ -198,7 +197,7 @@ impl Pool<'_, '_> {
         let end = end?;
         let path = std::iter::successors(steps[&end], |(broker, _)| steps[broker]);
         let moving = Vec::from_iter(path.filter_map(|(broker, other)| {
-            self.take_shard(broker, (other.policy.priority, other.id))
+            self.take_shard(broker, (other.policy.priority, other.id, true))
         }));
         if self.rooms[&end] > 0 {
             self.take_room(*moving.first()?, &[end]);
@@ -218,7 +217,11 @@ impl Pool<'_, '_> {
         Some(())
     }
 
-    fn take_shard(&mut self, broker: NodeId, key @ (_, group): (u8, GroupId)) -> Option<ShardId> {
+    fn take_shard(
+        &mut self,
+        broker: NodeId,
+        key @ (_, group, _): (u8, GroupId, bool),
+    ) -> Option<ShardId> {
         let owned = self.owned(broker);
         let numbers = owned.get_mut(&key)?;
         let number = numbers.pop()?;
@@ -238,9 +241,13 @@ impl Pool<'_, '_> {
             {
                 for (number, shard) in (0..).zip(self.state.shards(group.id)) {
                     if let Some(owner) = shard.leader {
+                        let may_move = !self.observed.on_trial.contains(&ShardId {
+                            group: group.id,
+                            number,
+                        });
                         all.entry(owner.node)
                             .or_default()
-                            .entry((group.policy.priority, group.id))
+                            .entry((group.policy.priority, group.id, may_move))
                             .or_default()
                             .push(number);
                     }

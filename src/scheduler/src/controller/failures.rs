@@ -88,7 +88,11 @@ impl Failures {
         }
         self.update(state, reports, now);
         observed.avoided.extend(self.failed_shards.keys());
-        // Or a shard could be sent back to make way for the one that it has displaced.
+        let open = self
+            .shards
+            .iter()
+            .filter(|(_, history)| history.origin.is_some());
+        observed.on_trial.extend(open.map(|(id, _)| id));
         let origins = self.unsettled().filter_map(|history| history.origin);
         observed.avoided.extend(origins);
         let mut targets = BTreeMap::new();

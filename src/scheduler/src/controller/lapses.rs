@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A shard that has worked for this long has a clean record.
 const MEMORY_MS: Millis = 600_000;
+const PROOF_MIN_MS: Millis = 3_000;
 /// The length of a run whose start was not seen.
 const ASSUMED_RUN_MS: Millis = 30_000;
 /// Lapses that begin on two brokers within this time probably have a common cause.
@@ -171,7 +172,7 @@ impl Lapses {
             lapse.ready_since = works(*id).then(|| lapse.ready_since.unwrap_or(now));
             let worked = lapse.ready_since.map(|since| now.saturating_sub(since));
             let is_forgotten = lapse.is_over && worked >= Some(MEMORY_MS);
-            lapse.is_over |= worked >= Some(MEMORY_MS.min(2 * lapse.run_ms));
+            lapse.is_over |= worked >= Some((2 * lapse.run_ms).clamp(PROOF_MIN_MS, MEMORY_MS));
             state.shard(*id).is_some() && !is_forgotten
         });
     }

@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 
 /// A broker is left alone within this many percent of its goal.
 const SLACK_PERCENT: u32 = 3;
+/// Two jobs are stopped for an exchange only if it gains this many percent, which noise does not.
+const STOP_GAIN_PERCENT: u32 = 5;
 /// Most brokers that are tried as the other side, and most shards on each side.
 const PARTNERS_MAX: usize = 12;
 const SHARDS_MAX: usize = 32;
@@ -94,7 +96,9 @@ fn best_exchange(
                     && match taken {
                         None => model.allows(given),
                         Some(taken) => {
-                            let swaps_slots = can_wait(model, given) && can_wait(model, taken);
+                            let swaps_slots = can_wait(model, given)
+                                && can_wait(model, taken)
+                                && percent_of(highest, 100 + STOP_GAIN_PERCENT) < before;
                             model.allows_in_exchange(given, &model.added(taken), swaps_slots)
                                 && model.allows_in_exchange(taken, &model.added(given), swaps_slots)
                         }

@@ -199,3 +199,10 @@ fn a_failing_job_without_another_place_can_recover_during_a_drain() -> Checked {
     assert_eq!(world.owners().count(), 3);
     Ok(())
 }
+
+#[test]
+fn a_rescued_job_is_not_sent_back() -> Checked {
+    [1_174, 2_296]
+        .into_iter()
+        .try_for_each(|seed| World::draw(seed).play())
+}
