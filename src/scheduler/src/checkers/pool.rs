@@ -99,7 +99,8 @@ impl Pool<'_, '_> {
                     .into_iter()
                     .filter(|broker| hopes.is_none_or(|hopes| hopes.contains(broker)))
                     .partition(|broker| self.is_sound(*broker));
-                let any = [sound.as_slice(), &avoided].concat();
+                let mut any = [sound.as_slice(), &avoided].concat();
+                any.sort_unstable();
                 if !self.take_room(id, &any)
                     && self.make_room(group, &sound).is_none()
                     && self.make_room(group, &avoided).is_none()

@@ -130,6 +130,11 @@ impl Failures {
             if let Some(to) = targets.leader_by(id, Urgency::Rescue, penalty) {
                 return Some(Command::transfer(id, shard, to));
             }
+            let is_given_up =
+                self.failed_shards.contains_key(&leader.node) && state.node(leader.node)?.draining;
+            if is_given_up && state.waits_for_room(state.group(id.group)?) {
+                return Some(Command::Preempt(id, shard.shard_epoch));
+            }
             // Only a first try is worth displacing another shard.
             let brokers = state.nodes(cluster).map(|broker| broker.id);
             let hopes = brokers.filter(|node| !is_avoided(*node) && is_prompt(*node));
@@ -207,7 +212,7 @@ impl Failures {
                 && let Some(origin) = history.origin.take()
                 && witness != lapse.broker
                 && !lapses.coincides(*id, witness)
-                && (lapse.broker == origin && lapses.is_isolated(*id)
+                && (lapse.broker == origin && lapse.is_brief() && lapses.is_isolated(*id)
                     || *self.doubts.entry(origin).or_insert(now) < lapse.onset)
             {
                 history.witnesses.insert(origin, witness);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A shard that has worked for this long has a clean record.
 const MEMORY_MS: Millis = 600_000;
+const BRIEF_MS: Millis = 120_000;
 const PROOF_MIN_MS: Millis = 3_000;
 /// The length of a run whose start was not seen.
 const ASSUMED_RUN_MS: Millis = 30_000;
@@ -65,6 +66,11 @@ pub(super) struct Lapse {
 }
 
 impl Lapse {
+    /// Whether it has ended soon. Otherwise its cause may have been fixed meanwhile.
+    pub(super) fn is_brief(&self) -> bool {
+        self.time < self.onset + BRIEF_MS
+    }
+
     pub(super) fn describe(&self, state: &State, id: ShardId) -> String {
         let group = state.group(id.group).map_or("", |group| &group.name);
         let times = if self.in_a_row > 1 {

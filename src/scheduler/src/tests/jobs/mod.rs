@@ -206,3 +206,24 @@ fn a_rescued_job_is_not_sent_back() -> Checked {
         .into_iter()
         .try_for_each(|seed| World::draw(seed).play())
 }
+
+#[test]
+fn a_displaced_job_tries_the_free_slot_and_does_not_block_its_drain() -> Checked {
+    let mut world = World::new(0);
+    world.add_worker_with(&[], Some(1));
+    world.add_jobs(1, 9, None);
+    (0..2).for_each(|_| world.add_worker_with(&[], Some(1)));
+    world.add_jobs(2, 0, None);
+    world.run(20)?;
+    world.faults.push(Fault {
+        worker: Some(NodeId(1)),
+        shard: None,
+        uptime: 0,
+    });
+    world.run(30)?;
+    assert_eq!(world.fleet.counts(|counts| counts.leaders), [1, 1, 1]);
+    world.fleet.drain(NodeId(1), true);
+    world.run(5)?;
+    assert_eq!(world.fleet.counts(|counts| counts.leaders), [0, 1, 1]);
+    Ok(())
+}
