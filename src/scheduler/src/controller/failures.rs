@@ -262,6 +262,17 @@ impl Failures {
         all.map(|(id, history)| (*id, history.brokers.keys().copied()))
     }
 
+    /// The brokers of a cluster on which shards have stopped working and have not moved on.
+    pub(super) fn troubled(&self, cluster: ClusterId) -> BTreeSet<NodeId> {
+        let stuck = self
+            .unsettled()
+            .filter(|history| history.origin == history.deposed);
+        let keys = stuck.filter_map(|history| history.origin);
+        keys.filter(|key| key.cluster == cluster)
+            .map(|key| key.node)
+            .collect()
+    }
+
     fn unsettled(&self) -> impl Iterator<Item = &History> {
         let all = self.shards.iter();
         all.filter(|(id, history)| history.origin.is_some() && !self.wandering.contains(id))

@@ -132,6 +132,8 @@ impl<H: Host> Core<H> {
             Some((Layout::of(state, cluster, now)?, brokers))
         })?;
         layout.leave_out(&self.failures.lock().blamed(cluster));
+        // They look idle. Dropping the moves to them afterwards would leave the rest of a plan without its purpose.
+        layout.leave_out(&self.failures.lock().troubled(cluster));
         layout.restarted = self
             .shard_reports
             .lock()

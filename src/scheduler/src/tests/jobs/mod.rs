@@ -227,3 +227,8 @@ fn a_displaced_job_tries_the_free_slot_and_does_not_block_its_drain() -> Checked
     assert_eq!(world.fleet.counts(|counts| counts.leaders), [0, 1, 1]);
     Ok(())
 }
+
+#[test]
+fn a_worker_whose_jobs_are_stuck_causes_no_plans() -> Checked {
+    World::draw(1_988).play()
+}
