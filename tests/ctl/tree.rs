@@ -116,7 +116,11 @@ async fn verbs_are_the_same_under_every_noun_and_a_missing_object_exits_with_3()
     // Alarms have no names.
     for noun in lists.iter().filter(|it| *it != "alarm") {
         ctl.ok(&format!("{noun} ls"));
-        let missing = if noun == "shard" { "orders/99" } else { "99" };
+        let missing = match noun.as_str() {
+            "shard" => "orders/99",
+            "consumer" => "orders 99",
+            _ => "99",
+        };
         for verb in ["show"]
             .into_iter()
             .chain(deletes.contains(noun).then_some("rm"))
@@ -165,6 +169,8 @@ async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
         ("kv rm a --prefix", "1 key"),
         ("kv rm --all", "2 keys"),
         ("group rm orders", "7 shards"),
+        ("consumer rm orders billing", "its offsets"),
+        ("consumer reset orders billing --to 0", "skip or repeat"),
         ("group update orders --replicas 2", "1 replica of each of 7"),
         ("group update orders --shards 9", "7 shards to 9"),
         ("broker rm 1 --force", "7 replicas"),
