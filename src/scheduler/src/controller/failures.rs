@@ -41,17 +41,18 @@ struct History {
     leader_epoch: u64,
     cause: String,
     since: Millis,
-    /// The pause before it returns to a broker on which it has failed.
+    /// The pause before it returns to a broker on which it has failed. Being ready for a moment does not renew it.
     backoff: Millis,
+    retry_at: Millis,
     /// The pause before any failover of a replicated shard. Trouble that follows it from leader to leader is its
     /// workload's, and another failover would only cost writes and a replica.
-    patience: Millis,
+    failover_delay: Millis,
 }
 
 impl History {
     fn record(&mut self, leader: Session, leader_epoch: u64, cause: &str, now: Millis) {
         let doubled = |pause: Millis| (2 * pause).clamp(BACKOFF_MS.0, BACKOFF_MS.1);
-        let last = self.brokers.values().max();
+        let last = self.brokers.values().max().copied();
         let is_recent = last.is_some_and(|(time, _)| now < time + BACKOFF_MS.1);
         let earlier = self.brokers.insert(leader.node, (now, leader.epoch));
         if self.leader_epoch != leader_epoch || !is_recent {
@@ -59,7 +60,10 @@ impl History {
             let recurs = is_recent && is_alike(&self.cause, cause);
             let kept = self.backoff * u64::from(is_recent || self.origin.is_some());
             self.backoff = doubled(if repeats { kept } else { kept / 2 });
-            self.patience = if recurs { doubled(self.patience) } else { 0 };
+            if earlier != last || !is_recent {
+                self.failover_delay = u64::from(recurs) * doubled(self.failover_delay);
+            }
+            self.retry_at = now + self.backoff;
             self.leader_epoch = leader_epoch;
         }
         if self.deposed.replace(leader.node) != Some(leader.node) {
@@ -103,10 +107,10 @@ impl Failures {
             let key = |node| NodeKey { cluster, node };
             let history = self.shards.get(&id)?;
             let is_replicated = !state.options(id.group).is_assignment();
-            if is_replicated && now < history.since + history.patience {
+            if is_replicated && now < history.since + history.failover_delay {
                 return None;
             }
-            let has_waited = now >= history.since + history.backoff;
+            let has_waited = now >= history.retry_at;
             let is_affected = |node| !is_replicated && reports.lapses.coincides(id, key(node));
             let onset = reports.lapses.onset(id);
             let counts = |failure: &&(Millis, _)| is_replicated || failure.0 >= onset;
@@ -341,7 +345,7 @@ mod tests {
             };
             history.record(Session { node, epoch: 1 }, leader.into(), cause, now);
             assert_eq!(
-                now >= history.since + history.patience,
+                now >= history.since + history.failover_delay,
                 is_due,
                 "second {second}"
             );

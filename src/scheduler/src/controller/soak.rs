@@ -268,6 +268,9 @@ impl Soak {
         let has_passed = match serving {
             None => self.is_scaled_in(turn, state, now),
             Some(_) if soak_ms == 0 || !self.has_reports && reports.incomplete_for(now) == 0 => {
+                // Nothing is watched, so rebalancing need not wait for the rest of the restart.
+                self.is_tested = true;
+                self.turn.working_since = Some(now);
                 true
             }
             Some(key) => {

@@ -229,10 +229,14 @@ impl Suspects {
             } else {
                 CATCH_UP_MS
             };
+            // A replica that awaits its replacement would make its broker suspect again after each probation.
+            let is_written_off = observed.failed_replicas.contains(&(id, slot.node))
+                && live
+                    .get(&slot.node)
+                    .is_some_and(|broker| broker.suspicion.is_none());
             live.contains_key(&leader)
                 && is_settled(slot.node, timeout)
-// A replica that awaits its replacement would make its broker suspect again after each probation.
-&& !(observed.failed_replicas.contains(&(id, slot.node)) && live[&slot.node].suspicion.is_none())
+                && !is_written_off
                 && !evidence.is_starting(id, leader)
                 && !evidence.is_starting(id, slot.node)
         };

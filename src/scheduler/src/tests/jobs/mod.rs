@@ -7,6 +7,7 @@ mod world;
 
 use super::closed_loop::seeds;
 use super::fleet::Process;
+use crate::controller::readiness::ShardState;
 use crate::entity::*;
 use world::{Fault, World};
 
@@ -231,4 +232,16 @@ fn a_displaced_job_tries_the_free_slot_and_does_not_block_its_drain() -> Checked
 #[test]
 fn a_worker_whose_jobs_are_stuck_causes_no_plans() -> Checked {
     World::draw(1_988).play()
+}
+
+#[test]
+fn a_job_that_is_ready_between_its_failures_still_tries_the_other_worker_again() {
+    let mut world = World::new(0);
+    (0..2).for_each(|_| world.add_worker_with(&[], None));
+    world.add_jobs(1, 0, None);
+    for state in [ShardState::Ready, ShardState::Failing].repeat(30) {
+        world.fleet.report_shards(|_, _| (state, 0));
+        world.fleet.run(1);
+    }
+    assert!(world.fleet.moved.len() > 1, "{:?}", world.fleet.moved);
 }
