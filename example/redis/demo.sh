@@ -63,7 +63,7 @@ Was anything lost?
   $client check $demo/confirmed
 
 See it in a browser: $(sed -n 's/^The console, in a browser: //p' "$demo/cluster.out")
-docs/guides/redis-hooks.md explains what happens. Stop it all with: make demo-redis-stop
+docs/guides/hooks.md explains what happens. Stop it all with: make demo-redis-stop
 END
 }
 
