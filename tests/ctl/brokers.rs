@@ -95,7 +95,7 @@ fn commands_send_expected_requests_and_print_responses() {
     let plan = "plan 4: 9 moves, 8 of them copy a replica (lower bound: 8)\n\
                 to run it: placement-ctl plan approve 4\n\
                 2 shards cannot be repaired, such as a/0: no room\n";
-    let simulated = "6 replicas would be created (lower bound: 6); 1 shards would be without a leader\n\
+    let simulated = "6 replicas would be created (lower bound: 6); 1 shard would be without a leader\n\
                     BROKER  REPLICAS  LEADERS\n\
                     1       9         3\n\
                     -       8         2\n\

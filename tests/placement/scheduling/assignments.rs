@@ -219,7 +219,7 @@ fn a_shard_has_one_owner_through_kills_pauses_and_partitions() -> Result<()> {
 fn drain_shutdown_and_rebalance_hand_shards_over() -> Result<()> {
     let mut rig = Rig::start()?;
     let health = rig.center.ctl(&[1])?.run("cluster health")?;
-    ensure!(health.contains("; 0 shards would be without"), "{health}");
+    ensure!(health.contains("the others take over"), "{health}");
     rig.center.ctl(&[1])?.run("node drain 1 --wait")?;
     rig.await_work(now(), 1)?;
 

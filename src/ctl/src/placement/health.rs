@@ -8,6 +8,7 @@ use super::super::Error;
 use super::super::http::Client;
 use super::super::output::{Output, table};
 use super::{ClusterApi, intents};
+use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::status::all::Cluster;
 use crate::tables::{cell, facts};
@@ -108,13 +109,17 @@ fn text(health: &Report) -> String {
     }
     text += &intents::lines(&health.intents);
     let next = &health.one_more_lost;
-    text + &format!(
-        "\nif one more broker were lost, another would lead at most {} shards, {} % of a fair share; {} shards \
-         would be without a leader",
-        next.most_leaders,
-        next.permille_of_fair / 10,
-        next.leaderless,
-    )
+    match (next.leaderless, next.most_leaders) {
+        (0, 0) => text,
+        (0, most) => format!(
+            "{text}\nif one more broker fails, the others take over, and lead at most {} each",
+            counted(most, "shard")
+        ),
+        (lost, _) => format!(
+            "{text}\nif one more broker fails, up to {} can be without a leader",
+            counted(lost, "shard")
+        ),
+    }
 }
 
 fn brokers(ids: &[NodeId]) -> String {
@@ -139,8 +144,7 @@ mod tests {
         assert_eq!(
             printed.split_whitespace().collect::<Vec<_>>().join(" "),
             "WHAT VALUE shards 9 unavailable 1 under replicated 2 crowded 0 brokers not serving 1 (id 3) \
-             if one more broker were lost, another would lead at most 5 shards, 125 % of a fair share; 0 \
-             shards would be without a leader"
+             if one more broker fails, the others take over, and lead at most 5 shards each"
         );
     }
 }

@@ -15,6 +15,7 @@ use super::super::Error;
 use super::super::output::printable;
 use super::super::progress::Progress;
 use super::ClusterApi;
+use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::tables::cell;
 
@@ -119,7 +120,10 @@ impl ClusterApi<'_> {
 
 /// Formats an intent's status, with the constraint and the remedy if it is blocked.
 pub fn status(intent: &IntentView) -> String {
-    let left = format!("{} {} left", cell(&intent.remaining), cell(&intent.unit));
+    let left = counted(
+        cell(&intent.remaining),
+        cell(&intent.unit).trim_end_matches('s'),
+    ) + " left";
     let left = intent
         .copy
         .iter()

@@ -12,6 +12,7 @@ use super::super::output::Output;
 use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
 use super::intents::Wait;
 use super::{ClusterApi, load};
+use crate::confirm::counted;
 use crate::http::NO_BODY;
 use crate::http::response::Response;
 use crate::tables::{Column, cell, listed, listed_with};
@@ -100,9 +101,9 @@ fn plans_table(all: &Plans) -> String {
 
 fn plan_details(PlanView { plan, moves, load }: &PlanView) -> String {
     let mut lines = vec![format!(
-        "{}, {} moves left",
+        "{}, {} left",
         cell(&plan.state),
-        plan.moves_left
+        counted(plan.moves_left, "move")
     )];
     lines.extend(load.as_ref().map(load::effect));
     lines.push(listed(
@@ -173,12 +174,14 @@ fn plan_summary(created: &CreatedPlan) -> String {
     } = created;
     let copies = outcome.copies;
     let bound = outcome.lower_bound;
+    let all = counted(moves, "move");
+    let verb = if copies == 1 { "copies" } else { "copy" };
     let mut lines = match created.id {
         Some(PlanId(id)) => vec![
             match outcome.load.is_some() {
-                true => format!("plan {id}: {moves} moves, {copies} of them copy a replica"),
+                true => format!("plan {id}: {all}, {copies} of them {verb} a replica"),
                 false => format!(
-                    "plan {id}: {moves} moves, {copies} of them copy a replica (lower bound: {bound})"
+                    "plan {id}: {all}, {copies} of them {verb} a replica (lower bound: {bound})"
                 ),
             },
             format!("to run it: placement-ctl plan approve {id}"),
@@ -202,9 +205,9 @@ fn plan_summary(created: &CreatedPlan) -> String {
 /// One line for each constraint that the planner could not satisfy.
 pub(super) fn obstacles(outcome: &Outcome) -> impl Iterator<Item = String> {
     outcome.blocked.iter().map(|blocked| {
-        let shards = blocked.shards;
+        let shards = counted(blocked.shards, "shard");
         let example = cell(&blocked.example);
         let reason = cell(&blocked.reason);
-        format!("{shards} shards cannot be repaired, such as {example}: {reason}")
+        format!("{shards} cannot be repaired, such as {example}: {reason}")
     })
 }

@@ -8,6 +8,7 @@ use super::super::output::{notify, table};
 use super::super::progress::Progress;
 use super::recover::{Recover, confirm};
 use super::{ClusterApi, segment};
+use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::tables::{cell, listed};
 
@@ -71,7 +72,7 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     let (recovered, left) = (shards.len() - failed.len(), failed.len());
     let result = json!({ "recovered": recovered, "failed": failed });
     cluster_api.output.print(&result, |_| match left {
-        0 => format!("{recovered} shards recovered"),
+        0 => format!("{} recovered", counted(recovered, "shard")),
         _ => {
             let failed = listed(
                 &failed,
@@ -80,13 +81,14 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
                     ("NOT RECOVERED", |outcome| cell(&outcome.error)),
                 ],
             );
-            format!("{failed}\n{recovered} shards recovered")
+            format!("{failed}\n{} recovered", counted(recovered, "shard"))
         }
     })?;
     match left {
         0 => Ok(()),
         _ => Err(Error::Unfinished(format!(
-            "{left} shards were not recovered"
+            "{} could not be recovered",
+            counted(left, "shard")
         ))),
     }
 }

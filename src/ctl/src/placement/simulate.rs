@@ -12,6 +12,7 @@ use super::super::output::Output;
 use super::arguments::Spread;
 use super::plans::obstacles;
 use super::{ClusterApi, load};
+use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::tables::{Column, cell, listed};
 
@@ -106,13 +107,15 @@ fn summary(result: &SimulationResult) -> String {
     let outcome = &result.outcome;
     let mut lines = vec![
         format!(
-            "{} replicas would be created (lower bound: {}); {} shards would be without a leader",
-            outcome.copies, outcome.lower_bound, outcome.after.leaderless,
+            "{} would be created (lower bound: {}); {} would be without a leader",
+            counted(outcome.copies, "replica"),
+            outcome.lower_bound,
+            counted(outcome.after.leaderless, "shard"),
         ),
         listed(&result.nodes, columns),
         format!(
-            "after one more loss, a broker would lead at most {} shards",
-            result.one_more_lost.most_leaders
+            "after one more loss, a broker would lead at most {}",
+            counted(result.one_more_lost.most_leaders, "shard")
         ),
     ];
     lines.extend(outcome.load.as_ref().map(load::effect));
