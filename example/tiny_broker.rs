@@ -144,11 +144,17 @@ async fn consume(
         };
         let wait = Duration::from_millis(request.wait_ms);
         let _ = timeout(wait, broker.wait_for(shard, offset)).await;
-        let records = broker.read(shard, offset, RESPONSE_BYTES).await?.records;
-        let values = records
+        let batch = broker.read(shard, offset, RESPONSE_BYTES).await?;
+        let values = batch
+            .records
             .iter()
             .map(|record| String::from_utf8_lossy(&record.value));
-        Ok(json!({ "records": Vec::from_iter(values), "next": offset + records.len() as u64 }))
+        let next = offset + batch.records.len() as u64;
+        let mut response = json!({ "records": Vec::from_iter(values), "next": next });
+        if batch.is_last {
+            response["sealed"] = json!(true);
+        }
+        Ok(response)
     };
     respond(result.await, &uri)
 }

@@ -14,11 +14,16 @@ use crate::wire::{Operation, Request, receive, send};
 /// Response timeout. Longer than a failover.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Waits until the view contains all shards of a group, and returns them.
+/// Waits until the view contains all shards of a group that are not sealed, and returns them.
 pub async fn shards(view: &ClusterView, group: &str) -> Result<Vec<ShardId>> {
     let complete = |layout: &Layout| {
         let group = layout.group(group)?;
-        let ids = (0..group.shards).map(|number| ShardId {
+        let open = layout
+            .ranges
+            .get(&group.id)
+            .into_iter()
+            .flat_map(|ranges| ranges.iter().map(|range| range.number));
+        let ids = (0..group.shards).chain(open).map(|number| ShardId {
             group: group.id,
             number,
         });
@@ -33,7 +38,8 @@ pub async fn shards(view: &ClusterView, group: &str) -> Result<Vec<ShardId>> {
 
 /// Connections to brokers, by address.
 pub struct Client {
-    view: ClusterView,
+    /// Where it finds the leaders.
+    pub view: ClusterView,
     streams: HashMap<String, TcpStream>,
 }
 

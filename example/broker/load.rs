@@ -1,30 +1,27 @@
-//! A write load that records acknowledged writes, and a check that none of them was lost.
+//! A write load that records acknowledged writes.
 
 use hdrhistogram::Histogram;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use placement_client::cluster::{ClusterView, ShardId};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::client::{Client, shards};
-use crate::wire::{Consume, Consumed, Operation, Produce, Produced};
+use crate::wire::{Operation, Produce, Produced};
 use crate::workload::{Shape, Workload};
 
 /// Backoff after a failed request.
-const PAUSE: Duration = Duration::from_millis(5);
-/// Maximum time the check waits for a shard's leader to learn the commit offset.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Number of shards checked concurrently.
-const READERS: usize = 16;
+pub const PAUSE: Duration = Duration::from_millis(5);
+const ELASTIC_KEYS: u32 = 1_000;
 const LATENCY_DIGITS: u8 = 2;
 
 /// Results shared by all clients.
@@ -71,10 +68,22 @@ pub async fn run(
     let next = Arc::new(AtomicU64::new(0));
     let start = Instant::now();
     let mut workers = JoinSet::new();
-    for _ in 0..clients {
+    let is_elastic = view.layout().ranges.contains_key(&shards[0].group);
+    let keys = shape.keys.or(is_elastic.then_some(ELASTIC_KEYS));
+    for index in 0..keys.unwrap_or(u32::MAX).min(clients as u32) {
+        // One client writes each key, so that its records have an order.
+        let own = (index..keys.unwrap_or(0)).step_by(clients).cycle();
         let (shards, stats, next) = (shards.clone(), stats.clone(), next.clone());
         let client = Client::new(view);
-        workers.spawn(write(client, shards, workload.clone(), stats, next, start));
+        workers.spawn(write(
+            client,
+            shards,
+            own,
+            workload.clone(),
+            stats,
+            next,
+            start,
+        ));
     }
     tokio::select! {
         () = &mut end => {}
@@ -114,18 +123,32 @@ fn lock(stats: &Mutex<Stats>) -> MutexGuard<'_, Stats> {
 async fn write(
     mut client: Client,
     shards: Arc<Vec<ShardId>>,
+    mut keys: impl Iterator<Item = u32>,
     workload: Arc<Workload>,
     stats: Arc<Mutex<Stats>>,
     next: Arc<AtomicU64>,
     start: Instant,
 ) -> Result<()> {
+    // From the clock, so that the numbers of a later load are higher.
+    let first = std::time::UNIX_EPOCH.elapsed()?.as_micros() as u64;
     loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
         if let Some(due) = workload.due(number) {
             sleep(due.saturating_sub(start.elapsed())).await;
         }
-        let shard = shards[workload.shard(number)];
-        let value = format!("record-{number}");
+        let mut shard = shards[workload.shard(number)];
+        let value = match keys.next() {
+            None => format!("record-{number}"),
+            Some(key) => {
+                let layout = client.view.layout();
+                let key = format!("key-{key}");
+                let group = layout.groups.get(&shard.group);
+                shard = group
+                    .and_then(|group| layout.shard_id(&group.name, key.as_bytes()))
+                    .context("the group was deleted")?;
+                format!("{key}:{}", first + number)
+            }
+        };
         let produce = Produce {
             shard,
             value: Bytes::from(value.clone()),
@@ -141,8 +164,20 @@ async fn write(
                 writeln!(stats.file, "{group} {number} {} {value}", response.offset)?;
                 stats.acknowledged += 1;
                 stats.latencies.record(sent.elapsed().as_micros() as u64)?;
-                if let Some(since) = stats.failing.remove(&shard) {
-                    stats.longest = stats.longest.max(since.elapsed());
+                if !stats.failing.is_empty() {
+                    let layout = client.view.layout();
+                    let is_replaced = |id: &ShardId| {
+                        layout
+                            .ranges
+                            .get(&id.group)
+                            .is_some_and(|open| open.iter().all(|range| range.number != id.number))
+                    };
+                    let ended = stats
+                        .failing
+                        .extract_if(|id, _| *id == shard || is_replaced(id))
+                        .map(|(_, since)| since.elapsed())
+                        .max();
+                    stats.longest = stats.longest.max(ended.unwrap_or_default());
                 }
                 continue;
             }
@@ -157,88 +192,4 @@ async fn write(
         }
         sleep(PAUSE).await;
     }
-}
-
-/// Reads every shard that a load wrote to, and fails if an acknowledged record is missing from its offset.
-pub async fn check(view: &ClusterView, path: &Path) -> Result<()> {
-    let mut expected: BTreeMap<(u32, u32), BTreeMap<u64, String>> = BTreeMap::new();
-    let file = File::open(path).context("open the file of acknowledged records")?;
-    for line in BufReader::new(file).lines() {
-        let line = line?;
-        let mut words = line.split(' ');
-        let mut word = || {
-            words
-                .next()
-                .with_context(|| format!("not a record: {line:?}"))
-        };
-        let (group, number, offset) = (word()?.parse()?, word()?.parse()?, word()?.parse()?);
-        let value = word()?.to_owned();
-        let twice = expected
-            .entry((group, number))
-            .or_default()
-            .insert(offset, value);
-        ensure!(
-            twice.is_none(),
-            "two records were acknowledged at the same offset: {line}"
-        );
-    }
-    let (shards, records) = (
-        expected.len(),
-        expected.values().map(BTreeMap::len).sum::<usize>(),
-    );
-    let mut lost = 0;
-    let mut readers: JoinSet<Result<usize>> = JoinSet::new();
-    for ((group, number), records) in expected {
-        if readers.len() == READERS
-            && let Some(read) = readers.join_next().await
-        {
-            lost += read??;
-        }
-        let client = Client::new(view);
-        readers.spawn(missing(client, ShardId { group, number }, records));
-    }
-    while let Some(read) = readers.join_next().await {
-        lost += read??;
-    }
-    if lost > 0 {
-        bail!("{lost} of {records} acknowledged records are lost");
-    }
-    println!("{records} acknowledged records in {shards} shards, all there");
-    Ok(())
-}
-
-/// Counts the records that are missing from a shard.
-async fn missing(
-    mut client: Client,
-    shard: ShardId,
-    records: BTreeMap<u64, String>,
-) -> Result<usize> {
-    let wanted = records.last_key_value().map_or(0, |(offset, _)| offset + 1);
-    let start = Instant::now();
-    let mut found: Vec<Bytes> = Vec::new();
-    while (found.len() as u64) < wanted && start.elapsed() < CHECK_TIMEOUT {
-        let offset = found.len() as u64;
-        let consume = Operation::Consume(Consume { shard, offset });
-        match client.call::<Consumed>(shard, consume).await {
-            Ok(response) if !response.records.is_empty() => {
-                found.extend(response.records.into_iter().map(|record| record.value));
-            }
-            // A new leader learns from its followers what is committed.
-            _ => sleep(PAUSE).await,
-        }
-    }
-    let lost = records.iter().filter(|(offset, value)| {
-        let there = usize::try_from(**offset)
-            .ok()
-            .and_then(|offset| found.get(offset));
-        there.is_none_or(|there| there != value.as_bytes())
-    });
-    let lost: Vec<_> = lost.collect();
-    if let Some((offset, value)) = lost.first() {
-        println!(
-            "shard {shard:?} lacks {} records, the first is {value} at {offset}",
-            lost.len()
-        );
-    }
-    Ok(lost.len())
 }

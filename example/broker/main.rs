@@ -3,8 +3,10 @@
 //!
 //! `bin/demo.sh` starts six of them. The crate `placement-broker` does everything but the protocol and the tools.
 
+mod check;
 mod client;
 mod connect;
+mod consume;
 mod create;
 mod journal;
 mod lifecycle;
@@ -78,8 +80,23 @@ enum Command {
         #[arg(long)]
         group: String,
     },
-    /// Check that no acknowledged record was lost.
+    /// Read a group as a member of a consumer group, until SIGTERM or Ctrl-C.
+    Consume {
+        /// The group.
+        #[arg(long)]
+        group: String,
+        /// The consumer group.
+        #[arg(long)]
+        name: String,
+        /// File to which the records are appended; the members can share it.
+        #[arg(long)]
+        consumed: PathBuf,
+    },
+    /// Check that no acknowledged record was lost, and that keyed ones are in order.
     Check {
+        /// Also check this file written by `consume`.
+        #[arg(long)]
+        consumed: Option<PathBuf>,
         /// The file written by `load`.
         #[arg(long)]
         acknowledged: PathBuf,
@@ -117,8 +134,14 @@ async fn main() -> Result<()> {
             load::run(&view, &group, shape, &acknowledged, end).await
         }
         Command::Probe { group } => probe::run(&center.follow(cluster), &group).await,
-        Command::Check { acknowledged } => {
-            load::check(&center.follow(cluster), &acknowledged).await
-        }
+        Command::Consume {
+            group,
+            name,
+            consumed,
+        } => consume::run(&center, cluster, &group, &name, &consumed).await,
+        Command::Check {
+            acknowledged,
+            consumed,
+        } => check::check(&center.follow(cluster), &acknowledged, consumed.as_deref()).await,
     }
 }

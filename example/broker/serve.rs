@@ -94,10 +94,15 @@ async fn consume(broker: &Broker, request: Consume) -> Consumed {
                 })
                 .collect(),
             rejection: String::new(),
+            start: batch.committed.start,
         },
         Err(error) => Consumed {
             records: Vec::new(),
             rejection: error.to_string(),
+            start: match error {
+                placement_broker::Error::OutOfRange(offsets) => offsets.start,
+                _ => 0,
+            },
         },
     }
 }

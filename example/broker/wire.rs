@@ -99,6 +99,9 @@ pub struct Consumed {
     /// Why the read failed; empty on success.
     #[prost(string, tag = "2")]
     pub rejection: String,
+    /// The first offset that retention has left.
+    #[prost(uint64, tag = "3")]
+    pub start: u64,
 }
 
 /// A committed record.

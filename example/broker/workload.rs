@@ -19,6 +19,9 @@ pub struct Shape {
     /// Zipf exponent from 0 to 10: shard N gets records in proportion to 1 / (N + 1)^SKEW [default: round-robin].
     #[arg(long, value_parser = exponent)]
     skew: Option<f64>,
+    /// Write numbered records to this many keys, whose order `check` verifies [default for an elastic group: 1000].
+    #[arg(long, conflicts_with = "skew", value_parser = clap::value_parser!(u32).range(1..))]
+    pub keys: Option<u32>,
 }
 
 fn exponent(text: &str) -> Result<f64, &'static str> {
@@ -73,6 +76,7 @@ mod tests {
     #[test]
     fn skewed_records_follow_the_weights() {
         let shape = Shape {
+            keys: None,
             clients: 1,
             rate: None,
             skew: Some(1.0),

@@ -24,7 +24,7 @@ def process(topic: str, shard: ConsumedShard) -> None:
         batch = json.load(response)
     for record in batch["records"]:
         print(record, flush=True)
-    if batch["records"]:
+    if batch["next"] != (shard.offset or 0):
         shard.commit(batch["next"])
 
 

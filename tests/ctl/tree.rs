@@ -169,6 +169,7 @@ async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
         ("kv rm a --prefix", "1 key"),
         ("kv rm --all", "2 keys"),
         ("group rm orders", "7 shards"),
+        ("shard rm orders/0", "its records"),
         ("consumer rm orders billing", "its offsets"),
         ("consumer reset orders billing --to 0", "skip or repeat"),
         ("group update orders --replicas 2", "1 replica of each of 7"),

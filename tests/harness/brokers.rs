@@ -128,6 +128,20 @@ impl Brokers {
         run("create", command, &self.dir.path().join("create.out")).map(drop)
     }
 
+    /// Starts a member of a consumer group, which appends its records to [`Brokers::consumed`].
+    pub fn consume(&self, group: &str, name: &str) -> Result<Process> {
+        let mut command = self.command("consume")?;
+        command
+            .args(["--group", group, "--name", name, "--consumed"])
+            .arg(self.consumed(name));
+        Process::spawn("consume", command, &self.dir.path().join("consume.out"))
+    }
+
+    /// The file with the records that a consumer group has read.
+    pub fn consumed(&self, name: &str) -> PathBuf {
+        self.dir.path().join(format!("consumed-{name}"))
+    }
+
     /// Starts writing records to a group.
     pub fn load(&self, group: &str, clients: usize) -> Result<Load> {
         self.load_with(group, &["--clients", &clients.to_string()])

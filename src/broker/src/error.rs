@@ -15,6 +15,9 @@ pub enum Error {
     /// The broker knows no such group or shard. A new one reaches it within milliseconds.
     #[error("not applied: there is no {0}")]
     NotFound(String),
+    /// The shard of an elastic group is being replaced, or has been. Look up the shard of the key again.
+    #[error("not applied: the shard is sealed or sealing, so look up the key again")]
+    Sealed,
     /// The request would fail again.
     #[error("not applied: {0}")]
     Invalid(String),
@@ -38,16 +41,30 @@ impl Error {
         }
     }
 
-    /// Whether the request can safely be sent to the shard's leader again, and may then succeed.
+    /// Whether the request can safely be sent again after a new lookup, and may then succeed.
     pub fn may_retry(&self) -> bool {
         matches!(
             self,
-            Error::NotLeader(_) | Error::Unavailable(_) | Error::NotFound(_)
+            Error::NotLeader(_) | Error::Unavailable(_) | Error::NotFound(_) | Error::Sealed
         )
     }
 
     pub(crate) fn unavailable(reason: &str) -> Error {
         Error::Unavailable(reason.to_owned())
+    }
+
+    pub(crate) fn of_center(error: placement_client::Error) -> Error {
+        match (error.outcome(), error) {
+            (Outcome::Unknown, error) => Error::OutcomeUnknown(error.to_string()),
+            (
+                _,
+                placement_client::Error::Refused {
+                    code: tonic::Code::InvalidArgument,
+                    message,
+                },
+            ) => Error::Invalid(message),
+            (_, error) => Error::Unavailable(error.to_string()),
+        }
     }
 
     pub(crate) fn unknown(reason: &str) -> Error {

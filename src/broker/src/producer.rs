@@ -8,6 +8,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use placement_client::cluster::Leaders;
+use placement_client::cluster::{KeyRange, key_hash};
+use tokio::sync::watch;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -62,7 +64,9 @@ struct Route {
 
 #[derive(Default)]
 struct Queues {
-    by_shard: HashMap<u32, Queue>,
+    by_shard: HashMap<u32, (Option<KeyRange>, Queue)>,
+    /// The tasks for elastic shards. Each closes its channel when it has ended.
+    ranges: Vec<(KeyRange, watch::Receiver<()>)>,
     tasks: JoinSet<()>,
 }
 
@@ -71,8 +75,10 @@ type Queue = Arc<tokio::sync::Mutex<mpsc::Sender<Queued>>>;
 
 struct Queued {
     value: Bytes,
+    /// Of its key, which it follows to the children of an elastic shard.
+    hash: Option<u64>,
     deadline: Instant,
-    reply: oneshot::Sender<Result<u64, Error>>,
+    reply: oneshot::Sender<Result<Written, Error>>,
 }
 
 impl Producer {
@@ -99,90 +105,151 @@ impl Producer {
 
     /// Sends a record to the shard of `key`, and returns once it is committed. The key is not part of the record.
     ///
-    /// The records of a shard keep the order in which their futures were first polled, except for those with an unknown
-    /// outcome.
+    /// Through splits and merges too, the records of a key keep the order in which their futures were first polled,
+    /// except for those with an unknown outcome.
     pub async fn send(
         &self,
         key: impl AsRef<[u8]>,
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
-        let shard = self
-            .route
-            .leaders
-            .locate(key)
-            .map_or(0, |leader| leader.number);
-        self.send_to(shard, value).await
+        let hash = key_hash(&key);
+        let queue = self.queue(|leaders| {
+            let number = leaders.locate(key).map(|leader| leader.number);
+            let range = leaders.ranges().find(hash);
+            Some((range.map(|range| range.number).or(number)?, range))
+        })?;
+        self.enqueue(queue, Some(hash), value.into()).await
     }
 
-    /// Like [`Producer::send`], to the shard with this number.
+    /// Like [`Producer::send`], to the shard with this number. It fails if that is sealed.
     pub async fn send_to(&self, shard: u32, value: impl Into<Bytes>) -> Result<Written, Error> {
-        self.route
-            .leaders
-            .shard(shard)
-            .ok_or_else(|| Error::NotFound("such group or shard".to_owned()))?;
+        let queue = self.queue(|leaders| {
+            let range = leaders
+                .ranges()
+                .iter()
+                .copied()
+                .find(|range| range.number == shard);
+            leaders.shard(shard).map(|_| (shard, range))
+        })?;
+        self.enqueue(queue, None, value.into()).await
+    }
+
+    async fn enqueue(
+        &self,
+        queue: Queue,
+        hash: Option<u64>,
+        value: Bytes,
+    ) -> Result<Written, Error> {
         let (reply, result) = oneshot::channel();
         let queued = Queued {
-            value: value.into(),
+            value,
+            hash,
             deadline: Instant::now() + self.route.time,
             reply,
         };
         // Tokio's budget could otherwise let a later record overtake this one.
         let _ =
-            tokio::task::unconstrained(async { self.queue(shard).lock().await.send(queued).await })
-                .await;
-        let offset = result
+            tokio::task::unconstrained(async move { queue.lock().await.send(queued).await }).await;
+        result
             .await
-            .map_err(|_| Error::unknown("the delivery has panicked"))??;
-        Ok(Written { shard, offset })
+            .map_err(|_| Error::unknown("the delivery has panicked"))?
     }
 
-    fn queue(&self, shard: u32) -> Queue {
-        let Queues { by_shard, tasks } = &mut *self.queues.lock();
-        let start = || {
-            let (sender, queue) = mpsc::channel(RECORDS_MAX);
-            tasks.spawn(self.route.clone().serve(shard, queue));
-            Arc::new(sender.into())
+    /// The queue of the shard that `find` returns. That of a child begins when its ancestors' queues have emptied.
+    fn queue(
+        &self,
+        find: impl FnOnce(&Leaders) -> Option<(u32, Option<KeyRange>)>,
+    ) -> Result<Queue, Error> {
+        let Queues {
+            by_shard,
+            ranges,
+            tasks,
+        } = &mut *self.queues.lock();
+        let (shard, range) = find(&self.route.leaders)
+            .ok_or_else(|| Error::NotFound("such group or open shard".to_owned()))?;
+        if let Some((_, queue)) = by_shard.get(&shard).filter(|(known, _)| *known == range) {
+            return Ok(queue.clone());
+        }
+        while tasks.try_join_next().is_some() {}
+        ranges.retain(|(_, task)| task.has_changed().is_ok());
+        let overlaps = |other: &KeyRange| {
+            range.is_some_and(|own| own.first <= other.last && other.first <= own.last)
         };
-        by_shard.entry(shard).or_insert_with(start).clone()
+        let ancestors = Vec::from_iter(ranges.iter().filter(|(other, _)| overlaps(other)).cloned());
+        for (ancestor, _) in &ancestors {
+            by_shard.remove(&ancestor.number);
+        }
+        let (running, task) = watch::channel(());
+        ranges.extend(range.zip(Some(task)));
+        let (sender, receiver) = mpsc::channel(RECORDS_MAX);
+        let serving = self.route.clone().serve(shard, receiver);
+        tasks.spawn(async move {
+            for (_, mut task) in ancestors {
+                let _ = task.changed().await;
+            }
+            serving.await;
+            drop(running);
+        });
+        let queue: Queue = Arc::new(sender.into());
+        by_shard.insert(shard, (range, queue.clone()));
+        Ok(queue)
     }
 }
 
 impl Route {
-    async fn serve(mut self, shard: u32, mut queue: mpsc::Receiver<Queued>) {
+    async fn serve(mut self, own: u32, mut queue: mpsc::Receiver<Queued>) {
         let mut waiting: Vec<Queued> = Vec::new();
         let mut pause = FIRST_PAUSE;
         while !waiting.is_empty() || queue.recv_many(&mut waiting, RECORDS_MAX).await > 0 {
+            let ranges = self.leaders.ranges();
+            let shard_of = |queued: &Queued| {
+                queued
+                    .hash
+                    .and_then(|hash| ranges.find(hash))
+                    .map_or(own, |range| range.number)
+            };
+            // The sort is stable, so each key keeps its order.
+            waiting.sort_by_key(shard_of);
+            let shard = shard_of(&waiting[0]);
             let mut bytes = 0;
             let count = waiting
                 .iter()
                 .take_while(|queued| {
                     bytes += queued.value.len();
-                    bytes <= BATCH_BYTES_MAX
+                    bytes <= BATCH_BYTES_MAX && shard_of(queued) == shard
                 })
                 .count()
                 .max(1);
-            match self
-                .attempt(
-                    shard,
-                    waiting[..count]
-                        .iter()
-                        .map(|queued| queued.value.clone())
-                        .collect(),
-                )
-                .await
-            {
-                Err(error) if error.may_retry() => {
+            let is_sealed = !ranges.is_empty() && ranges.iter().all(|range| range.number != shard);
+            let values = waiting[..count]
+                .iter()
+                .map(|queued| queued.value.clone())
+                .collect();
+            let result = if is_sealed {
+                Err(Error::Sealed)
+            } else {
+                self.attempt(shard, values).await
+            };
+            match result {
+                Err(error) if error.may_retry() && !is_sealed => {
                     let now = Instant::now();
                     for late in waiting.extract_if(.., |queued| queued.deadline <= now) {
                         let _ = late.reply.send(Err(error.clone()));
                     }
                     let _ = timeout_at(now + pause, self.leaders.changed()).await;
-                    pause = PAUSE_MAX.min(2 * pause);
+                    pause = if self.leaders.ranges() == ranges {
+                        PAUSE_MAX.min(2 * pause)
+                    } else {
+                        FIRST_PAUSE
+                    };
                 }
                 result => {
                     pause = FIRST_PAUSE;
                     for (index, queued) in (0..).zip(waiting.drain(..count)) {
-                        let _ = queued.reply.send(result.clone().map(|first| first + index));
+                        let _ = queued.reply.send(result.clone().map(|first| Written {
+                            shard,
+                            offset: first + index,
+                        }));
                     }
                 }
             }
@@ -200,7 +267,7 @@ impl Route {
             while self
                 .leaders
                 .shard(shard)
-                .is_none_or(|now| [0, leader.node].contains(&now.node))
+                .is_some_and(|now| [0, leader.node].contains(&now.node))
                 && self.leaders.changed().await.is_ok()
             {}
             tokio::time::sleep(DEPOSED_GRACE).await;

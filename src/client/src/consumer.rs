@@ -307,6 +307,11 @@ impl ConsumedShard {
         self.held.offset
     }
 
+    /// The end of a sealed shard. Its children wait until that is committed.
+    pub fn end(&self) -> Option<u64> {
+        self.held.end
+    }
+
     /// Whether no other member can have started it at this moment.
     pub fn is_held(&self) -> bool {
         let state = self.shared.state.borrow();
@@ -343,6 +348,10 @@ impl ConsumedShard {
             })?;
         self.shared.state.send_modify(|state| {
             if let Some(held) = state.assigned.get_mut(&self.key) {
+                // Asks for the children at once.
+                if held.offset < held.end && held.end <= Some(offset) {
+                    self.shared.released.notify_one();
+                }
                 held.offset = held.offset.max(Some(offset));
             }
         });

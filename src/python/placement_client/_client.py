@@ -18,7 +18,7 @@ from ._leaders import Leaders, Lookup
 from ._lease import Lease
 from ._lock import Lock
 from ._login import Login
-from ._lookup import Choice, Location, shard_of
+from ._lookup import Choice, Location
 from ._member import Member, Tls
 from ._pb.etcd import rpc_pb2 as pb
 from ._runtime import now
@@ -116,22 +116,22 @@ class Client:
         Raises `RefusedError` with the code NOT_FOUND while the group does not exist.
         """
         encoded = check.data("the key", key)
-        return self._lookup(group, lambda shards: shard_of(encoded, shards)).result(self._transport.timeout)
+        return self._lookup(group, encoded).result(self._transport.timeout)
 
     def locate_shard(self, group: str, number: int) -> Location:
         """Like `locate`, for the shard with this number."""
         check.integer("number", number)
-        return self._lookup(group, lambda _: number).result(self._transport.timeout)
+        return self._lookup(group, number).result(self._transport.timeout)
 
     async def locate_async(self, group: str, key: Data) -> Location:
         """Like `locate`, without blocking the event loop."""
         encoded = check.data("the key", key)
-        return await self._poll(self._lookup(group, lambda shards: shard_of(encoded, shards)))
+        return await self._poll(self._lookup(group, encoded))
 
     async def locate_shard_async(self, group: str, number: int) -> Location:
         """Like `locate_shard`, without blocking the event loop."""
         check.integer("number", number)
-        return await self._poll(self._lookup(group, lambda _: number))
+        return await self._poll(self._lookup(group, number))
 
     def consume(self, group: str, name: str) -> Consumer:
         """Joins the consumer group `name` of a group, and creates it if need be."""
@@ -150,11 +150,11 @@ class Client:
             await asyncio.sleep(FIRST_TABLE_POLL_S)
         return lookup.result(0)
 
-    def _lookup(self, group: str, choose: Choice) -> Lookup:
+    def _lookup(self, group: str, choice: Choice) -> Lookup:
         self._transport.check_open()
         if not isinstance(group, str) or not 0 < len(check.data("group", group)) <= NAME_BYTES_MAX:
             raise InvalidError(f"group must be a name, not {group!r}")
-        return Lookup(self._own_leaders(), group, choose)
+        return Lookup(self._own_leaders(), group, choice)
 
     def _own_leaders(self) -> Leaders:
         process = os.getpid()

@@ -32,6 +32,7 @@ class ConsumedShard:
     """A shard as of one poll. Read it from the broker `leader` at `address`, which are None while it has no leader.
 
     `offset` is the committed one, or None for the first record. `epoch` increases with each holder and each reset.
+    `end` is set for a sealed shard, whose children wait until that is committed.
     """
 
     number: int
@@ -39,6 +40,7 @@ class ConsumedShard:
     leader: int | None
     address: str | None
     offset: int | None
+    end: int | None
     _consumer: "Consumer" = dataclasses.field(repr=False)
 
     def is_held(self) -> bool:
@@ -115,7 +117,8 @@ class Consumer:
     def _shard(self, held: pb.HeldShard) -> ConsumedShard:
         leader = held.leader
         offset = held.offset if held.HasField("offset") else None
-        return ConsumedShard(leader.number, held.epoch, leader.node or None, leader.address or None, offset, self)
+        end = held.end if held.HasField("end") else None
+        return ConsumedShard(leader.number, held.epoch, leader.node or None, leader.address or None, offset, end, self)
 
     def _holds(self, key: Holding) -> bool:
         check_process(self._process, "is_held")
@@ -135,6 +138,9 @@ class Consumer:
             raise DeposedError("the consumer has lost the shard, or its offset was reset", error.code) from None
         with self._changed:
             if held := self._assigned.get(key):
+                # Asks for the children at once.
+                if held.offset < held.end <= offset:
+                    self._released.set()
                 held.offset = max(held.offset, offset)
 
     def _renew(self, timeout: float, feature: str = "") -> None:

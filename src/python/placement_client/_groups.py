@@ -9,6 +9,7 @@ import grpc
 from . import _arguments as check
 from ._errors import Error, InvalidError, OutcomeUnknownError, RefusedError, UnavailableError
 from ._pb.placement.v1 import placement_pb2 as pb
+from ._pb.placement.v1 import shards_pb2
 from ._transport import Transport
 
 SERVICE = "/placement.v1.PlacementService/"
@@ -29,6 +30,7 @@ class NewGroup:
     name: str
     shards: int
     _: KW_ONLY
+    elastic: bool = False
     settings: Mapping[str, str] = field(default_factory=dict)
     mode: Literal["replicated", "assignment"] = "replicated"
     replicas: int | None = None
@@ -44,7 +46,10 @@ class NewGroup:
 
 @dataclass(frozen=True)
 class Group:
-    """A group as the center has it. `settings_version` is 0 if it never had settings."""
+    """A group as the center has it. `settings_version` is 0 if it never had settings.
+
+    For an elastic group, `shards` is 0, and `open_shards` has their numbers in the order of their keys.
+    """
 
     name: str
     id: int
@@ -55,6 +60,7 @@ class Group:
     priority: int
     settings: Mapping[str, str]
     settings_version: int
+    open_shards: Sequence[int] = ()
 
 
 def group_of(message: pb.Group) -> Group:
@@ -68,6 +74,7 @@ def group_of(message: pb.Group) -> Group:
         message.policy.priority,
         dict(message.settings),
         message.settings_version,
+        tuple(keys.number for keys in message.ranges),
     )
 
 
@@ -92,6 +99,7 @@ def creation(group: NewGroup) -> pb.CreateGroupRequest:
         shards=check.integer("shards", group.shards, 1, SHARDS_MAX),
         settings=check.texts_by_name("settings", group.settings),
         mode=check.choice("mode", group.mode, MODES),
+        elastic=check.boolean("elastic", group.elastic),
         policy=policy,
         rules=pb.Rules(
             require=check.texts("require", group.require),
@@ -189,6 +197,22 @@ class Groups:
         if not response.group.HasField("settings_version"):
             raise OutcomeUnknownError("the group was deleted meanwhile, or an older member has served the request")
         return group_of(response.group)
+
+    def reshard(self, name: str, parents: Iterable[int], children: int) -> list[int]:
+        """Replaces adjacent shards of an elastic group by so many `children`: a split, a merge or a roll.
+
+        Returns their numbers, or none if the parents are still sealing after a second.
+        """
+        request = shards_pb2.ReshardRequest(
+            cluster=self._cluster,
+            group=check.text("name", name),
+            parents=[check.integer("a parent", number, 0, UINT32_MAX) for number in parents],
+            children=check.integer("children", children, 1, UINT32_MAX),
+        )
+        method = "/placement.v1.ShardService/Reshard"
+        response = self._transport.call(method, request, shards_pb2.ReshardResponse, at_most_once=True, feature=FEATURE)
+        self._changed(name, response.revision)
+        return list(response.children)
 
     def delete(self, name: str) -> None:
         """Deletes a group, and thereby its data on the brokers."""

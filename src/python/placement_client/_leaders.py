@@ -26,11 +26,11 @@ class LeaderStream(Stream[R]):
     def has_ended(self) -> bool:
         return self._closed.is_set()
 
-    def locate(self, table: Table, group: str, choose: Choice, timeout: float) -> Location:
+    def locate(self, table: Table, group: str, choice: Choice, timeout: float) -> Location:
         with self._changed:
             if not self._wait(lambda: table.leaders or table.is_missing, timeout):
                 raise UnavailableError(self._interruption or "no response")
-            return table.locate(group, choose, not self._interruption and now() - self._confirmed < STALE_S)
+            return table.locate(group, choice, not self._interruption and now() - self._confirmed < STALE_S)
 
     def _is_stuck(self, member: Member) -> bool:
         return now() - self._received > STALE_S
@@ -165,7 +165,7 @@ class Leaders:
         with self._lock:
             self._separate = {name: own for name, own in self._separate.items() if not own.has_ended()}
             if group not in self._separate:
-                request = pb.WatchLeadersRequest(cluster=self._first.cluster, group=group)
+                request = pb.WatchLeadersRequest(cluster=self._first.cluster, group=group, elastic=True)
                 self._separate[group] = OneGroup(self._transport, request)
             return self._separate[group], self._separate[group].table
 
@@ -173,15 +173,15 @@ class Leaders:
 class Lookup:
     """One call's wait for its table."""
 
-    def __init__(self, leaders: Leaders, group: str, choose: Choice) -> None:
+    def __init__(self, leaders: Leaders, group: str, choice: Choice) -> None:
         self._leaders = leaders
         self._group = group
-        self._choose = choose
+        self._choice = choice
         self._stream, self._table = leaders.find(group)
 
     def result(self, timeout: float) -> Location:
         try:
-            return self._stream.locate(self._table, self._group, self._choose, timeout)
+            return self._stream.locate(self._table, self._group, self._choice, timeout)
         except RefusedError as error:
             if error.code != "UNIMPLEMENTED" or isinstance(self._stream, OneGroup):
                 raise

@@ -1,6 +1,6 @@
 """Finds a key's shard and its leader in a local table."""
 
-from collections.abc import Callable
+import bisect
 from dataclasses import dataclass
 
 import xxhash
@@ -42,8 +42,8 @@ class Location:
     stale: bool
 
 
-# Takes the number of shards in a group, and returns that of one shard.
-Choice = Callable[[int], int]
+# A key, or the number of a shard.
+Choice = bytes | int
 
 
 class Table:
@@ -53,6 +53,8 @@ class Table:
         self.leaders: dict[int, tuple[int | None, str | None, int]] = {}
         self.is_current = False
         self.is_missing = False
+        # The first hash and the number of each open shard, if the group is elastic.
+        self._ranges: list[tuple[int, int]] = []
         self._revision = 0
         self._parts: list[WatchLeadersResponse] = []
 
@@ -69,6 +71,7 @@ class Table:
             if message.revision < self._revision and now() - confirmed < OLDER_TABLE_S:
                 raise AttemptError(Decision.NOT_APPLIED, "the member is behind")
             self.leaders = {}
+            self._ranges = [(keys.first, keys.number) for keys in self._parts[0].ranges]
         for part in self._parts:
             for leader in part.leaders:
                 self.leaders[leader.number] = leader.node or None, leader.address or None, leader.leader_epoch
@@ -77,10 +80,16 @@ class Table:
         self.is_current = True
         self.is_missing = not self.leaders
 
-    def locate(self, group: str, choose: Choice, is_confirmed: bool) -> Location:
+    def locate(self, group: str, choice: Choice, is_confirmed: bool) -> Location:
         if self.is_missing:
             raise RefusedError(f"there is no group {group!r}", "NOT_FOUND")
-        shard = choose(len(self.leaders))
+        if isinstance(choice, int):
+            shard = choice
+        elif self._ranges:
+            after = bisect.bisect(self._ranges, xxhash.xxh3_64_intdigest(choice), key=lambda keys: keys[0])
+            shard = self._ranges[after - 1][1]
+        else:
+            shard = shard_of(choice, len(self.leaders))
         if shard not in self.leaders:
-            raise RefusedError(f"group {group!r} has no shard {shard}", "NOT_FOUND")
+            raise RefusedError(f"group {group!r} has no {'open ' if self._ranges else ''}shard {shard}", "NOT_FOUND")
         return Location(shard, *self.leaders[shard], stale=not (self.is_current and is_confirmed))

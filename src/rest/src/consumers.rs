@@ -33,6 +33,10 @@ pub struct ConsumerView {
 #[schema(as = ConsumedShard)]
 pub struct ConsumedShardView {
     pub number: u32,
+    /// Only in an elastic group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<scheduler::Reading>)]
+    pub state: Option<crate::Open<scheduler::Reading>>,
     /// The member that holds it.
     pub member: Option<NodeId>,
     /// The member that gets it once the holder has stopped.

@@ -15,8 +15,11 @@ use utoipa::ToSchema;
 pub struct GroupView {
     pub name: String,
     pub id: GroupId,
-    /// Number of shards.
+    /// Number of shards; 0 for an elastic group, whose keys do not follow from a count.
     pub shards: usize,
+    /// Only for an elastic group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub elastic: Option<crate::elastic::ElasticShards>,
     pub policy: PolicyView,
     /// Absent for replicated logs.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -41,6 +44,15 @@ pub struct GroupView {
     pub health: Option<ShardCounts>,
 }
 
+impl GroupView {
+    /// Including those of an elastic group.
+    pub fn all_shards(&self) -> usize {
+        self.elastic
+            .as_ref()
+            .map_or(self.shards, |shards| shards.open.len() + shards.sealed)
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Groups {
     pub groups: Vec<GroupView>,
@@ -61,6 +73,9 @@ pub struct CreatedGroup {
 pub struct Creation {
     pub name: String,
     pub shards: u32,
+    /// Its shards can be split and merged.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub elastic: bool,
     pub policy: Option<PolicyPatch>,
     /// Default: replicated. The policy of an assignment group has one replica.
     #[serde(skip_serializing_if = "Option::is_none")]

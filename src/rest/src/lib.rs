@@ -21,6 +21,7 @@ pub mod brokers;
 pub mod claims;
 pub mod clusters;
 pub mod consumers;
+pub mod elastic;
 pub mod fleet;
 pub mod groups;
 pub mod health;

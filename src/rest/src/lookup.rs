@@ -12,7 +12,7 @@ pub struct Location {
     #[serde(flatten)]
     pub leader: Leader,
     pub replicas: Vec<ReplicaAddress>,
-    /// The number of shards in the group.
+    /// The number of shards in the group; 0 if it is elastic.
     pub shards: u32,
     pub revision: u64,
 }
@@ -45,10 +45,13 @@ pub struct Leaders {
     pub reset: bool,
     /// False while more leaders of this table or change follow.
     pub complete: bool,
-    /// The number of shards in the group.
+    /// The number of shards in the group; 0 if it is elastic.
     pub shards: u32,
     /// May repeat leaders that have not changed.
     pub leaders: Vec<Leader>,
+    /// With `reset`, the ranges of an elastic group. Its table lacks the sealed shards.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ranges: Vec<crate::elastic::RangeView>,
     pub revision: u64,
     /// URL of the next leaders. Absent in a stream.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,7 +60,7 @@ pub struct Leaders {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ManyLeaders {
-    /// By name. A deleted group has 0 shards.
+    /// By name. A deleted group has a new table of 0 shards and no ranges.
     pub groups: BTreeMap<String, Leaders>,
     /// False while more events are ready.
     pub complete: bool,

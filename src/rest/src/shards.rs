@@ -31,6 +31,9 @@ pub struct ShardView {
     pub shard_epoch: u64,
     /// The leader does not serve yet.
     pub recovering: bool,
+    /// Only in an elastic group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<crate::elastic::LineageView>,
     /// The worst state that a broker reports. Absent if the leader does not report.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ShardState>)]
@@ -103,6 +106,9 @@ pub struct ExplanationView {
     pub waits_for: Option<String>,
     /// The limit that keeps the cluster from starting more moves.
     pub limit: Option<String>,
+    /// Why a shard of an elastic group is, or is not, split or merged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scaling: Option<String>,
     /// Null without load reports.
     pub load: Option<ShardLoadView>,
 }

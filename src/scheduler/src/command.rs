@@ -5,7 +5,7 @@ mod consumers;
 mod group;
 
 pub use consumers::{NewConsumer, OffsetCommit};
-pub use group::{GroupChange, NewGroup, Origin};
+pub use group::{GroupChange, NewGroup, Origin, SealReport};
 
 use std::collections::BTreeMap;
 
@@ -247,6 +247,16 @@ pub enum Command {
     CommitOffset(OffsetCommit),
     /// Sets or clears offsets of a consumer group, by shard number. Their holders start over.
     ResetOffsets(GroupId, BTreeMap<u32, Option<u64>>),
+    /// Begins to seal shards of an elastic group. A broker must lead them, in this leader epoch.
+    Reshard(GroupId, Reshard, Option<(Session, u64)>),
+    /// Records the end of a shard. The last parent's report seals them all, and creates the children.
+    Seal(SealReport),
+    /// Gives up the change for which a shard has been sealing since this time.
+    Reopen(ShardId, Millis),
+    /// Deletes a sealed shard. A broker must lead it, in this leader epoch.
+    DeleteShard(ShardId, Option<(Session, u64)>),
+    /// Sets [`Lineage::obstacle`].
+    NoteObstacle(ShardId, Option<String>),
     /// Like `ReportIsr`, but begins a new shard epoch even if the ISR stays, which voids every earlier proposal.
     ReplaceIsr(IsrReport),
 }
@@ -398,6 +408,8 @@ pub struct Registration {
     pub peer_key: String,
     /// See [`Node::compares_logs`].
     pub compares_logs: bool,
+    /// See [`Node::seals_shards`].
+    pub seals_shards: bool,
     /// Its location and other labels.
     pub labels: Labels,
     /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeNode` changes it.

@@ -88,7 +88,7 @@ impl State {
         groups.find_map(|group| {
             let name = &group.name;
             let options = &group.options;
-            let mut shards = self.shards(group.id).iter().enumerate();
+            let mut shards = self.numbered(group.id);
             let (number, absent) = if options.is_assignment() {
                 let others = || {
                     self.nodes(cluster).filter(|broker| {

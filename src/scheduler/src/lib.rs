@@ -11,6 +11,7 @@ pub mod controller;
 pub mod entity;
 pub mod load;
 pub mod planner;
+pub mod scaling;
 
 mod apply;
 mod availability;
@@ -51,4 +52,4 @@ pub use record::{Counters, Key, Record};
 pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use simulate::{Simulator, WhatIf};
 pub use stability::LoadFingerprint;
-pub use state::{ConsumerGroup, NodeLoad, RestoreError, ShardLeader, State, StrayAction};
+pub use state::{ConsumerGroup, NodeLoad, Reading, RestoreError, ShardLeader, State, StrayAction};

@@ -188,7 +188,7 @@ impl PlannerInput {
             replicas: u32::from(group.policy.replicas),
             racks: racks_of(&group.policy),
         });
-        for (at, shard) in (0..).zip(state.shards(group.id)) {
+        for (at, shard) in state.numbered(group.id) {
             let id = ShardId {
                 group: group.id,
                 number: at,

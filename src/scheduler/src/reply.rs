@@ -343,4 +343,10 @@ pub enum Constraint {
     /// It stores no replicas.
     #[error("is a worker without data")]
     Ephemeral,
+    /// The group is elastic, and the broker cannot seal a log.
+    #[error(
+        "cannot seal shards: elastic groups are for logs, on brokers of version 0.5.0 that have \
+         registered with data format 4, and not for the agent's programs"
+    )]
+    CannotSeal,
 }

@@ -55,6 +55,7 @@ pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
         peer_key: String::new(),
         compares_logs: false,
         consumes: None,
+        seals_shards: true,
         labels,
         weight,
         caps: Caps::default(),

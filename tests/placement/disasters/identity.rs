@@ -83,14 +83,8 @@ fn the_directory_of_another_broker_is_refused_until_it_is_adopted() -> Result<()
 #[test]
 fn a_center_from_an_older_backup_loses_no_record() -> Result<()> {
     let mut rig = Rig::start(1, 3, 6, &[])?;
-    let member = rig.center.member(1)?;
-    let (data, peer, endpoint) = (member.data(), member.peer_port(), member.endpoint());
-    let backup = data.with_extension("backup");
     let uuid = rig.text("", "uuid")?;
-    rig.ctl(&format!(
-        "snapshot save {} --endpoint {endpoint}",
-        backup.display()
-    ))?;
+    rig.back_up()?;
     let mut load = rig.load(GROUP)?;
     for (node, rack) in (4..).zip(["a", "b", "c"]) {
         rig.brokers.add(node, rack)?;
@@ -102,16 +96,8 @@ fn a_center_from_an_older_backup_loses_no_record() -> Result<()> {
     }
     load.stop()?;
     rig.load("newer")?.stop()?;
-    let (newer, before) = (rig.get("/groups/newer")?["id"].clone(), rig.get("/nodes")?);
-
-    (1..=6).try_for_each(|node| rig.brokers.kill(node))?;
-    rig.center.kill(1)?;
-    fs::remove_dir_all(&data)?;
-    let (backup, data) = (backup.display(), data.display());
-    rig.ctl(&format!("snapshot restore {backup} --data-path {data} --cluster-name test --nodes 1=127.0.0.1:{peer}"))?;
-    rig.center.restart(1)?;
-    (1..=6).try_for_each(|node| rig.brokers.start(node))?;
-    rig.recovered(&before)?;
+    let newer = rig.get("/groups/newer")?["id"].clone();
+    rig.restore(6)?;
     ensure!(rig.text("", "uuid")? == uuid);
     rig.brokers.check(GROUP)?;
 

@@ -1,5 +1,6 @@
 //! Fleet-wide events as an operator meets them: real members, example brokers and `placement-ctl`.
 
+mod elastic;
 mod health;
 mod identity;
 mod intents;

@@ -118,6 +118,29 @@ impl Rig {
         self.healthy()
     }
 
+    /// Saves a backup of a center of one member.
+    pub fn back_up(&self) -> Result<String> {
+        self.ctl(&format!(
+            "snapshot save {}.backup",
+            self.center.member(1)?.data().display()
+        ))
+    }
+
+    /// Restores that backup, and restarts so many brokers.
+    pub fn restore(&mut self, brokers: u32) -> Result<()> {
+        let data = self.center.member(1)?.data();
+        let peer = self.center.member(1)?.peer_port();
+        let before = self.get("/nodes")?;
+        (1..=brokers).try_for_each(|node| self.brokers.kill(node))?;
+        self.center.kill(1)?;
+        std::fs::remove_dir_all(&data)?;
+        let data = data.display();
+        self.ctl(&format!("snapshot restore {data}.backup --data-path {data} --cluster-name test --nodes 1=127.0.0.1:{peer}"))?;
+        self.center.restart(1)?;
+        (1..=brokers).try_for_each(|node| self.brokers.start(node))?;
+        self.recovered(&before)
+    }
+
     /// Starts a load on a group, and returns once some thousand records are acknowledged.
     pub fn load(&self, group: &str) -> Result<harness::brokers::Load> {
         let file = self.brokers.acknowledged(group);

@@ -125,6 +125,84 @@ async fn record_that_waits_for_a_full_queue_is_not_overtaken() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn records_for_a_child_wait_for_those_queued_for_its_ancestors() -> Result<()> {
+    const KEYS: usize = 8;
+    let server = Server::center()?;
+    let center = Client::new([server.url()])?;
+    let name = cluster("log", "main");
+    let (brokers, _running) = start(&center, &server.dir().join("brokers")).await?;
+    server.ctl().run("cluster balance manual")?;
+    center
+        .create(&name, NewGroup::new("events", 1).elastic())
+        .await?;
+    let leaders = center.leaders(name.clone(), "events").await?;
+    let (release, released) = tokio::sync::watch::channel(false);
+    let reached = brokers.clone();
+    let producer = Producer::new(leaders.clone(), DEADLINE, move |delivery: Delivery| {
+        let broker = reached[&delivery.address].clone();
+        let is_held = !*released.borrow() && delivery.values[0] == "0";
+        async move {
+            if is_held {
+                return Err(placement_broker::Error::Unavailable("held back".to_owned()));
+            }
+            broker
+                .append(broker.shard("events", delivery.shard)?, delivery.values)
+                .await
+        }
+    });
+    let mut sends = Vec::new();
+    for (round, (parents, children)) in [(&[0][..], 2), (&[1, 2], 1), (&[3], 3)]
+        .into_iter()
+        .enumerate()
+    {
+        for key in 0..KEYS {
+            let mut send = Box::pin(producer.send(key.to_string(), round.to_string()));
+            ensure!((&mut send).now_or_never().is_none());
+            sends.push(send);
+        }
+        center.reshard(&name, "events", parents, children).await?;
+        wait::until_async("the children", DEADLINE, || {
+            leaders.shard(parents[0]).is_none()
+        })
+        .await?;
+    }
+    release.send(true)?;
+    let written = try_join_all(sends).await?;
+    for key in 0..KEYS {
+        ensure!(
+            written[key..]
+                .iter()
+                .step_by(KEYS)
+                .is_sorted_by_key(|record| (record.shard, record.offset)),
+            "{written:?}"
+        );
+    }
+
+    let leader = &brokers[&leaders.shard(written[0].shard).unwrap().address];
+    let shard = leader.shard("events", written[0].shard)?;
+    ensure!(
+        leader
+            .delete(shard)
+            .await
+            .is_err_and(|error| error.to_string().contains("not sealed"))
+    );
+    leader.roll(shard).await?;
+    timeout(
+        DEADLINE,
+        leader.wait_for(shard, leader.committed(shard).await?.end),
+    )
+    .await?;
+    ensure!(leader.read(shard, 0, 1 << 20).await?.is_last);
+    assert_eq!(
+        leader.append(shard, vec!["late".into()]).await,
+        Err(placement_broker::Error::Sealed)
+    );
+    leader.delete(shard).await?;
+    ensure!(center.shard(&name, "events", shard.number).await.is_err());
+    Ok(())
+}
+
 /// Whether a caller without TLS that names itself as broker 2 gets a stream from broker 1.
 async fn may_follow(broker: &Broker) -> Result<bool> {
     let nodes = broker.view().layout().nodes.clone();

@@ -31,6 +31,10 @@ pub struct Report {
 pub(super) enum Subject {
     Isr(Vec<IsrMember>),
     CaughtUp(IsrMember),
+    /// With the end.
+    Sealed(u64),
+    /// If the descendants hold this many bytes.
+    Expired(u64),
     Recovered,
 }
 
@@ -66,6 +70,14 @@ impl Report {
             }
             Subject::CaughtUp(learner) => broker
                 .report_replica(shard, leader_epoch, *learner)
+                .await
+                .map(|()| 0),
+            Subject::Sealed(end) => broker
+                .seal_shard(shard, leader_epoch, shard_epoch, *end)
+                .await
+                .map(|()| 0),
+            Subject::Expired(bytes) => broker
+                .expire_shard(shard, leader_epoch, *bytes)
                 .await
                 .map(|()| 0),
             Subject::Recovered => broker
@@ -214,7 +226,8 @@ impl Replica {
                 && progress.may_join(shared)
                 && !shared.copies.is_paused
         });
-        caught_up.map(|learner| Subject::CaughtUp(learner.member))
+        self.due_seal(leader, shared)
+            .or(caught_up.map(|learner| Subject::CaughtUp(learner.member)))
     }
 
     /// Makes the report that is due, if any. A shard has one in flight at a time.
@@ -223,6 +236,9 @@ impl Replica {
             !leader.proposals.is_in_flight && leader.proposals.next_ms <= shared.now_ms
         })?;
         let subject = self.due_subject(leader, shared)?;
+        if let Subject::Expired(_) = subject {
+            self.leader.as_mut()?.expiry_ms = shared.now_ms + super::sealing::EXPIRY_INTERVAL_MS;
+        }
         let proposals = &mut self.leader.as_mut()?.proposals;
         proposals.is_in_flight = true;
         if let Subject::Isr(members) = &subject {

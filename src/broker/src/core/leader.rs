@@ -23,6 +23,8 @@ pub(super) struct Leader {
     pub(super) followers: Vec<Progress>,
     pub(super) proposals: Proposals,
     appended_bytes: u64,
+    /// When it may next ask for the deletion of a sealed shard.
+    pub(super) expiry_ms: u64,
 }
 
 /// The leader's view of another replica.
@@ -186,6 +188,9 @@ impl Replica {
                 crate::storage::HEADER_BYTES
             )));
         }
+        if !self.is_open() && !mistake!(AppendsWhileSealing) {
+            return Err(Error::Sealed);
+        }
         if self.shard.isr.len() < self.min_isr {
             return Err(Error::unavailable("too few in-sync replicas"));
         }
@@ -234,8 +239,10 @@ impl Replica {
         } else {
             committed.end
         };
+        let records = self.read(offset..end, bytes, shared)?;
         Ok(Batch {
-            records: self.read(offset..end, bytes, shared)?,
+            is_last: self.sealed_end() == Some(offset + records.len() as u64),
+            records,
             committed,
         })
     }
@@ -287,7 +294,7 @@ impl Replica {
         progress.position = position;
         self.wake_followers(shared);
         self.advance_commit(shared);
-        if !self.shard.isr.contains(&from.node) {
+        if !self.shard.isr.contains(&from.node) || !self.is_open() {
             self.report(shared);
         }
         Some(())

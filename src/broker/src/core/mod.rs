@@ -14,6 +14,7 @@ mod isr;
 mod leader;
 mod message;
 mod replica;
+mod sealing;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -92,6 +93,8 @@ pub struct Batch {
     pub records: Vec<Record>,
     /// The offsets that can be read.
     pub committed: Range<u64>,
+    /// The shard is sealed, and no record follows these.
+    pub is_last: bool,
 }
 
 /// The replicas of one registration of a broker.
@@ -236,7 +239,7 @@ impl Core {
             match layout.shards.get(&replica.id).zip(min_isr(&replica.id)) {
                 Some((shard, min_isr)) => {
                     replica.configure(layout.settings.get(&replica.id.group), shared);
-                    replica.assign(shard, min_isr, shared);
+                    replica.assign(shard, layout.lineages.get(&replica.id), min_isr, shared);
                 }
                 None => replica.set_aside(shared),
             }
@@ -302,6 +305,14 @@ impl Core {
     /// The offsets of the committed records, which include every one that any leader has acknowledged.
     pub fn committed(&mut self, id: ShardId, has_lease: bool) -> Result<Range<u64>, Error> {
         led(&mut self.replicas, id, has_lease)?.committed_offsets()
+    }
+
+    /// Whether a shard that has a replica here is sealed.
+    pub fn is_sealed(&self, id: ShardId) -> bool {
+        self.replicas
+            .get(&key(id))
+            .and_then(Replica::sealed_end)
+            .is_some()
     }
 
     /// Handles a message from the registration `from`.

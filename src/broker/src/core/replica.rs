@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 
 use input::quantity::Unit;
+use placement_client::cluster::Lineage;
 use placement_client::cluster::{GroupSettings, Shard};
 
 use super::follower::Follower;
@@ -20,6 +21,7 @@ pub(super) struct Replica {
     pub(super) id: ShardId,
     /// The latest state from the center, including accepted ISR proposals.
     pub(super) shard: Shard,
+    pub(super) lineage: Option<Box<Lineage>>,
     pub(super) is_assigned: bool,
     pub(super) min_isr: usize,
     pub(super) leader: Option<Box<Leader>>,
@@ -38,7 +40,7 @@ pub(super) struct Replica {
     pub(super) damage: Option<String>,
     pub(super) traffic: Traffic,
     settings_version: u64,
-    limit: Option<Limit>,
+    pub(super) limit: Option<Limit>,
 }
 
 /// The end of a log.
@@ -59,7 +61,7 @@ pub(super) struct PendingAppend {
 }
 
 #[derive(Clone, Copy)]
-enum Limit {
+pub(super) enum Limit {
     AgeMs(u64),
     Bytes(u64),
 }
@@ -125,7 +127,13 @@ impl Replica {
         }
     }
 
-    pub(super) fn assign(&mut self, shard: &Shard, min_isr: usize, shared: &mut Shared) {
+    pub(super) fn assign(
+        &mut self,
+        shard: &Shard,
+        lineage: Option<&Lineage>,
+        min_isr: usize,
+        shared: &mut Shared,
+    ) {
         self.min_isr = min_isr;
         // The response to a proposal may arrive before the watch delivers the same change.
         if self.is_assigned && shard.shard_epoch <= self.shard.shard_epoch {
@@ -134,6 +142,7 @@ impl Replica {
         let is_new_epoch = !self.is_assigned || shard.leader_epoch != self.shard.leader_epoch;
         self.is_assigned = true;
         self.shard = shard.clone();
+        self.lineage = lineage.cloned().map(Box::new);
         if is_new_epoch {
             // The new leader must check the whole log, and not only its synced part.
             if self.synced != Some(self.tip) {
@@ -141,9 +150,15 @@ impl Replica {
             }
             let leads =
                 (shard.leader, shard.leader_node_epoch) == (shared.me.node, shared.me.epoch);
+            // After an unclean election, it may have records that were never committed.
+            if let Some(end) = self.sealed_end().filter(|end| leads && self.tip.end > *end) {
+                let _ = self.truncate(end, shared);
+            }
             self.leader = leads.then(|| Box::new(Leader::new(self.tip.end)));
             self.follower = (![0, shared.me.node].contains(&shard.leader)).then(Follower::default);
             self.ask_leader(shared);
+        }
+        if is_new_epoch || !self.is_open() {
             shared.events.push(Event::Advanced(self.id));
         }
         self.lead(shared);
@@ -338,6 +353,9 @@ impl Replica {
         });
         self.tell_leader(shared);
         self.advance_commit(shared);
+        if !self.is_open() {
+            self.report(shared);
+        }
     }
 
     pub(super) fn commit(&mut self, end: u64, shared: &mut Shared) {

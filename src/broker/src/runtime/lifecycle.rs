@@ -220,6 +220,7 @@ async fn register(
         .clone()
         .directory(&directory.identity, replicas > 0)
         .compare_logs()
+        .seal_shards()
         .clean_shutdown_of(directory.clean_shutdown());
     if options.is_durable {
         registration = registration.durable();

@@ -3,7 +3,7 @@
 
 mod driver;
 mod lifecycle;
-mod options;
+pub(crate) mod options;
 mod peers;
 mod reports;
 mod tls;
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, ShardWriter};
 use placement_client::cluster::{
-    ClusterName, ClusterView, LeaderTables, Leaders, is_assignment_group, shard_of,
+    ClusterName, ClusterView, Layout, LeaderTables, Leaders, is_assignment_group,
 };
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
@@ -61,22 +61,28 @@ impl Broker {
 
     /// The shard of a group that has this key.
     pub fn shard_of(&self, group: &str, key: impl AsRef<[u8]>) -> Result<ShardId, Error> {
-        self.find(group, |shards| shard_of(key.as_ref(), shards).unwrap_or(0))
+        self.find(group, |layout| {
+            layout
+                .shard_id(group, key.as_ref())
+                .map_or(0, |id| id.number)
+        })
     }
 
-    fn find(&self, name: &str, choose: impl FnOnce(u32) -> u32) -> Result<ShardId, Error> {
+    fn find(&self, name: &str, choose: impl FnOnce(&Layout) -> u32) -> Result<ShardId, Error> {
         let layout = self.0.view.layout();
         let group = layout
             .group(name)
             .ok_or_else(|| Error::NotFound(format!("group {name:?}")))?;
-        match choose(group.shards) {
+        match choose(&layout) {
             _ if is_assignment_group(group) => Err(Error::Invalid(format!(
                 "{name:?} is an assignment group, which has no logs"
             ))),
-            number if number < group.shards => Ok(ShardId {
-                group: group.id,
-                number,
-            }),
+            number if number < group.shards || layout.ranges.contains_key(&group.id) => {
+                Ok(ShardId {
+                    group: group.id,
+                    number,
+                })
+            }
             number => Err(Error::NotFound(format!("shard {name}/{number}"))),
         }
     }
@@ -131,15 +137,16 @@ impl Broker {
         self.with_leader(shard, offsets.await?).await
     }
 
-    /// Waits while a [`read`](Broker::read) at `offset` would return no records and no error. Use a timeout for a long
-    /// poll.
+    /// Waits while a [`read`](Broker::read) at `offset` would return no records and no error, unless the shard is
+    /// sealed. Use a timeout for a long poll.
     pub async fn wait_for(&self, shard: ShardId, offset: u64) {
         let subscribe = move |state: &mut driver::State| {
             let is_at_end = state
                 .core
                 .committed(shard, state.lease.holds())
                 .is_ok_and(|committed| committed.end == offset);
-            is_at_end.then(|| state.readers.entry(shard).or_default().subscribe())
+            (is_at_end && !state.core.is_sealed(shard))
+                .then(|| state.readers.entry(shard).or_default().subscribe())
         };
         while let Ok(Some(mut advanced)) = self.0.calls.ask(subscribe).await {
             let _ = advanced.changed().await;
@@ -154,6 +161,31 @@ impl Broker {
     /// Writes keys in the center only while this broker leads the shard, such as its consumers' offsets. Take a new one
     /// for each write.
     pub fn writer(&self, shard: ShardId) -> Result<ShardWriter, Error> {
+        let (session, group, epoch) = self.leadership(shard)?;
+        Ok(session.shard_writer(&group, shard.number, epoch))
+    }
+
+    /// Seals an elastic shard that this broker leads, so that its keys go on in an empty one. Returns that one's
+    /// number, or `None` if the shard is still sealing after a second.
+    pub async fn roll(&self, shard: ShardId) -> Result<Option<u32>, Error> {
+        let (session, _, epoch) = self.with_leader(shard, self.leadership(shard)).await?;
+        session
+            .roll_shard(shard, epoch)
+            .await
+            .map_err(Error::of_center)
+    }
+
+    /// Deletes a sealed shard that this broker leads, on all its replicas.
+    pub async fn delete(&self, shard: ShardId) -> Result<(), Error> {
+        let (session, _, epoch) = self.with_leader(shard, self.leadership(shard)).await?;
+        session
+            .expire_shard(shard, epoch, 0)
+            .await
+            .map_err(Error::of_center)
+    }
+
+    /// With the group's name and the leader epoch.
+    fn leadership(&self, shard: ShardId) -> Result<(Arc<Session>, String, u64), Error> {
         let session = self.0.session.upgrade().ok_or_else(driver::stopped)?;
         let layout = self.0.view.layout();
         let led = layout
@@ -165,7 +197,7 @@ impl Broker {
             .get(&shard.group)
             .zip(led)
             .ok_or(Error::NotLeader(None))?;
-        Ok(session.shard_writer(&group.name, shard.number, led.leader_epoch))
+        Ok((session, group.name.clone(), led.leader_epoch))
     }
 
     /// Takes a connection of another broker; see [`Options::shared_port`].
@@ -178,14 +210,14 @@ impl Broker {
 
     async fn with_leader<T>(&self, shard: ShardId, result: Result<T, Error>) -> Result<T, Error> {
         match result {
-            Err(Error::NotLeader(_)) => {
-                Err(Error::NotLeader(Box::pin(self.leader_address(shard)).await))
-            }
+            Err(Error::NotLeader(_)) => Err(Box::pin(self.redirection(shard))
+                .await
+                .unwrap_or(Error::NotLeader(None))),
             result => result,
         }
     }
 
-    async fn leader_address(&self, shard: ShardId) -> Option<String> {
+    async fn redirection(&self, shard: ShardId) -> Option<Error> {
         let handle = &self.0;
         let hosted = handle
             .view
@@ -195,19 +227,31 @@ impl Broker {
             .map(|known| known.leader);
         let leader = match hosted {
             Some(leader) => leader,
-            None => self.leaders(shard.group).await?.shard(shard.number)?.node,
+            None if let Some(open) = self.leaders(shard.group).await?.shard(shard.number) => {
+                open.node
+            }
+            // The tables lack sealed shards.
+            None => {
+                let name = handle.view.layout().groups.get(&shard.group)?.name.clone();
+                match timeout(
+                    LOOKUP_TIME,
+                    handle.center.shard(&handle.cluster, &name, shard.number),
+                )
+                .await
+                .ok()?
+                {
+                    Err(error) if error.code() == Some(tonic::Code::NotFound) => {
+                        return Some(Error::NotFound(format!("shard {name}/{}", shard.number)));
+                    }
+                    found => found.ok()?.0.leader,
+                }
+            }
         };
         // A client that is sent back to this broker would not pause.
         let me = handle.session.upgrade()?.member().node;
-        handle
-            .view
-            .layout()
-            .nodes
-            .get(&leader)
-            .filter(|_| leader != me)?
-            .addresses
-            .first()
-            .cloned()
+        let layout = handle.view.layout();
+        let broker = layout.nodes.get(&leader).filter(|_| leader != me)?;
+        Some(Error::NotLeader(broker.addresses.first().cloned()))
     }
 
     async fn leaders(&self, group: u32) -> Option<Leaders> {

@@ -8,7 +8,7 @@ use placement_client::broker::Registration;
 use placement_client::cluster::Resources;
 
 const LAG: Duration = Duration::from_secs(10);
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type OnBroadcast = Arc<dyn Fn(u64, &str, &str) -> Result<String, String> + Send + Sync>;
 

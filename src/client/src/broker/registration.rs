@@ -110,6 +110,13 @@ impl Registration {
         self
     }
 
+    /// Declares that the broker [seals](super::Broker::seal_shard) shards, so that it gets those of elastic groups. A
+    /// center below data format 4 ignores it.
+    pub fn seal_shards(mut self) -> Registration {
+        self.request.seals_shards = true;
+        self
+    }
+
     /// Publishes by what the other brokers recognize this run, such as the hash of its certificate. Needs version 0.5.0
     /// of the center.
     pub fn peer_key(mut self, key: impl Into<String>) -> Registration {

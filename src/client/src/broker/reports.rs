@@ -12,6 +12,7 @@ use protocol::placement::v1::{
     ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest, ReportStrayReplicasRequest,
     SetRequest,
 };
+use wire::shard_service_client::ShardServiceClient;
 
 /// Maximum logs per request.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
@@ -170,6 +171,80 @@ impl Broker {
             |channel, request| async move { placement(channel).report_recovered(request).await },
         );
         pending.await.map(drop)
+    }
+
+    fn led(&self, shard: ShardId, leader_epoch: u64) -> wire::LedShard {
+        wire::LedShard {
+            leader: Some(self.session.clone()),
+            shard: Some(shard),
+            leader_epoch,
+        }
+    }
+
+    /// Reports the end of a sealing shard. This leader must refuse appends, the ISR must have at least `min_isr`
+    /// members, and each must have synced exactly the leader's log.
+    pub async fn seal_shard(
+        &self,
+        shard: ShardId,
+        leader_epoch: u64,
+        shard_epoch: u64,
+        end: u64,
+    ) -> Result<(), Error> {
+        let message = wire::SealShardRequest {
+            shard: Some(self.led(shard, leader_epoch)),
+            shard_epoch,
+            end,
+        };
+        let call = |channel, request| async move {
+            ShardServiceClient::new(channel).seal_shard(request).await
+        };
+        self.client
+            .call(CallOptions::AT_MOST_ONCE, message, call)
+            .await
+            .map(drop)
+    }
+
+    /// Replaces an elastic shard that this broker leads by an empty one. Returns its number, or `None` if the shard is
+    /// still sealing after a second.
+    pub async fn roll_shard(
+        &self,
+        shard: ShardId,
+        leader_epoch: u64,
+    ) -> Result<Option<u32>, Error> {
+        let call = |channel, request| async move {
+            ShardServiceClient::new(channel).roll_shard(request).await
+        };
+        Ok(self
+            .client
+            .call(
+                CallOptions::AT_MOST_ONCE,
+                self.led(shard, leader_epoch),
+                call,
+            )
+            .await?
+            .children
+            .pop())
+    }
+
+    /// Deletes a sealed shard that this broker leads. Refused unless its descendants hold `newer_bytes`, which may be
+    /// 0, on every path to an open shard.
+    pub async fn expire_shard(
+        &self,
+        shard: ShardId,
+        leader_epoch: u64,
+        newer_bytes: u64,
+    ) -> Result<(), Error> {
+        let message = wire::ExpireShardRequest {
+            shard: Some(self.led(shard, leader_epoch)),
+            newer_bytes,
+        };
+        let call = |channel, request| async move {
+            ShardServiceClient::new(channel).expire_shard(request).await
+        };
+        self.client
+            .call(CallOptions::AT_MOST_ONCE, message, call)
+            .await
+            .map(drop)
     }
 
     /// Reports replicas that this broker stores and that its view does not list, and returns those that the center has

@@ -1,6 +1,7 @@
 //! The client's copy of a cluster's state, and key-to-shard mapping. Pure.
 
 use super::GroupSettings;
+use super::elastic::{KeyRanges, Lineage, key_hash, split_shard};
 use prost::Message;
 use protocol::placement::v1::{Config, Group, Node, Shard, ShardId};
 use std::collections::{BTreeMap, HashMap};
@@ -34,6 +35,10 @@ pub struct Layout {
     pub listeners: HashMap<u32, HashMap<String, String>>,
     /// The [keys](crate::broker::Registration::peer_key) of the brokers that have one, by broker id.
     pub peer_keys: HashMap<u32, String>,
+    /// The key ranges of the elastic groups, by group id. The shard count of such a group is 0.
+    pub ranges: HashMap<u32, KeyRanges>,
+    /// The lineages of the `shards` that are in elastic groups.
+    pub lineages: HashMap<ShardId, Lineage>,
     ids_by_name: HashMap<String, u32>,
 }
 
@@ -54,12 +59,18 @@ impl Layout {
 
     /// The shard of `group` that owns `key`. Its leader is 0 if it has none.
     pub fn locate(&self, group: &str, key: &[u8]) -> Option<&Shard> {
+        self.shards.get(&self.shard_id(group, key)?)
+    }
+
+    /// The id of that shard, even if this view omits the shard.
+    pub fn shard_id(&self, group: &str, key: &[u8]) -> Option<ShardId> {
         let group = self.group(group)?;
-        let id = ShardId {
+        let number = shard_of(key, group.shards)
+            .or_else(|| Some(self.ranges.get(&group.id)?.find(key_hash(key))?.number))?;
+        Some(ShardId {
             group: group.id,
-            number: shard_of(key, group.shards)?,
-        };
-        self.shards.get(&id)
+            number,
+        })
     }
 
     /// The configuration of a broker: the cluster's values, overridden by its own.
@@ -112,6 +123,9 @@ impl Layout {
                 self.peer_keys.remove(&node);
             }
             Change::Group(group) => {
+                if !group.ranges.is_empty() {
+                    self.ranges.insert(group.id, KeyRanges::new(&group.ranges));
+                }
                 let (group, settings) = split_group(group);
                 if settings.version > 0 {
                     self.settings.insert(group.id, settings);
@@ -125,6 +139,11 @@ impl Layout {
                     return;
                 };
                 self.settings.remove(&id);
+                if self.ranges.remove(&id).is_some() {
+                    for (shard, _) in self.lineages.extract_if(|shard, _| shard.group == id) {
+                        self.shards.remove(&shard);
+                    }
+                }
                 if self.ids_by_name.get(&group.name) == Some(&id) {
                     self.ids_by_name.remove(&group.name);
                 }
@@ -134,10 +153,15 @@ impl Layout {
             }
             Change::Shard(shard) => {
                 if let Some(id) = shard.id {
+                    let (shard, lineage) = split_shard(shard);
                     self.shards.insert(id, shard);
+                    self.lineages.extend(lineage.map(|lineage| (id, lineage)));
                 }
             }
-            Change::RemovedShard(id) => drop(self.shards.remove(&id)),
+            Change::RemovedShard(id) => {
+                self.shards.remove(&id);
+                self.lineages.remove(&id);
+            }
             Change::Config(config) => drop(self.configs.insert(config.node, config)),
         }
     }
@@ -231,10 +255,10 @@ mod tests {
     }
 
     fn shard(number: u32, leader: u32) -> Change {
-        Change::Shard(Shard {
+        Change::Shard(wire::Shard {
             id: Some(ShardId { group: 1, number }),
             leader,
-            ..Shard::default()
+            ..Default::default()
         })
     }
 

@@ -1,16 +1,17 @@
 //! A local table of one group's leaders and their addresses.
 
 use super::{ClusterName, ShardLeader, shard_of};
+use super::{KeyRanges, key_hash};
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client};
 use crate::{Code, Error};
-use protocol::placement::v1::shard_service_client::ShardServiceClient;
-use protocol::placement::v1::{WatchLeadersRequest, WatchLeadersResponse};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::Streaming;
+use wire::shard_service_client::ShardServiceClient;
+use wire::{WatchLeadersRequest, WatchLeadersResponse};
 
 /// A member confirms the table every two seconds. One that is silent for this long hangs or is cut off.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(4);
@@ -25,7 +26,8 @@ pub(super) struct Table {
     /// By shard number. Empty while the group does not exist.
     leaders: Vec<ShardLeader>,
     /// A new table that is not complete yet.
-    next: Option<Vec<ShardLeader>>,
+    next: Option<(Vec<ShardLeader>, KeyRanges)>,
+    ranges: KeyRanges,
     trouble: Option<Error>,
 }
 
@@ -33,28 +35,44 @@ impl Table {
     /// Returns whether readers can see a change.
     pub(super) fn apply(&mut self, mut message: WatchLeadersResponse) -> bool {
         if message.reset {
-            self.next = Some(Vec::new());
+            self.next = Some((Vec::new(), KeyRanges::new(&message.ranges)));
         }
-        if let Some(leaders) = &mut self.next {
+        if let Some((leaders, _)) = &mut self.next {
             leaders.append(&mut message.leaders);
         }
-        if let Some(leaders) = self.next.take_if(|_| message.complete) {
+        if let Some((leaders, ranges)) = self.next.take_if(|_| message.complete) {
             self.leaders = leaders;
+            self.leaders.sort_by_key(|leader| leader.number);
+            self.ranges = ranges;
             self.trouble = None;
             return true;
         }
         let has_changed = !message.leaders.is_empty() && !self.leaders.is_empty();
         for leader in message.leaders {
-            if let Some(known) = self.leaders.get_mut(leader.number as usize) {
-                *known = leader;
+            if let Some(index) = self.position(leader.number) {
+                self.leaders[index] = leader;
             }
         }
         has_changed
     }
 
+    fn position(&self, number: u32) -> Option<usize> {
+        if self.ranges.is_empty() {
+            return Some(number as usize).filter(|index| *index < self.leaders.len());
+        }
+        self.leaders
+            .binary_search_by_key(&number, |leader| leader.number)
+            .ok()
+    }
+
+    fn leader(&self, number: u32) -> Option<ShardLeader> {
+        Some(self.leaders[self.position(number)?].clone())
+    }
+
     pub(super) fn fail(&mut self, error: Error) {
         if error.code() == Some(Code::NotFound) {
             self.leaders.clear();
+            self.ranges = KeyRanges::default();
         }
         self.trouble = Some(error);
     }
@@ -73,6 +91,8 @@ impl Client {
         let request = WatchLeadersRequest {
             cluster: Some(cluster),
             group: group.into(),
+            listener: String::new(),
+            elastic: true,
         };
         let (table, receiver) = watch::channel(Table::default());
         let (client, mut leaders) = (self.clone(), Leaders(receiver));
@@ -90,19 +110,31 @@ impl Client {
 impl Leaders {
     /// The leader of a key's shard, without a request. `None` while the group does not exist.
     pub fn locate(&self, key: impl AsRef<[u8]>) -> Option<ShardLeader> {
-        let leaders = &self.0.borrow().leaders;
-        let number = shard_of(key.as_ref(), leaders.len().try_into().ok()?)?;
-        leaders.get(number as usize).cloned()
+        let table = self.0.borrow();
+        table.leader(match table.ranges.is_empty() {
+            true => shard_of(key.as_ref(), table.leaders.len().try_into().ok()?)?,
+            false => table.ranges.find(key_hash(key))?.number,
+        })
     }
 
-    /// The leader of the shard with this number, if there is such a shard.
+    /// The key ranges of an elastic group.
+    pub fn ranges(&self) -> KeyRanges {
+        self.0.borrow().ranges.clone()
+    }
+
+    /// The leader of the shard with this number, if there is such a shard and it is not sealed.
     pub fn shard(&self, number: u32) -> Option<ShardLeader> {
-        self.0.borrow().leaders.get(number as usize).cloned()
+        self.0.borrow().leader(number)
     }
 
-    /// Calls `read` with the leaders of all shards, by number. Updates wait meanwhile.
+    /// Calls `read` with the leaders of all shards, by number; with none for an elastic group. Updates wait meanwhile.
     pub fn read<T>(&self, read: impl FnOnce(&[ShardLeader]) -> T) -> T {
-        read(&self.0.borrow().leaders)
+        let table = self.0.borrow();
+        read(if table.ranges.is_empty() {
+            &table.leaders
+        } else {
+            &[]
+        })
     }
 
     /// Waits for an update since the last call. Cancel-safe.

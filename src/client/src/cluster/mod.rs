@@ -1,6 +1,7 @@
 //! A local view of a broker cluster: its brokers and shard leaders. Updated in the background, so lookups need no round
 //! trip.
 
+mod elastic;
 mod groups;
 mod layout;
 mod leaders;
@@ -9,6 +10,7 @@ mod scheduling;
 mod settings;
 mod tables;
 
+pub use elastic::{KeyRange, KeyRanges, Lineage, Phase, key_hash};
 pub use layout::{COPY_RATE, Layout, MOVES_PAUSED, RESTART_SOAK, shard_of};
 pub use leaders::Leaders;
 pub use new_group::NewGroup;
@@ -27,7 +29,6 @@ use crate::Error;
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use layout::PendingUpdate;
-use protocol::placement::v1::WatchClusterRequest;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
@@ -158,7 +159,8 @@ impl Follower {
     async fn run(self) {
         let mut backoff = Backoff::new(1);
         loop {
-            let message = WatchClusterRequest {
+            let message = wire::WatchClusterRequest {
+                elastic: true,
                 cluster: Some(self.cluster.clone()),
                 after_revision: self.layout.borrow().revision,
                 only_node: self.node,

@@ -44,6 +44,12 @@ impl NewGroup {
         self
     }
 
+    /// Lets the shards be [split and merged](Client::reshard). Needs version 0.5.0 of the center.
+    pub fn elastic(mut self) -> NewGroup {
+        self.request.elastic = true;
+        self
+    }
+
     /// Sets where the shards may be.
     pub fn rules(mut self, rules: Rules) -> NewGroup {
         self.request.rules = Some(rules);
@@ -87,6 +93,7 @@ impl Client {
         let adopts = group.source.is_some();
         let message = group.into_request(cluster)?;
         let has_settings = !message.settings.is_empty();
+        let is_elastic = message.elastic;
         let response = self.call(CallOptions::AT_MOST_ONCE, message, send).await?;
         let created = response
             .group
@@ -94,6 +101,8 @@ impl Client {
         // A proxy may have sent the two calls to members of different versions.
         let message = if adopts && created.mode.is_none() {
             "an older member created the group with empty shards, and adopted no data"
+        } else if is_elastic && created.ranges.is_empty() {
+            "an older member created a group that is not elastic"
         } else if has_settings && created.settings_version.is_none() {
             "an older member created the group without its settings"
         } else {
@@ -112,7 +121,11 @@ async fn send(
 ) -> Result<Response<CreateGroupResponse>, Status> {
     let mut placement = PlacementServiceClient::new(channel.clone());
     let group = request.get_ref();
-    if !group.settings.is_empty() {
+    if group.elastic {
+        Level::TWO
+            .require(super::elastic::FEATURE, &channel, request.metadata())
+            .await?;
+    } else if !group.settings.is_empty() {
         Level::TWO
             .require("a group setting", &channel, request.metadata())
             .await?;

@@ -90,7 +90,7 @@ impl LeaderTables {
                 .or_default()
                 .subscribe(),
         );
-        if leaders.shard(0).is_some() {
+        if leaders.locate([]).is_some() {
             return Ok(leaders);
         }
         self.shared.lock().unsent.insert(name.to_owned());
@@ -123,7 +123,7 @@ impl Shared {
                             message,
                             leader: None,
                         },
-                        |leaders| leaders.shard(0).is_some(),
+                        |leaders| leaders.locate([]).is_some(),
                     );
                 }
                 Err(error) => self.fail(&error, |_| true),
@@ -219,7 +219,7 @@ impl Shared {
                 let Some((table, update)) = tables.get(&group).zip(update) else {
                     continue;
                 };
-                if update.shards == 0 {
+                if update.reset && update.shards == 0 && update.ranges.is_empty() {
                     let missing = Error::Refused {
                         code: Code::NotFound,
                         message: format!("there is no group {group:?}"),

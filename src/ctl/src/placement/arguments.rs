@@ -205,13 +205,18 @@ pub enum GroupCommand {
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         /// Number of shards; more can be added later
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
         shards: u32,
         #[command(flatten)]
         policy: Policy,
         /// What the shards are [default: replicated]
         #[arg(long, value_enum, value_name = "WHAT")]
         mode: Option<Mode>,
+        /// Give the shards key ranges, so that they can be split and merged in key order
+        #[arg(long)]
+        elastic: bool,
+        #[command(flatten)]
+        scaling: super::elastic::Scaling,
         #[command(flatten)]
         rules: Rules,
         /// After a restore from an older backup: recreate the group, or its later shards, that brokers store under
@@ -245,6 +250,8 @@ pub enum GroupCommand {
         /// New total number of shards; cannot decrease
         #[arg(long, value_name = "N")]
         shards: Option<u32>,
+        #[command(flatten)]
+        scaling: super::elastic::Scaling,
         #[command(flatten)]
         policy: Policy,
         #[command(flatten)]
@@ -334,6 +341,8 @@ pub enum ShardCommand {
         after_help = "Examples:\n  placement-ctl shard recover orders/17 --copy 3\n  placement-ctl shard recover --all --dry-run"
     )]
     Recover(Recover),
+    #[command(flatten)]
+    Elastic(super::elastic::ElasticCommand),
 }
 
 /// `shard list`

@@ -6,6 +6,7 @@ use rest::clusters::ClusterView;
 use rest::groups::GroupView;
 
 use super::arguments::{ClusterCommand, Group, GroupCommand, Node, NodeCommand, PlacementCommand};
+use super::arguments::{Shard, ShardCommand};
 use super::coordination::arguments::{Claim, ClaimCommand, CoordinationCommand};
 use super::{ClusterApi, nodes, segment};
 use crate::Error;
@@ -52,7 +53,7 @@ pub fn question(
         }) => Ok(Some(match &names[..] {
             [name] => format!(
                 "Delete group {name} and the data of {}?",
-                counted(group(name)?.shards, "shard")
+                counted(group(name)?.all_shards(), "shard")
             ),
             _ => format!("Delete {} groups and all their data?", names.len()),
         })),
@@ -65,6 +66,9 @@ pub fn question(
                     ..
                 },
         }) => Ok(of_update(&group(name)?, *shards, policy.replicas)),
+        PlacementCommand::Shard(Shard {
+            command: ShardCommand::Elastic(command),
+        }) => Ok(command.question()),
         PlacementCommand::Consumer { command } => Ok(command.question()),
         PlacementCommand::Node(Node {
             command: NodeCommand::Remove { node, force },
@@ -89,8 +93,8 @@ pub fn question(
 }
 
 fn of_update(group: &GroupView, size: Option<u32>, replicas: Option<u8>) -> Option<String> {
-    let all = counted(group.shards, "shard");
-    let remapped = size.filter(|size| *size as usize > group.shards).map(|size| {
+    let all = counted(group.all_shards(), "shard");
+    let remapped = size.filter(|size| *size as usize > group.shards && group.elastic.is_none()).map(|size| {
         format!(
             "Go from {all} to {size} for good, which maps keys to other shards and moves no data?"
         )

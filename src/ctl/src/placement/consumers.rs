@@ -132,7 +132,10 @@ fn details(view: &ConsumerGroupView) -> String {
             }),
             ("MEMBER", |shard| cell(&shard.member)),
         ],
-        &[("MOVING TO", |shard| cell(&shard.next_member))],
+        &[
+            ("STATE", |shard| cell(&shard.state)),
+            ("MOVING TO", |shard| cell(&shard.next_member)),
+        ],
     );
     if view.members.is_empty() {
         return format!("{shards}\n\nit has no members");

@@ -3,6 +3,7 @@
 use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults, NewGroups};
 use rest::groups::{Creation, GroupView, Groups, Update};
 use scheduler::IntentKind;
+use scheduler::SHARDS_MAX;
 use scheduler::entity::{GroupId, NodeId, is_default};
 use serde_json::json;
 
@@ -16,6 +17,21 @@ use crate::tables::{cell, facts, listed_with};
 
 /// Runs a `group` subcommand.
 pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
+    // A group that is recovered can have had more.
+    if let GroupCommand::Create {
+        shards,
+        recover_id: None,
+        ..
+    } = command
+        && *shards > SHARDS_MAX
+    {
+        let problem = format!(
+            "invalid value '{shards}' for '--shards <N>': {shards} is not in 1..={SHARDS_MAX}\n"
+        );
+        return Err(Error::Usage(
+            clap::Error::raw(clap::error::ErrorKind::InvalidValue, problem).into(),
+        ));
+    }
     let cluster_api = ClusterApi::find(client, output, None)?;
     let path = |name: &str| format!("{}/groups/{}", cluster_api.path, segment(name));
     match command {
@@ -37,8 +53,16 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             rules,
             recover_id,
             adopt_from,
+            elastic,
+            scaling,
         } => {
-            let settings = super::settings::initial(settings)?;
+            let mut settings = super::settings::initial(settings)?;
+            settings.extend(
+                scaling
+                    .settings()
+                    .into_iter()
+                    .filter_map(|(name, value)| Some((name, value?))),
+            );
             let creation = |name: &String| Creation {
                 settings: settings.clone(),
                 name: name.clone(),
@@ -47,12 +71,13 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 mode: mode.map(Into::into),
                 rules: rules.given(),
                 assignment: None,
+                elastic: *elastic,
                 recover_id: recover_id.map(GroupId),
                 adopt_from: adopt_from.map(NodeId),
             };
             let [name] = &names[..] else {
                 let batches =
-                    names.chunks(BATCH_GROUPS_MAX.min(BATCH_SHARDS_MAX / *shards as usize));
+                    names.chunks((BATCH_SHARDS_MAX / *shards as usize).clamp(1, BATCH_GROUPS_MAX));
                 return in_batches(
                     &cluster_api,
                     "create",
@@ -67,10 +92,12 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
         GroupCommand::Update {
             name,
             shards,
+            scaling,
             policy,
             wait,
         } => {
             let body = Update {
+                settings: scaling.settings(),
                 shards: *shards,
                 policy: policy.patch(),
                 ..Update::default()
@@ -95,27 +122,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             rules,
             clear,
             wait,
-        } => {
-            let group: Response<GroupView> = client.get(&path(name))?;
-            if rules.given().is_none() && !clear {
-                // A group without rules lacks the field.
-                let shown = group.part("rules").unwrap_or_else(|_| json!(group.rules));
-                return Ok(output.print(&shown, facts)?);
-            }
-            let changed: Response = client.put(
-                &format!("{}/rules", path(name)),
-                &rules.given().unwrap_or_default(),
-            )?;
-            let accepted = format!("rules of group {name} replaced");
-            cluster_api
-                .started(
-                    &changed,
-                    &accepted,
-                    (IntentKind::Rules, group.id.0.into()),
-                    *wait,
-                )
-                .await
-        }
+        } => run_rules(&cluster_api, name, rules, *clear, *wait).await,
         GroupCommand::Delete { names } => {
             let [name] = &names[..] else {
                 return in_batches(
@@ -130,6 +137,34 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             cluster_api.done(&deleted, &format!("group {name} deleted"))
         }
     }
+}
+
+async fn run_rules(
+    cluster_api: &ClusterApi<'_>,
+    name: &str,
+    rules: &super::arguments::Rules,
+    clear: bool,
+    wait: super::intents::Wait,
+) -> Result<(), Error> {
+    let ClusterApi { client, output, .. } = cluster_api;
+    let path = format!("{}/groups/{}", cluster_api.path, segment(name));
+    let group: Response<GroupView> = client.get(&path)?;
+    if rules.given().is_none() && !clear {
+        // A group without rules lacks the field.
+        let shown = group.part("rules").unwrap_or_else(|_| json!(group.rules));
+        return Ok(output.print(&shown, facts)?);
+    }
+    let changed: Response =
+        client.put(&format!("{path}/rules"), &rules.given().unwrap_or_default())?;
+    let accepted = format!("rules of group {name} replaced");
+    cluster_api
+        .started(
+            &changed,
+            &accepted,
+            (IntentKind::Rules, group.id.0.into()),
+            wait,
+        )
+        .await
 }
 
 /// Prints a result for each group, also for those before a request that fails as a whole.
@@ -177,7 +212,7 @@ fn groups_table(groups: &[GroupView]) -> String {
         groups,
         &[
             ("GROUP", |group| cell(&group.name)),
-            ("SHARDS", |group| cell(&group.shards)),
+            ("SHARDS", |group| cell(&group.all_shards())),
             ("REPLICAS", |group| cell(&group.policy.replicas)),
             ("MIN ISR", |group| cell(&group.policy.min_isr)),
             ("SPREAD", |group| cell(&group.policy.spread)),
@@ -190,6 +225,9 @@ fn groups_table(groups: &[GroupView]) -> String {
         &[
             ("MODE", |group| {
                 cell(&(!is_default(&group.mode)).then_some(&group.mode))
+            }),
+            ("OPEN", |group| {
+                cell(&group.elastic.as_ref().map(|shards| shards.open.len()))
             }),
             ("RULES", |group| cell(&group.rules)),
         ],

@@ -6,6 +6,7 @@ pub mod confirm;
 mod consumers;
 mod coordination;
 mod copy_limits;
+mod elastic;
 mod groups;
 mod health;
 mod intents;

@@ -68,6 +68,7 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
                 .started(&response, &message, (IntentKind::Move, operator), *wait)
                 .await
         }
+        ShardCommand::Elastic(command) => command.run(&cluster_api).await,
         ShardCommand::Recover(options) => recover::run(&cluster_api, options),
     }
 }
@@ -109,6 +110,20 @@ fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> 
             ""
         };
         let reported: &[Column<ShardView>] = &[
+            ("KEYS", |shard| {
+                cell(
+                    &shard
+                        .lineage
+                        .as_ref()
+                        .and_then(|lineage| super::elastic::share(&lineage.range)),
+                )
+            }),
+            ("PHASE", |shard| {
+                cell(&shard.lineage.as_ref().map(|lineage| &lineage.phase))
+            }),
+            ("PARENTS", |shard| {
+                cell(&shard.lineage.as_ref().map(|lineage| &lineage.parents))
+            }),
             ("STATE", |shard| cell(&shard.state)),
             ("RESTARTS", |shard| cell(&shard.restarts)),
             ("DETAIL", |shard| cell(&shard.detail)),
@@ -133,6 +148,7 @@ fn explanation(explained: &ExplanationView) -> String {
     let notes = [
         ("running operator", explained.operator.as_ref().map(cell)),
         ("waiting", explained.waits_for.as_ref().map(cell)),
+        ("scaling", explained.scaling.as_ref().map(cell)),
         ("limit reached", explained.limit.as_ref().map(cell)),
     ];
     lines.extend(

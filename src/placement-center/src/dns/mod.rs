@@ -134,7 +134,7 @@ impl Server {
                 };
                 Ok(services
                     .lookup()
-                    .shard(cluster, &group, listener.as_deref(), |_| number, view)
+                    .shard(cluster, &group, listener.as_deref(), |_, _| number, view)
                     .await?
                     .0)
             }

@@ -5,6 +5,7 @@ use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::entity::*;
 use crate::state::NodeEntry;
+use crate::state::Reading;
 use crate::{
     ConsumerGroup, Key, NewConsumer, NewGroup, NodeLoad, OffsetCommit, Registration, Rejection,
     Reply,
@@ -18,7 +19,7 @@ const NAME_BYTES_MAX: usize = 200;
 const MEMBERS_MAX: usize = 1_000;
 /// Of one topic. Its deletion changes all of their shards in one command.
 const GROUPS_MAX: usize = 10_000;
-const SHARDS_MAX: usize = 1_000_000;
+pub(crate) const CONSUMED_SHARDS_MAX: usize = 1_000_000;
 
 impl Edit<'_> {
     pub(super) fn join_consumers(&mut self, consumer: NewConsumer) -> ApplyResult {
@@ -81,7 +82,7 @@ impl Edit<'_> {
     fn create_consumer_group(&mut self, topic: GroupId, name: &str) -> Result<GroupId, Rejection> {
         self.group(topic)?;
         let count = self.state.consumer_groups_of(topic).len();
-        if count >= GROUPS_MAX.min(SHARDS_MAX / self.state.shards(topic).len().max(1)) {
+        if count >= GROUPS_MAX.min(CONSUMED_SHARDS_MAX / self.state.shards(topic).len().max(1)) {
             return Err(Rejection::Limit(format!(
                 "{count} consumer groups for a group of this size"
             )));
@@ -106,10 +107,12 @@ impl Edit<'_> {
             shards: 1,
             ..NewGroup::default()
         };
-        self.state.insert_group(Group {
+        let mut group = Group {
             id,
             ..request.validated(self.revision)?
-        });
+        };
+        group.options.is_elastic = self.state.options(topic).is_elastic;
+        self.state.insert_group(group);
         self.state.counters.groups = id.0;
         self.touched.push(Key::Group(id));
         self.add_missing_shards(topic, id)?;
@@ -117,11 +120,20 @@ impl Edit<'_> {
     }
 
     fn add_missing_shards(&mut self, topic: GroupId, group: GroupId) -> ApplyResult {
-        let missing = self.state.shards(topic).len() - self.state.shards(group).len();
-        self.add_shards(POOL, group, vec![Vec::new(); missing])
+        let numbers = self.state.numbered(topic).rev().map(|(number, _)| number);
+        let missing =
+            numbers.filter(|&number| self.state.shard(ShardId { group, number }).is_none());
+        let missing = Vec::from_iter(
+            missing.take(self.state.shards(topic).len() - self.state.shards(group).len()),
+        );
+        self.add_shards(
+            group,
+            missing.into_iter().rev().map(|number| (number, Vec::new())),
+            [],
+        )
     }
 
-    fn readers_of(&self, topic: GroupId) -> Vec<GroupId> {
+    pub(super) fn readers_of(&self, topic: GroupId) -> Vec<GroupId> {
         self.state
             .consumer_groups_of(topic)
             .iter()
@@ -129,7 +141,7 @@ impl Edit<'_> {
             .collect()
     }
 
-    pub(super) fn grow_consumer_groups(&mut self, topic: GroupId) -> ApplyResult {
+    pub(super) fn update_consumer_groups(&mut self, topic: GroupId) -> ApplyResult {
         for group in self.readers_of(topic) {
             self.add_missing_shards(topic, group)?;
             self.reassign(group);
@@ -154,7 +166,7 @@ impl Edit<'_> {
                     "the consumer group has members; stop them first".to_owned(),
                 ));
             }
-            for number in 0..self.state.shards(id).len() as u32 {
+            for number in Vec::from_iter(self.state.numbered(id).map(|(number, _)| number)) {
                 self.set_offset(ShardId { group: id, number }, None);
             }
         }
@@ -173,7 +185,21 @@ impl Edit<'_> {
             node: member.id,
             epoch: member.epoch,
         }));
-        for (number, owner) in (0..).zip(spread(self.state.shards(group), &members)) {
+        let shards = Vec::from_iter(self.state.readings(group));
+        let due = shards
+            .iter()
+            .filter(|(.., reading)| *reading == Reading::Due)
+            .map(|(_, shard, _)| *shard);
+        let mut owners = spread(&Vec::from_iter(due), &members).into_iter();
+        let changes = shards.into_iter().filter_map(|(number, shard, reading)| {
+            let owner = if reading == Reading::Due {
+                owners.next()?
+            } else {
+                None
+            };
+            (owner != shard.leader || shard.handover.is_some()).then_some((number, owner))
+        });
+        for (number, owner) in Vec::from_iter(changes) {
             let id = ShardId { group, number };
             let Some(mut shard) = self.state.shard(id).cloned() else {
                 continue;
@@ -188,7 +214,8 @@ impl Edit<'_> {
                     .handover
                     .as_ref()
                     .is_some_and(|handover| Some(handover.from) != owner);
-                shard.leader_epoch -= u64::from(is_stopping || shard.leader_epoch == self.revision);
+                let is_new = shard.holder().is_none() && shard.leader_epoch == self.revision;
+                shard.leader_epoch -= u64::from(is_stopping && shard.leader.is_some() || is_new);
             }
             match owner {
                 Some(owner) => shard.set_owner(owner),
@@ -219,6 +246,18 @@ impl Edit<'_> {
             )));
         }
         self.set_offset(commit.shard, Some(commit.offset));
+        let topic = self.state.topic_of(commit.shard.group);
+        let end = topic.and_then(|group| {
+            self.state
+                .lineage(ShardId {
+                    group,
+                    ..commit.shard
+                })?
+                .sealed_end()
+        });
+        if end.is_some_and(|end| commit.offset >= end) {
+            self.reassign(commit.shard.group);
+        }
         Ok(Reply::Done)
     }
 
@@ -235,10 +274,11 @@ impl Edit<'_> {
             self.set_offset(id, offset);
             self.edit_shard(id, |shard| shard.leader_epoch += 1);
         }
+        self.reassign(group);
         Ok(Reply::Done)
     }
 
-    fn set_offset(&mut self, id: ShardId, offset: Option<u64>) {
+    pub(super) fn set_offset(&mut self, id: ShardId, offset: Option<u64>) {
         let old = match offset {
             Some(offset) => self.state.offsets.insert(id, offset),
             None => self.state.offsets.remove(&id),
@@ -249,7 +289,7 @@ impl Edit<'_> {
 }
 
 /// The owner of each shard, such that the members' shares differ by at most one and the fewest shards move.
-fn spread(shards: &[Shard], members: &[Leader]) -> Vec<Option<Leader>> {
+fn spread(shards: &[&Shard], members: &[Leader]) -> Vec<Option<Leader>> {
     let mut shares = Vec::from_iter(members.iter().map(|member| (*member, Vec::new())));
     let mut free = Vec::new();
     for (number, shard) in shards.iter().enumerate() {

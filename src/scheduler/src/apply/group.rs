@@ -10,6 +10,8 @@ use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Constraint, Rejection, Reply};
+use crate::scaling::Scaling;
+use crate::state::OPEN_SHARDS_MAX;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -47,7 +49,9 @@ impl Edit<'_> {
                 self.check_assignment(&group, shards, &assignment)?;
                 assignment
             }
-            None => self.place(&group, 0, shards, request.completes_later)?,
+            None => self
+                .state
+                .place_new(&group, 0, shards, request.completes_later)?,
         };
         if id.is_none() {
             self.state.counters.groups = self.next_group()?.0;
@@ -55,9 +59,14 @@ impl Edit<'_> {
         let id = id.unwrap_or(GroupId(self.state.counters.groups));
         group.id = id;
         self.state.insert_group(group);
-        self.touched.push(Key::Group(id));
-        self.layout_changed.insert(cluster);
-        self.add_shards(cluster, id, assignment)?;
+        let now = self.now;
+        let ranges = KeyRange::ALL.parts(if request.options.is_elastic {
+            shards
+        } else {
+            0
+        });
+        let lineages = ranges.map(|range| Lineage::new(range, now, "the group was created"));
+        self.add_shards(id, (0..).zip(assignment), lineages)?;
         Ok(Reply::Group(id))
     }
 
@@ -93,6 +102,12 @@ impl Edit<'_> {
             options.rules = rules;
         }
         check_policy(&policy, &options)?;
+        Scaling::of(&options, &settings)?;
+        if options.is_elastic && change.shards.is_some() {
+            return Err(Rejection::Invalid(
+                "the group is elastic: split or merge its shards instead".to_owned(),
+            ));
+        }
         let more = match change.shards.unwrap_or(has).checked_sub(has) {
             Some(0) => 0,
             Some(more) => {
@@ -117,7 +132,9 @@ impl Edit<'_> {
                 self.check_assignment(&updated, more, &assignment)?;
                 assignment
             }
-            None => self.place(&updated, has, more, change.completes_later)?,
+            None => self
+                .state
+                .place_new(&updated, has, more, change.completes_later)?,
         };
         if settings != old.settings
             && let Some(entry) = self.state.groups.get_mut(&id)
@@ -144,18 +161,15 @@ impl Edit<'_> {
             Ordering::Equal | Ordering::Greater => {}
         }
         if more > 0 {
-            // Key routing depends on the shard count, which watchers receive with the group.
-            self.touched.push(Key::Group(id));
-            self.layout_changed.insert(old.cluster);
-            self.add_shards(old.cluster, id, assignment)?;
-            self.grow_consumer_groups(id)?;
+            self.add_shards(id, (has..).zip(assignment), [])?;
+            self.update_consumer_groups(id)?;
         }
         Ok(Reply::Done)
     }
 
     /// After `min_isr` is lowered, clears the eligible leader replicas of shards whose ISR is now large enough.
     fn clear_group_elr(&mut self, id: GroupId, policy: &Policy) {
-        let shards = (0..).zip(self.state.shards(id));
+        let shards = self.state.numbered(id);
         let led =
             shards.filter(|(_, shard)| shard.leader.is_some() && shard.elr().next().is_some());
         let numbers: Vec<u32> = led.map(|(number, _)| number).collect();
@@ -186,61 +200,40 @@ impl Edit<'_> {
             operator.progress = Progress::Obsolete("the group was deleted".to_owned());
             self.store_operator(operator);
         }
-        let shards = self.state.remove_group(id);
-        self.touched
-            .extend((0..shards).map(|number| Key::Shard(ShardId { group: id, number })));
+        self.touched.extend(
+            self.state
+                .numbered(id)
+                .map(|(number, _)| Key::Shard(ShardId { group: id, number })),
+        );
+        self.state.remove_group(id);
         self.touched.push(Key::Group(id));
         self.record_deletion(cluster, id);
         self.layout_changed.insert(cluster);
         Ok(Reply::Done)
     }
 
-    /// Chooses the brokers of new shards. If they may wait and do not all fit, they get none, and the checkers assign
-    /// those that do.
-    fn place(
-        &self,
-        group: &Group,
-        first: u32,
-        count: u32,
-        completes_later: bool,
-    ) -> Result<Vec<Vec<NodeId>>, Rejection> {
-        match constraints::place(
-            self.state,
-            group.cluster,
-            &group.policy,
-            &group.options,
-            first,
-            count,
-        ) {
-            Err(Rejection::CapsReached(_) | Rejection::TooFewNodes { .. })
-                if self.state.waits_for_room(group) =>
-            {
-                Ok(vec![Vec::new(); count as usize])
-            }
-            Err(rejection) if completes_later && rejection.is_lack_of_brokers() => {
-                constraints::place_with_absent(self.state, group, first, count).ok_or(rejection)
-            }
-            placed => placed,
-        }
-    }
-
     /// Adds empty shards, whose replicas start in sync unless their broker is absent.
     pub(super) fn add_shards(
         &mut self,
-        cluster: ClusterId,
         group: GroupId,
-        assignment: Vec<Vec<NodeId>>,
+        assignment: impl IntoIterator<Item = (u32, Vec<NodeId>)>,
+        lineages: impl IntoIterator<Item = Lineage>,
     ) -> ApplyResult {
-        if assignment.iter().any(Vec::is_empty) {
-            self.enforce_caps(cluster)?;
-        }
+        let cluster = self.group(group)?.cluster;
+        let mut lineages = lineages.into_iter();
+        // Watchers receive the shard count and the key ranges with the group.
+        self.touched.push(Key::Group(group));
+        self.layout_changed.insert(cluster);
         // The revision exceeds every earlier epoch, including those of a deleted group with the same name.
         let epoch = if mutant!(EpochsBeginAgain) {
             1
         } else {
             self.revision
         };
-        for nodes in assignment {
+        for (number, nodes) in assignment {
+            if nodes.is_empty() {
+                self.enforce_caps(cluster)?;
+            }
             let first = nodes.first().copied().unwrap_or_default();
             let member = |node| Slot {
                 node,
@@ -269,9 +262,11 @@ impl Edit<'_> {
                 preferred: first,
                 recovering: false,
                 handover: None,
+                lineage: lineages.next().map(Box::new),
             };
-            let id = self.state.push_shard(group, shard);
-            self.touched.extend(id.map(Key::Shard));
+            let id = ShardId { group, number };
+            self.state.replace_shard(id, shard);
+            self.touched.push(Key::Shard(id));
         }
         Ok(Reply::Done)
     }
@@ -343,6 +338,37 @@ impl Edit<'_> {
     }
 }
 
+impl crate::State {
+    /// Chooses the brokers of new shards. If they may wait and do not all fit, they get none, and the checkers assign
+    /// those that do.
+    pub(crate) fn place_new(
+        &self,
+        group: &Group,
+        first: u32,
+        count: u32,
+        completes_later: bool,
+    ) -> Result<Vec<Vec<NodeId>>, Rejection> {
+        match constraints::place(
+            self,
+            group.cluster,
+            &group.policy,
+            &group.options,
+            first,
+            count,
+        ) {
+            Err(Rejection::CapsReached(_) | Rejection::TooFewNodes { .. })
+                if self.waits_for_room(group) =>
+            {
+                Ok(vec![Vec::new(); count as usize])
+            }
+            Err(rejection) if completes_later && rejection.is_lack_of_brokers() => {
+                constraints::place_with_absent(self, group, first, count).ok_or(rejection)
+            }
+            placed => placed,
+        }
+    }
+}
+
 impl NewGroup {
     /// The group as it would be created at `revision`, but without an id.
     ///
@@ -353,18 +379,22 @@ impl NewGroup {
         check_policy(&self.policy, &self.options)?;
         check_rules(&self.options.rules)?;
         check_shards(self.shards)?;
+        if self.options.is_elastic && self.shards > OPEN_SHARDS_MAX {
+            return Err(Rejection::Invalid(format!(
+                "an elastic group has at most {OPEN_SHARDS_MAX} open shards"
+            )));
+        }
+        let settings =
+            Config::default().patched(None, self.setting_changes(), GROUP_BOUNDS, revision)?;
+        Scaling::of(&self.options, &settings)?;
         Ok(Group {
             id: GroupId(0),
             cluster: self.cluster,
             name: self.name.clone(),
             policy: self.policy.clone(),
             options: self.options.clone(),
-            settings: Config::default().patched(
-                None,
-                self.setting_changes(),
-                GROUP_BOUNDS,
-                revision,
-            )?,
+            settings,
+            lost_numbers: (0, 0),
         })
     }
 
@@ -381,6 +411,11 @@ impl NewGroup {
     /// # Errors
     /// When the policy or the shard count is invalid.
     pub fn into_single_replica(self, source: NodeId) -> Result<NewGroup, Rejection> {
+        if self.options.is_elastic {
+            return Err(Rejection::Invalid(
+                "an elastic group starts empty, and cannot adopt data".to_owned(),
+            ));
+        }
         check_policy(&self.policy, &self.options)?;
         check_shards(self.shards)?;
         Ok(NewGroup {
@@ -398,6 +433,11 @@ impl NewGroup {
 
 /// Checks that a policy is valid for a group with these options.
 fn check_policy(policy: &Policy, options: &GroupOptions) -> Result<(), Rejection> {
+    if options.is_assignment() && options.is_elastic {
+        return Err(Rejection::Invalid(
+            "elastic groups are for logs, which an assignment group lacks".to_owned(),
+        ));
+    }
     if options.is_assignment() && policy.replicas != 1 {
         let message = "a shard of an assignment group has one owner, so replicas must be 1";
         return Err(Rejection::Invalid(message.to_owned()));

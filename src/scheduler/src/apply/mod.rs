@@ -4,7 +4,8 @@
 mod address;
 pub(crate) mod advance;
 mod cluster;
-mod consumers;
+pub(crate) mod consumers;
+mod elastic;
 pub(crate) mod election;
 pub(crate) mod group;
 mod identity;
@@ -147,6 +148,11 @@ impl Edit<'_> {
             Command::JoinConsumers(consumer) => self.join_consumers(consumer),
             Command::CommitOffset(commit) => self.commit_offset(&commit),
             Command::ResetOffsets(group, offsets) => self.reset_offsets(group, offsets),
+            Command::Reshard(group, change, broker) => self.reshard(group, change, broker),
+            Command::Seal(report) => self.seal(&report),
+            Command::Reopen(shard, since) => self.reopen(shard, since),
+            Command::DeleteShard(shard, broker) => self.delete_shard(shard, broker),
+            Command::NoteObstacle(shard, obstacle) => self.note_obstacle(shard, obstacle),
             Command::KeepPlans(cluster) => self.keep_plans(cluster),
             Command::Preempt(shard, expected) => self.preempt(shard, expected),
         }

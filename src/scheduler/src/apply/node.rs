@@ -24,6 +24,7 @@ impl Edit<'_> {
         registration.node = key;
         let Cluster { kind, name, .. } = self.cluster(key.cluster)?;
         check_registration(&registration)?;
+        self.check_downgrade(&registration)?;
         if let Some(claim) = &claim {
             self.state.check_claim(kind, name, key.node, claim)?;
         }
@@ -102,6 +103,7 @@ impl Edit<'_> {
             listeners: registration.listeners,
             peer_key: registration.peer_key,
             compares_logs: registration.compares_logs,
+            seals_shards: registration.seals_shards,
             consumes: None,
             labels: registration.labels,
             weight: registration.weight,

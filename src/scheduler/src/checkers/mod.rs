@@ -94,6 +94,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
         .copied()
         .filter(|session| may_serve(state, *session));
     commands.extend(served.map(Command::ServeNode));
+    commands.extend(state.overdue_seals(now));
     routine::propose_due(state, observed, &mut targets, now, &mut commands);
     for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
         pool::propose(state, cluster, observed, targets, &mut commands);

@@ -240,7 +240,7 @@ impl Pool<'_, '_> {
                 .groups()
                 .filter(|group| group.cluster == self.cluster && group.options.is_assignment())
             {
-                for (number, shard) in (0..).zip(self.state.shards(group.id)) {
+                for (number, shard) in self.state.numbered(group.id) {
                     if let Some(owner) = shard.leader {
                         let may_move = !self.observed.on_trial.contains(&ShardId {
                             group: group.id,

@@ -88,7 +88,7 @@ impl State {
             let shards = self.shards(group.id);
             let first = skipped.min(shards.len());
             skipped -= first;
-            let numbered = (first as u32..).zip(&shards[first..]);
+            let numbered = self.numbered_after(group.id, first);
             numbered.map(move |(number, shard)| (group, number, shard))
         });
         let violations = shards.take(SCAN_MAX).filter_map(|(group, number, shard)| {

@@ -75,3 +75,18 @@ impl GroupChange {
         }
     }
 }
+
+/// A leader has stopped appending, and every replica that could succeed it has exactly its log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SealReport {
+    /// The leader.
+    pub leader: super::Session,
+    /// The shard.
+    pub shard: ShardId,
+    /// The epoch in which it leads.
+    pub leader_epoch: u64,
+    /// Voids a report that arrives after the shard was reopened.
+    pub shard_epoch: u64,
+    /// The offset after the last record.
+    pub end: u64,
+}

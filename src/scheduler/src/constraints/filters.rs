@@ -42,6 +42,7 @@ const FILTERS: &[Filter] = {
         Filter(NotInSync,    [Off,  Hard, Off ], |to| to.relation.lags),
         Filter(Hidden,       [Hard, Hard, Hard], |to| to.broker.run.hidden),
         Filter(Ephemeral,    [Hard, Off,  Off ], |to| to.needs_storage && to.broker.is_ephemeral),
+        Filter(CannotSeal,   [Hard, Off,  Off ], |to| to.is_elastic && !to.broker.seals_shards),
         Filter(NotServing,   [Hard, Hard, Hard], |to| to.broker.liveness != Liveness::Serving),
         Filter(Stopping,     [Hard, Hard, Hard], |to| to.broker.stopping),
         Filter(Draining,     [Hard, Soft, Hard], |to| to.broker.draining),
@@ -73,6 +74,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) is_disk_full: bool,
     /// Whether the shard has data.
     pub(crate) needs_storage: bool,
+    pub(crate) is_elastic: bool,
     pub(crate) is_suspect: bool,
     pub(crate) relation: Relation,
 }
@@ -139,6 +141,7 @@ impl<'a> Candidate<'a> {
             spare: Spare::of(Caps::default(), 0, 0),
             is_disk_full: false,
             needs_storage: false,
+            is_elastic: false,
             is_suspect: broker.suspicion.is_some(),
             relation: Relation::default(),
         }
@@ -148,6 +151,7 @@ impl<'a> Candidate<'a> {
     pub(crate) fn for_group(broker: &'a Node, options: &'a GroupOptions) -> Candidate<'a> {
         Candidate {
             needs_storage: !options.is_assignment(),
+            is_elastic: options.is_elastic,
             ..Candidate::new(broker, &options.rules)
         }
     }

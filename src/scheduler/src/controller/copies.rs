@@ -109,8 +109,8 @@ fn waiting(state: &State, (cluster, kind, id): Work) -> Option<Vec<ShardId>> {
             .collect(),
         IntentKind::ReplicaCount => {
             let group = state.group(GroupId(id as u32))?;
-            (0..)
-                .zip(state.shards(group.id))
+            state
+                .numbered(group.id)
                 .flat_map(|(number, shard)| {
                     std::iter::repeat_n(
                         ShardId {

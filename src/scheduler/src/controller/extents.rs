@@ -51,26 +51,25 @@ impl ExtentReports {
         group: &'a Group,
         now: Millis,
     ) -> impl Iterator<Item = (ShardId, Extent)> {
-        (0..)
-            .zip(state.shards(group.id))
-            .filter_map(move |(number, shard)| {
-                let id = ShardId {
-                    group: group.id,
-                    number,
-                };
-                let (received, reported) = self.brokers.get(&NodeKey {
-                    cluster: group.cluster,
-                    node: shard.leader?.node,
-                })?;
-                let mut extent = *reported
-                    .get(&id)
-                    .filter(|_| now < received + STALE_AFTER_MS)?;
-                let ahead = self.ahead.get(&id).filter(|(offset, since)| {
-                    *offset > extent.end && *received >= since + OVERRUN_MS
-                });
-                extent.overrun = ahead.map(|(offset, _)| *offset);
-                Some((id, extent))
-            })
+        state.numbered(group.id).filter_map(move |(number, shard)| {
+            let id = ShardId {
+                group: group.id,
+                number,
+            };
+            let (received, reported) = self.brokers.get(&NodeKey {
+                cluster: group.cluster,
+                node: shard.leader?.node,
+            })?;
+            let mut extent = *reported
+                .get(&id)
+                .filter(|_| now < received + STALE_AFTER_MS)?;
+            let ahead = self
+                .ahead
+                .get(&id)
+                .filter(|(offset, since)| *offset > extent.end && *received >= since + OVERRUN_MS);
+            extent.overrun = ahead.map(|(offset, _)| *offset);
+            Some((id, extent))
+        })
     }
 
     fn scan(&mut self, state: &State, now: Millis) {

@@ -80,7 +80,16 @@ impl<H: Host> Core<H> {
             self.restrict(&mut new.plan);
             !new.plan.moves.is_empty()
         });
+        commands.extend(self.scale(cluster));
         Some(commands)
+    }
+
+    pub(super) fn reports(&self, cluster: ClusterId) -> Reports {
+        self.loads
+            .lock()
+            .get(&cluster)
+            .map(|known| known.reports.clone())
+            .unwrap_or_default()
     }
 
     /// The last sample of a cluster; `None` if there is none, or this member is not the leader.

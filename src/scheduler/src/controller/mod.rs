@@ -6,6 +6,7 @@
 
 mod churn;
 mod copies;
+mod elastic;
 mod extents;
 mod failures;
 mod lapses;
@@ -26,6 +27,7 @@ pub use soak::{Turn, Verdict};
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::constraints::{Obstacle, Targets};
+use crate::entity::GroupId;
 use crate::entity::{ClusterId, GroupMode, Millis, Move, Node, NodeId, NodeKey, Resource, ShardId};
 use crate::stability::OWNERS_WAIT_MAX;
 use crate::{
@@ -119,6 +121,7 @@ pub struct Core<H> {
     soaks: Mutex<soak::Soaks>,
     extents: Mutex<extents::ExtentReports>,
     copies: Mutex<copies::Copies>,
+    scalers: Mutex<BTreeMap<GroupId, crate::scaling::Scaler>>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. It is planned again only when that changes.
     fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
@@ -141,6 +144,7 @@ impl<H: Host> Core<H> {
             shard_reports: Mutex::default(),
             failures: Mutex::default(),
             copies: Mutex::default(),
+            scalers: Mutex::default(),
             extents: Mutex::default(),
             soaks: Mutex::default(),
             loads: Mutex::default(),
@@ -186,6 +190,7 @@ impl<H: Host> Core<H> {
         *self.copies.lock() = copies::Copies::default();
         *self.soaks.lock() = soak::Soaks::default();
         self.loads.lock().clear();
+        self.scalers.lock().clear();
         *self.extents.lock() = extents::ExtentReports::default();
         self.fingerprints.lock().clear();
         self.churn.lock().clear();

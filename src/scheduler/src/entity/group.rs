@@ -19,6 +19,9 @@ pub struct Group {
     pub options: GroupOptions,
     /// Opaque to the center, and sent to the brokers.
     pub settings: super::Config,
+    /// The first and the end of the shard numbers that an elastic group may have used after a restored backup was
+    /// taken.
+    pub lost_numbers: (u32, u32),
 }
 
 /// The replication and placement policy of a group.

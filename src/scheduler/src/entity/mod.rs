@@ -5,6 +5,7 @@
 mod cluster;
 mod group;
 mod identity;
+mod lineage;
 mod load;
 mod node;
 mod operator;
@@ -17,6 +18,7 @@ mod suspicion;
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
 pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
+pub use lineage::{KeyRange, Lineage, Phase, Reshard};
 pub use load::{
     ClusterLoad, DiskPressure, LoadEffect, LoadSettings, LoadSettingsChange, NodeEffect, ShardLoad,
     Watermark,
@@ -105,7 +107,7 @@ pub struct GroupId(pub u32);
 pub struct ShardId {
     /// Its group.
     pub group: GroupId,
-    /// Its index in the group, from 0 without gaps.
+    /// Its number in the group, from 0. Only an elastic group has gaps.
     pub number: u32,
 }
 

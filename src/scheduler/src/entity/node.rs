@@ -24,6 +24,8 @@ pub struct Node {
     pub peer_key: String,
     /// Whether its leaderless shards are elected by their log ends, in case a disk has silently lost records.
     pub compares_logs: bool,
+    /// Whether it can hold the shards of elastic groups.
+    pub seals_shards: bool,
     /// The consumer group of a member of [`ClusterId::CONSUMERS`](super::ClusterId::CONSUMERS).
     pub consumes: Option<super::GroupId>,
     /// Its location and other labels.

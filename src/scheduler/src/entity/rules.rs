@@ -12,6 +12,8 @@ pub struct GroupOptions {
     pub mode: GroupMode,
     /// Where its shards may be.
     pub rules: Rules,
+    /// Whether its shards are split, merged and deleted. Fixed when the group is created.
+    pub is_elastic: bool,
 }
 
 /// What the shards of a group are.

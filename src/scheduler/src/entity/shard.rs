@@ -23,6 +23,8 @@ pub struct Shard {
     pub recovering: bool,
     /// The deposed leader that must step down before `leader` starts.
     pub handover: Option<Box<Handover>>,
+    /// Set in an elastic group.
+    pub lineage: Option<Box<super::Lineage>>,
 }
 
 /// The leader of a shard.

@@ -15,7 +15,7 @@ impl IntentContext<'_> {
     pub(super) fn rules(&self) -> impl Iterator<Item = Intent> {
         let groups = self.state.groups_with_options(self.cluster.id);
         groups.filter_map(|(group, _)| {
-            let shards = (0..).zip(self.state.shards(group.id));
+            let shards = self.state.numbered(group.id);
             let violations = shards.filter_map(|(number, shard)| {
                 let id = ShardId {
                     group: group.id,

@@ -2,6 +2,7 @@
 //! may still be growing back after a move, or its new broker would seem to have room for more.
 
 use super::layout::{Layout, ShardLayout};
+use super::per_shard::PerShard;
 use super::smoothing::{Measured, ReportCursors};
 use crate::entity::*;
 use crate::mutation::mutant;
@@ -15,7 +16,7 @@ const SETTLING_INTERVALS: u64 = 2;
 /// The footprints of a cluster's shards, by group and number.
 #[derive(Debug, Default)]
 pub(super) struct Footprints {
-    groups: BTreeMap<GroupId, Vec<Footprint>>,
+    shards: PerShard<Footprint>,
     /// Whether a broker has reported memory. Nothing is sampled before.
     is_active: bool,
 }
@@ -49,18 +50,8 @@ impl Footprints {
             created: was_active.then_some(now),
             ..Footprint::default()
         };
-        let mut old = std::mem::take(&mut self.groups);
-        for shards in layout
-            .shards
-            .chunk_by(|one, next| one.id.group == next.id.group)
-        {
-            let group = shards[0].id.group;
-            let mut footprints = old.remove(&group).unwrap_or_default();
-            footprints.resize(shards.len(), new);
-            for (footprint, shard) in footprints.iter_mut().zip(shards) {
-                footprint.sample(shard, &mut cursors, &layout.load.settings, now);
-            }
-            self.groups.insert(group, footprints);
+        for (shard, footprint) in self.shards.aligned(layout, new) {
+            footprint.sample(shard, &mut cursors, &layout.load.settings, now);
         }
     }
 
@@ -69,11 +60,7 @@ impl Footprints {
         if !self.is_active {
             return;
         }
-        for (shard, measured) in layout.shards.iter().zip(measured) {
-            let own = self
-                .groups
-                .get(&shard.id.group)
-                .and_then(|group| group.get(shard.id.number as usize));
+        for ((_, own), measured) in self.shards.of(layout).zip(measured) {
             measured.awaits_memory = own.is_none_or(|own| own.created.is_some());
         }
     }
@@ -81,32 +68,29 @@ impl Footprints {
     /// Sets the memory in the `loads` of a layout. A shard that was never measured gets the average of its group, or
     /// else of the cluster.
     pub(super) fn fill_in(&self, layout: &Layout, loads: &mut [ShardLoad]) {
-        let Some(overall) = average(self.groups.values().flatten()) else {
+        let Some(overall) = average(&self.shards.0) else {
             return;
         };
-        let mut averages = BTreeMap::new();
-        for (shard, load) in layout.shards.iter().zip(loads) {
-            let group = self
-                .groups
-                .get(&shard.id.group)
-                .map_or(&[][..], Vec::as_slice);
-            let own = group
-                .get(shard.id.number as usize)
-                .and_then(Footprint::bytes);
-            let typical = || {
-                *averages
-                    .entry(shard.id.group)
-                    .or_insert_with(|| average(group.iter()))
-            };
+        let groups = self
+            .shards
+            .0
+            .chunk_by(|(one, _), (next, _)| one.group == next.group);
+        let averages = BTreeMap::from_iter(groups.map(|group| (group[0].0.group, average(group))));
+        for ((shard, own), load) in self.shards.of(layout).zip(loads) {
+            let own = own.and_then(Footprint::bytes);
+            let typical = || *averages.get(&shard.id.group)?;
             [load.leader.memory, load.follower.memory] = own.or_else(typical).unwrap_or(overall);
         }
     }
 }
 
-fn average<'a>(footprints: impl Iterator<Item = &'a Footprint>) -> Option<[u64; 2]> {
+fn average(footprints: &[(ShardId, Footprint)]) -> Option<[u64; 2]> {
     let mut count = 0;
     let mut sums = [0_u64; 2];
-    for bytes in footprints.filter_map(Footprint::bytes) {
+    for bytes in footprints
+        .iter()
+        .filter_map(|(_, footprint)| footprint.bytes())
+    {
         count += 1;
         sums = [0, 1].map(|role| sums[role].saturating_add(bytes[role]));
     }

@@ -132,7 +132,7 @@ impl Layout {
                 self.classes.push(class.clone());
                 self.classes.len() as u32 - 1
             });
-            for (number, shard) in (0..).zip(state.shards(group.id)) {
+            for (number, shard) in state.numbered(group.id) {
                 let id = ShardId {
                     group: group.id,
                     number,

@@ -24,6 +24,7 @@ mod large;
 mod layout;
 mod ledger;
 mod model;
+mod per_shard;
 mod plan;
 mod repair;
 mod reports;

@@ -95,6 +95,25 @@ pub(super) struct Reading {
 }
 
 impl Reports {
+    /// What the leader of a shard has lately reported about it.
+    pub(crate) fn of_leader(
+        &self,
+        state: &crate::State,
+        id: ShardId,
+        now: Millis,
+    ) -> Option<Resources> {
+        let cluster = state.group(id.group)?.cluster;
+        let node = state.shard(id)?.acting_leader()?.node;
+        let interval = state.load_settings(cluster).report_interval_ms;
+        let reported = self
+            .of(state.node(NodeKey { cluster, node })?)
+            .filter(|reported| !reported.is_stale(interval, now))?;
+        let index = reported
+            .shards
+            .binary_search_by_key(&id, |(shard, _)| *shard);
+        Some(index.map_or(Resources::ZERO, |index| reported.shards[index].1))
+    }
+
     /// Records a report that arrived at `now`, on a monotonic clock. Returns false, and ignores it, if it is partial
     /// and there is no recent report of the same process to apply it to.
     ///

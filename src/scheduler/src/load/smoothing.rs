@@ -2,9 +2,10 @@
 //! effect of a move is known before the brokers have measured it.
 
 use super::layout::{Layout, ShardLayout};
+use super::per_shard::PerShard;
 use super::reports::Reports;
 use crate::entity::*;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// A sample has a weight of one in this many.
 const WINDOW: u8 = 8;
@@ -31,7 +32,7 @@ const FRACTION_BITS: u32 = 8;
 
 /// The smoothed loads of a cluster's shards, by group and number.
 #[derive(Debug, Default)]
-pub(super) struct Smoother(BTreeMap<GroupId, Vec<Smoothed>>);
+pub(super) struct Smoother(PerShard<Smoothed>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Smoothed {
@@ -128,15 +129,11 @@ impl Smoother {
             .iter()
             .map(|broker| reports.of(broker)?.cpu_percent())
             .collect();
-        let mut old = std::mem::take(&mut self.0);
-        let warming = layout
-            .shards
-            .iter()
-            .filter(|shard| layout.is_assignment(shard))
-            .filter_map(|shard| {
-                let smoothed = old
-                    .get_mut(&shard.id.group)?
-                    .get_mut(shard.id.number as usize)?;
+        let warming = self
+            .0
+            .aligned(layout, Smoothed::default())
+            .filter(|(shard, smoothed)| layout.is_assignment(shard) && smoothed.leader_epoch != 0)
+            .filter_map(|(shard, smoothed)| {
                 smoothed.count_moves(shard.leader_epoch);
                 let has_started = smoothed.leader_epoch != shard.leader_epoch
                     || layout.restarted.contains(&shard.id);
@@ -147,47 +144,37 @@ impl Smoother {
                 shard.current_leader.filter(|_| smoothed.warming > 0)
             });
         let warming = BTreeSet::from_iter(warming);
-        for shards in layout.shards.chunk_by(|a, b| a.id.group == b.id.group) {
-            let group = shards[0].id.group;
-            let mut smoothed = old.remove(&group).unwrap_or_default();
-            smoothed.resize(shards.len(), Smoothed::default());
-            for (smoothed, shard) in smoothed.iter_mut().zip(shards) {
-                let percent = shard
+        for (shard, smoothed) in self.0.aligned(layout, Smoothed::default()) {
+            let percent = shard
+                .current_leader
+                .and_then(|leader| cpu_percents[leader as usize])
+                .unwrap_or(RELIEVED_PERCENT);
+            // Beside a job that warms up, the others get less than usual.
+            let is_distorted = percent >= SATURATED_PERCENT
+                && shard
                     .current_leader
-                    .and_then(|leader| cpu_percents[leader as usize])
-                    .unwrap_or(RELIEVED_PERCENT);
-                // Beside a job that warms up, the others get less than usual.
-                let is_distorted = percent >= SATURATED_PERCENT
-                    && shard
-                        .current_leader
-                        .is_some_and(|leader| warming.contains(&leader));
-                let before = *smoothed;
-                smoothed.note_saturation(percent);
-                let sample = smoothed.sample(shard, &mut cursors);
-                smoothed.is_known |= sample.is_some() && percent < SATURATED_PERCENT;
-                if (1..WARM_UP_SAMPLES).contains(&smoothed.warming)
-                    && !is_distorted
-                    && sample.is_some_and(|sample| before.leader.is_usual(sample))
-                {
-                    smoothed.warming = 0;
-                }
-                if smoothed.warming > 0 || is_distorted && smoothed.is_known {
-                    smoothed.leader = before.leader;
-                    smoothed.is_understated = before.is_understated;
-                }
+                    .is_some_and(|leader| warming.contains(&leader));
+            let before = *smoothed;
+            smoothed.note_saturation(percent);
+            let sample = smoothed.sample(shard, &mut cursors);
+            smoothed.is_known |= sample.is_some() && percent < SATURATED_PERCENT;
+            if (1..WARM_UP_SAMPLES).contains(&smoothed.warming)
+                && !is_distorted
+                && sample.is_some_and(|sample| before.leader.is_usual(sample))
+            {
+                smoothed.warming = 0;
             }
-            self.0.insert(group, smoothed);
+            if smoothed.warming > 0 || is_distorted && smoothed.is_known {
+                smoothed.leader = before.leader;
+                smoothed.is_understated = before.is_understated;
+            }
         }
     }
 
     /// The last known load of each shard of the layout, and how much of it has been measured.
     pub(super) fn loads(&self, layout: &Layout) -> (Vec<ShardLoad>, Vec<Measured>) {
-        let mut group = (None, None);
-        let load = |shard: &ShardLayout| {
-            if group.0 != Some(shard.id.group) {
-                group = (Some(shard.id.group), self.0.get(&shard.id.group));
-            }
-            let smoothed = group.1?.get(shard.id.number as usize)?;
+        let load = |(shard, smoothed): (&ShardLayout, Option<&Smoothed>)| {
+            let smoothed = smoothed?;
             // Whatever an owner stores stays behind when the shard moves.
             let (size, is_sized) = match layout.is_assignment(shard) {
                 true => (0, true),
@@ -209,7 +196,7 @@ impl Smoother {
                 },
             ))
         };
-        let loads = layout.shards.iter().map(load);
+        let loads = self.0.of(layout).map(load);
         loads.map(Option::unwrap_or_default).unzip()
     }
 }

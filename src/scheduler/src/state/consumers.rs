@@ -15,6 +15,20 @@ pub struct ConsumerGroup<'a> {
     pub name: &'a str,
 }
 
+/// Whether a consumer group may read a shard.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, utoipa::ToSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Reading {
+    /// A member gets it.
+    Due,
+    /// An ancestor is not finished.
+    Waiting,
+    /// It is sealed, and the committed offset is its end.
+    Finished,
+}
+
 impl ConsumerGroup<'_> {
     pub(crate) fn stored_name(topic: GroupId, name: &str) -> String {
         format!("{}/{name}", topic.0)
@@ -52,6 +66,38 @@ impl State {
             topic: self.group(GroupId(topic.parse().ok()?))?,
             name,
         })
+    }
+
+    pub(crate) fn topic_of(&self, group: GroupId) -> Option<GroupId> {
+        Some(self.as_consumer_group(self.group(group)?)?.topic.id)
+    }
+
+    /// The shards of a consumer group, with their numbers.
+    pub fn readings(&self, group: GroupId) -> impl Iterator<Item = (u32, &Shard, Reading)> {
+        let logs = self.shards(self.topic_of(group).unwrap_or_default());
+        // The shards that are unfinished, or have such an ancestor. Parents come before their children.
+        let mut blocking = Vec::new();
+        self.numbered(group)
+            .zip(logs)
+            .map(move |((number, shard), log)| {
+                let Some(lineage) = &log.lineage else {
+                    return (number, shard, Reading::Due);
+                };
+                let waits = lineage
+                    .parents
+                    .iter()
+                    .any(|parent| blocking.binary_search(parent).is_ok());
+                let is_finished = lineage
+                    .sealed_end()
+                    .is_some_and(|end| self.offset(ShardId { group, number }).unwrap_or(0) >= end);
+                blocking.extend((waits || !is_finished).then_some(number));
+                let reading = match (is_finished, waits) {
+                    (true, _) => Reading::Finished,
+                    (false, true) => Reading::Waiting,
+                    (false, false) => Reading::Due,
+                };
+                (number, shard, reading)
+            })
     }
 
     /// The members of a consumer group, oldest first. Scans those of all groups.

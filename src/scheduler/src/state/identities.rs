@@ -151,6 +151,14 @@ impl State {
             .and_then(|_| self.shard(id));
         let identity = self.cluster_identity(key.cluster);
         let restored_at = identity.map_or(0, |known| known.restored_at);
+        let had_number = |group: &Group| {
+            group.cluster == key.cluster
+                && group.options.is_elastic
+                && id.number < self.next_number(id.group)
+        };
+        if shard.is_none() && group.is_some_and(had_number) && epoch >= restored_at {
+            return StrayAction::Removed;
+        }
         // Removing a replica starts a leader epoch, so a removal lies after every epoch that its broker knows.
         match shard.filter(|it| it.slot(key.node).is_none() && it.leader_epoch > epoch) {
             Some(shard) if shard.is_unverified() => StrayAction::Candidate,

@@ -25,7 +25,7 @@ impl State {
             .insert((group.cluster, group.name.clone()), group.id);
         self.order
             .insert((group.cluster, Reverse(group.policy.priority), group.id));
-        let shards = Vec::new();
+        let shards = Default::default();
         self.groups.insert(group.id, GroupEntry { group, shards });
     }
 
@@ -38,16 +38,16 @@ impl State {
         self.order.remove(&place(entry.group.policy.priority));
         self.order.insert(place(policy.priority));
         entry.group.policy = policy.clone();
-        for (number, shard) in (0..).zip(&entry.shards) {
+        for (number, shard) in entry.shards.iter_from(0) {
             let shard_id = ShardId { group: id, number };
             self.unhealthy.update(shard_id, shard, &entry.group);
         }
     }
 
-    /// Removes a group and its shards; returns the number of shards.
-    pub(crate) fn remove_group(&mut self, id: GroupId) -> u32 {
+    /// Removes a group and its shards.
+    pub(crate) fn remove_group(&mut self, id: GroupId) {
         let Some(entry) = self.groups.remove(&id) else {
-            return 0;
+            return;
         };
         let Group {
             cluster,
@@ -57,67 +57,56 @@ impl State {
         } = entry.group;
         self.order.remove(&(cluster, Reverse(policy.priority), id));
         self.names.remove(&(cluster, name));
-        let mut count = 0;
-        for shard in &entry.shards {
+        for (number, shard) in entry.shards.iter_from(0) {
             adjust_loads(&mut self.nodes, cluster, shard, None, -1);
-            let shard_id = ShardId {
-                group: id,
-                number: count,
-            };
+            let shard_id = ShardId { group: id, number };
             self.unhealthy.remove(shard_id);
             self.handovers.update(cluster, shard_id, Some(shard), None);
-            count += 1;
         }
-        count
     }
 
-    /// Appends a shard to a group.
-    pub(crate) fn push_shard(&mut self, group: GroupId, shard: Shard) -> Option<ShardId> {
-        let entry = self.groups.get_mut(&group)?;
-        let id = ShardId {
-            group,
-            number: u32::try_from(entry.shards.len()).ok()?,
-        };
-        let cluster = entry.group.cluster;
-        self.unhealthy.update(id, &shard, &entry.group);
-        self.handovers.update(cluster, id, None, Some(&shard));
-        adjust_loads(&mut self.nodes, cluster, &shard, None, 1);
-        entry.shards.push(shard);
-        Some(id)
-    }
-
-    /// Replaces a shard and updates the indexes.
+    /// Adds or replaces a shard.
     pub(crate) fn replace_shard(&mut self, id: ShardId, shard: Shard) {
-        let Some(entry) = self.groups.get_mut(&id.group) else {
+        self.set_shard(id, Some(shard));
+    }
+
+    /// Stores or removes a shard, and updates the indexes.
+    pub(crate) fn set_shard(&mut self, id: ShardId, shard: Option<Shard>) {
+        let Some(GroupEntry { group, shards }) = self.groups.get_mut(&id.group) else {
             return;
         };
-        let place = usize::try_from(id.number)
+        let old = shards
+            .find(id.number)
             .ok()
-            .and_then(|at| entry.shards.get_mut(at));
-        let Some(place) = place else {
-            return;
-        };
-        self.unhealthy.update(id, &shard, &entry.group);
-        let cluster = entry.group.cluster;
+            .map(|index| &shards.shards[index]);
         self.handovers
-            .update(cluster, id, Some(place), Some(&shard));
-        adjust_loads(&mut self.nodes, cluster, place, Some(&shard), -1);
-        adjust_loads(&mut self.nodes, cluster, &shard, Some(place), 1);
-        *place = shard;
+            .update(group.cluster, id, old, shard.as_ref());
+        if let Some(old) = old {
+            adjust_loads(&mut self.nodes, group.cluster, old, shard.as_ref(), -1);
+        }
+        match &shard {
+            Some(new) => {
+                self.unhealthy.update(id, new, group);
+                adjust_loads(&mut self.nodes, group.cluster, new, old, 1);
+            }
+            None => self.unhealthy.remove(id),
+        }
+        shards.set(id.number, shard);
     }
 
     /// Bumps the shard epoch of each shard of a group that has a leader. Returns their numbers.
     pub(crate) fn begin_shard_epochs(&mut self, id: GroupId) -> Vec<u32> {
-        let entry = self.groups.get_mut(&id);
-        let shards = entry.into_iter().flat_map(|entry| &mut entry.shards);
-        let led = (0..)
-            .zip(shards)
-            .filter(|(_, shard)| shard.leader.is_some());
-        let begun = led.map(|(number, shard)| {
-            shard.shard_epoch += 1;
-            number
-        });
-        begun.collect()
+        let shards = self
+            .groups
+            .get_mut(&id)
+            .into_iter()
+            .flat_map(|entry| &mut entry.shards.shards);
+        for shard in shards {
+            shard.shard_epoch += u64::from(shard.leader.is_some());
+        }
+        self.numbered(id)
+            .filter_map(|(number, shard)| shard.leader.map(|_| number))
+            .collect()
     }
 
     /// Stores an operator.

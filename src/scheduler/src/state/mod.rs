@@ -3,6 +3,7 @@
 mod addresses;
 mod assignment;
 mod consumers;
+mod elastic;
 mod evacuation;
 mod handovers;
 mod identities;
@@ -12,13 +13,15 @@ mod nodes;
 mod pool;
 mod restore;
 mod scheduling;
+mod shard_list;
 mod shard_set;
 mod unhealthy;
 mod walk;
 
 pub use addresses::ShardLeader;
 pub(crate) use addresses::split_port;
-pub use consumers::ConsumerGroup;
+pub use consumers::{ConsumerGroup, Reading};
+pub(crate) use elastic::OPEN_SHARDS_MAX;
 pub(crate) use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
 use identities::Identities;
@@ -74,7 +77,7 @@ pub(crate) struct NodeEntry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupEntry {
     pub(crate) group: Group,
-    pub(crate) shards: Vec<Shard>,
+    shards: shard_list::ShardList,
 }
 
 impl State {
@@ -161,14 +164,44 @@ impl State {
         ids.into_iter().flatten().map(|(_, entry)| &entry.group)
     }
 
-    /// The shards of a group, by number. Empty if the group is unknown.
+    fn shard_list(&self, group: GroupId) -> &shard_list::ShardList {
+        self.groups
+            .get(&group)
+            .map_or(shard_list::ShardList::empty(), |entry| &entry.shards)
+    }
+
+    /// The shards of a group in order; see [`State::numbered`] for their numbers. Empty if the group is unknown.
     pub fn shards(&self, group: GroupId) -> &[Shard] {
-        self.groups.get(&group).map_or(&[], |entry| &entry.shards)
+        &self.shard_list(group).shards
+    }
+
+    /// The shards of a group with their numbers.
+    pub fn numbered(
+        &self,
+        group: GroupId,
+    ) -> impl DoubleEndedIterator<Item = (u32, &Shard)> + Clone {
+        self.numbered_after(group, 0)
+    }
+
+    /// Like [`State::numbered`], without the first `count` shards.
+    pub(crate) fn numbered_after(
+        &self,
+        group: GroupId,
+        count: usize,
+    ) -> impl DoubleEndedIterator<Item = (u32, &Shard)> + Clone {
+        self.shard_list(group).iter_from(count)
+    }
+
+    /// Like [`State::numbered`], from the number `first` on.
+    pub fn numbered_from(&self, group: GroupId, first: u32) -> impl Iterator<Item = (u32, &Shard)> {
+        let list = self.shard_list(group);
+        list.iter_from(list.find(first).unwrap_or_else(|index| index))
     }
 
     /// A shard.
     pub fn shard(&self, id: ShardId) -> Option<&Shard> {
-        self.shards(id.group).get(usize::try_from(id.number).ok()?)
+        let list = self.shard_list(id.group);
+        list.shards.get(list.find(id.number).ok()?)
     }
 
     /// The unhealthy shards by id: leaderless, recovering, in a handover, or with replicas that are missing, surplus,
@@ -265,7 +298,7 @@ impl State {
     /// All records in key order, as [`State::restore`] expects them.
     pub fn records(&self) -> impl Iterator<Item = Record> {
         let shards = self.groups.iter().flat_map(|(group, entry)| {
-            let numbered = (0..).zip(&entry.shards);
+            let numbered = entry.shards.iter_from(0);
             numbered.map(|(number, shard)| {
                 Record::Shard(
                     ShardId {

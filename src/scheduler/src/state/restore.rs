@@ -67,8 +67,12 @@ impl State {
                         node: slot.node,
                     })?;
                 }
-                self.push_shard(id.group, shard)
-                    .filter(|pushed| *pushed == id)?;
+                if !self.options(id.group).is_elastic
+                    && id.number as usize != self.shards(id.group).len()
+                {
+                    return None;
+                }
+                self.replace_shard(id, shard);
             }
             Record::Operator(operator) => {
                 if operator.progress == Progress::Running {

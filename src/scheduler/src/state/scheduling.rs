@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 static DEFAULT_OPTIONS: GroupOptions = GroupOptions {
     mode: GroupMode::Replicated,
+    is_elastic: false,
     rules: Rules {
         require: Vec::new(),
         forbid: Vec::new(),

@@ -13,6 +13,8 @@ pub(crate) struct UnhealthyShards {
     pub(crate) urgent: ShardSet,
     /// See `State::leaderless`.
     pub(crate) leaderless: ShardSet,
+    /// The shards that are sealing. They need no repair, so they are not among the others.
+    pub(crate) sealing: ShardSet,
 }
 
 impl UnhealthyShards {
@@ -30,6 +32,9 @@ impl UnhealthyShards {
         self.all.set(id, is_unhealthy);
         self.urgent.set(id, is_urgent);
         self.leaderless.set(id, is_leaderless);
+        if let Some(lineage) = &shard.lineage {
+            self.sealing.set(id, lineage.pending().is_some());
+        }
     }
 
     /// Removes a deleted shard.
@@ -37,5 +42,6 @@ impl UnhealthyShards {
         self.all.set(id, false);
         self.urgent.set(id, false);
         self.leaderless.set(id, false);
+        self.sealing.set(id, false);
     }
 }

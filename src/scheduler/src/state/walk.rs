@@ -27,10 +27,7 @@ impl State {
                 Some(last) if last.group == group => last.number.saturating_add(1),
                 _ => 0,
             };
-            let shards = self.shards(group);
-            let begin_at = usize::try_from(begin).map_or(shards.len(), |at| at.min(shards.len()));
-            (begin..=u32::MAX)
-                .zip(&shards[begin_at..])
+            self.numbered_from(group, begin)
                 .map(move |(number, shard)| {
                     let shard_id = ShardId { group, number };
                     (

@@ -466,10 +466,10 @@ proptest! {
         let leader_zones = zones.iter().map(|it| (*it).to_owned()).collect();
         let preferring = Rules { leader_zones, ..Rules::default() };
         let forbidding = Rules { forbid: vec!["rack=c".to_owned()], ..Rules::default() };
-        fleet.add_group(GroupOptions { mode: GroupMode::Replicated, rules: preferring }, &loads[..12]);
-        fleet.add_group(GroupOptions { mode: GroupMode::Replicated, rules: forbidding.clone() }, &loads[12..18]);
+        fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Replicated, rules: preferring }, &loads[..12]);
+        fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Replicated, rules: forbidding.clone() }, &loads[12..18]);
         let work: Vec<ShardLoad> = loads[18..].iter().map(|it| log_load(it.leader.bytes_in, 0)).collect();
-        fleet.add_group(GroupOptions { mode: GroupMode::Assignment, rules: forbidding }, &work);
+        fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Assignment, rules: forbidding }, &work);
         let used = fleet.utilization();
         for ((node, machine), (_, percent)) in fleet.machines.iter_mut().zip(&machines) {
             machine.other_disk = machine.capacity.disk / 1_000 * (percent * 11).saturating_sub(used[node].disk);

@@ -38,6 +38,10 @@ pub enum BrokerRequest {
     ReportExtents(Session, Extents),
     /// See [`Core::extents`].
     Extents(BTreeSet<GroupId>),
+    /// See [`Core::scaling_verdict`].
+    ScalingVerdict(ShardId),
+    /// See [`Core::newer_bytes`].
+    NewerBytes(ClusterId, ShardId),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
@@ -56,6 +60,8 @@ pub enum BrokerResponse {
     ShardsReported(Result<bool, Rejection>),
     Readiness(Readiness),
     Extents(Extents),
+    ScalingVerdict(Option<String>),
+    NewerBytes(u64),
     TakesUpdates,
     /// See [`crate::machine::encode_reply`].
     Updated(Vec<u8>),

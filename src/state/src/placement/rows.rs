@@ -22,7 +22,10 @@ const NEIGHBOURS_MIN: usize = 4;
 /// Stores the records that a command changed. `changes` must be sorted.
 pub(super) fn store(state: &State, changes: &[Key], batch: &mut ApplyBatch<'_>) {
     for neighbours in changes.chunk_by(|one, next| page_of(*one) == page_of(*next)) {
-        if let Some(first) = page_of(neighbours[0]) {
+        // A page has no gaps.
+        if let Some(first) = page_of(neighbours[0])
+            && !state.options(first.group).is_elastic
+        {
             let shards = state.shards(first.group);
             let mut pages = shards.chunks(PAGE_SHARDS as usize);
             match pages.nth((first.number / PAGE_SHARDS) as usize) {

@@ -52,10 +52,7 @@ impl Scan {
                 true => self.next.number,
                 false => 0,
             };
-            let begin_at = usize::try_from(begin).unwrap_or(usize::MAX);
-            let shards = state.shards(group.id).get(begin_at..).unwrap_or_default();
-            // Zip in this order, so the counter cannot overflow after the last possible shard.
-            for (shard, number) in shards.iter().zip(begin..) {
+            for (number, shard) in state.numbered_from(group.id, begin) {
                 let id = ShardId {
                     group: group.id,
                     number,

@@ -83,7 +83,9 @@ impl Center {
 
     pub(super) fn apply(&mut self, command: Command) -> Reply {
         let Member { state, now_ms } = &mut self.0.host;
-        state.apply(state.revision() + 1, *now_ms, command).reply
+        let reply = state.apply(state.revision() + 1, *now_ms, command).reply;
+        super::elastic::assert_covered(state);
+        reply
     }
 
     pub(super) fn pass(&mut self) {
@@ -105,6 +107,7 @@ impl Center {
             incarnation: last.map_or(1, |last| last.incarnation + 1),
             weight: 100,
             compares_logs: true,
+            seals_shards: true,
             clean_shutdown_of: last.filter(|_| is_intact).map(|last| last.epoch),
             ..Registration::default()
         };
@@ -193,6 +196,14 @@ impl Center {
                 replica: NodeId(learner.node),
                 replica_epoch: learner.epoch,
             }),
+            &Subject::Sealed(end) => Command::Seal(scheduler::SealReport {
+                leader,
+                shard,
+                leader_epoch,
+                shard_epoch,
+                end,
+            }),
+            Subject::Expired(_) => Command::DeleteShard(shard, Some((leader, leader_epoch))),
             Subject::Recovered => Command::Recovered {
                 leader,
                 shard,
@@ -259,14 +270,29 @@ impl Center {
             settings.version = group.settings.version;
             settings.values = group.settings.values.clone();
         }
-        for (number, shard) in (0..)
-            .zip(state.shards(GROUP))
+        for (number, shard) in state
+            .numbered(GROUP)
             .filter(|(_, shard)| shard.slot(NodeId(own)).is_some())
         {
             let ids = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(|node| node.0).collect();
             let (leader, leader_node_epoch) = shard
                 .acting_leader()
                 .map_or((0, 0), |leader| (leader.node.0, leader.epoch));
+            if let Some(lineage) = &shard.lineage {
+                let shown = layout
+                    .lineages
+                    .entry(view::ShardId {
+                        group: GROUP.0,
+                        number,
+                    })
+                    .or_default();
+                shown.end = lineage.end;
+                shown.phase = match lineage.phase {
+                    Phase::Open => view::Phase::Open,
+                    Phase::Sealing(..) => view::Phase::Sealing,
+                    Phase::Sealed(_) => view::Phase::Sealed,
+                };
+            }
             layout.shards.insert(
                 view::ShardId {
                     group: GROUP.0,

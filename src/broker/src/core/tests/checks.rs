@@ -6,12 +6,13 @@ use bytes::Bytes;
 
 use super::Checked;
 use super::center::{GROUP, node_key};
-use super::world::{SHARDS, World};
+use super::world::World;
 
 #[derive(Default)]
 pub(super) struct History {
     /// The records that were acknowledged or read, by offset.
-    seen: [BTreeMap<u64, Bytes>; SHARDS as usize],
+    seen: BTreeMap<u32, BTreeMap<u64, Bytes>>,
+    pub(super) keys: super::elastic::Keys,
     pub(super) refused: HashSet<Bytes>,
     /// Retention deletes records.
     pub(super) expires: bool,
@@ -19,8 +20,9 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn end(&self, shard: u32) -> u64 {
-        self.seen[shard as usize]
-            .last_key_value()
+        self.seen
+            .get(&shard)
+            .and_then(BTreeMap::last_key_value)
             .map_or(0, |(offset, _)| offset + 1)
     }
 
@@ -34,7 +36,11 @@ impl History {
             if self.refused.contains(&value) {
                 return Err(format!("{value:?} was refused, and is in shard {shard}"));
             }
-            let known = self.seen[shard as usize]
+            self.keys.note((shard, offset), &value)?;
+            let known = self
+                .seen
+                .entry(shard)
+                .or_default()
                 .entry(offset)
                 .or_insert_with(|| value.clone());
             if *known != value {
@@ -55,7 +61,15 @@ impl World {
 
     pub(super) fn check_last(&self, records: usize) -> Checked {
         let state = self.center.state();
-        for (number, shard) in (0..).zip(state.shards(GROUP)) {
+        for (number, shard) in state.numbered(GROUP) {
+            if shard
+                .lineage
+                .as_ref()
+                .and_then(|lineage| lineage.sealed_end())
+                .is_some_and(|end| end < self.history.end(number))
+            {
+                return Err(format!("shard {number} has records beyond its sealed end"));
+            }
             for node in shard.isr().chain(shard.elr()) {
                 let machine = &self.machines[&node.0];
                 if machine.is_wiped
@@ -67,8 +81,12 @@ impl World {
                 }
                 let platter = machine.disk.0.lock();
                 let stored = platter.durable.get(&(GROUP.0, number));
-                for (offset, value) in self.history.seen[number as usize]
-                    .iter()
+                for (offset, value) in self
+                    .history
+                    .seen
+                    .get(&number)
+                    .into_iter()
+                    .flatten()
                     .rev()
                     .take(records)
                 {

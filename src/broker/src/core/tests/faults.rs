@@ -6,7 +6,7 @@ use scheduler::{Command, ConfigChange, GroupChange, MoveRequest};
 use super::Checked;
 use super::center::{CLUSTER, GROUP, shard_id};
 use super::disk::Disk;
-use super::world::{BROKERS, CENTER, SHARDS, World};
+use super::world::{BROKERS, CENTER, World};
 
 const FAULTS: usize = 25;
 const RECOVERY_SECONDS: usize = 120;
@@ -39,7 +39,7 @@ impl World {
         }));
     }
 
-    fn crash(&mut self, node: u32, until_ms: u64) {
+    pub(super) fn crash(&mut self, node: u32, until_ms: u64) {
         let draw = self.random.bits();
         let machine = self.machine(node);
         machine.process = None;
@@ -48,7 +48,7 @@ impl World {
     }
 
     fn cause_fault(&mut self, min_isr: u8, may_destroy: &mut bool) {
-        let id = shard_id(self.random.below(SHARDS.into()) as u32);
+        let id = shard_id(self.pick_shard());
         let shard = self.center.state().shard(id).expect("a shard").clone();
         let node = self.random.pick(shard.slots()).node.0;
         let other = 1 + self.random.below(BROKERS.into()) as u32;
@@ -100,10 +100,11 @@ impl World {
                 "full disk"
             }
             17 => {
+                let now = self.now();
                 self.machine(node)
                     .process
                     .iter_mut()
-                    .for_each(|process| process.is_stopping = true);
+                    .for_each(|process| _ = process.stopping_ms.get_or_insert(now));
                 "restart"
             }
             18 if std::mem::take(may_destroy) => {
@@ -157,13 +158,22 @@ impl World {
             machine.sync_ms = 0;
             machine.disk.0.lock().is_full = false;
         }
-        let ends = Vec::from_iter((0..SHARDS).map(|shard| self.history.end(shard)));
+        self.elastic.is_calm = true;
+        let ends = Vec::from_iter(
+            (0..self.center.state().next_number(GROUP)).map(|shard| self.history.end(shard)),
+        );
         for _ in 0..RECOVERY_SECONDS {
             self.run(1_000)?;
             if self.center.state().unhealthy_shards().len() == 0
-                && (0..)
-                    .zip(&ends)
-                    .all(|(shard, end)| self.history.end(shard) > end + 10)
+                && self.center.state().numbered(GROUP).all(|(number, shard)| {
+                    let end = ends.get(number as usize).copied().unwrap_or(0);
+                    let is_sealed = shard
+                        .lineage
+                        .as_ref()
+                        .is_some_and(|lineage| lineage.is_sealed());
+                    (is_sealed || self.history.end(number) > end + 10)
+                        && (!self.is_elastic || self.elastic.consumers.delivered(number) >= end)
+                })
             {
                 return self.check_last(usize::MAX);
             }

@@ -3,8 +3,10 @@
 
 mod center;
 mod checks;
+mod consumers;
 mod copies;
 mod disk;
+mod elastic;
 mod faults;
 mod world;
 
@@ -22,6 +24,8 @@ pub(super) enum Mistake {
     CommitsBelowMinIsr,
     AdmitsIncomplete,
     IgnoresLease,
+    SealsEarly,
+    AppendsWhileSealing,
 }
 
 thread_local! {
@@ -31,7 +35,12 @@ thread_local! {
 type Checked = Result<(), String>;
 
 fn simulate(seed: u64) -> Checked {
+    play(seed, false)
+}
+
+fn play(seed: u64, is_elastic: bool) -> Checked {
     let mut world = World::new(seed);
+    world.is_elastic = is_elastic;
     world.play().map_err(|violation| {
         format!(
             "seed {seed}, at {} ms: {violation}\n{}",
@@ -41,7 +50,7 @@ fn simulate(seed: u64) -> Checked {
     })
 }
 
-fn check_seeds(default_count: u64) {
+fn check_seeds(default_count: u64, is_elastic: bool) {
     let variable = |name| {
         std::env::var(name)
             .ok()
@@ -49,7 +58,9 @@ fn check_seeds(default_count: u64) {
     };
     let first = variable("SIM_FIRST").unwrap_or(0);
     let seeds = first..first + variable("SIM_SEEDS").unwrap_or(default_count);
-    let violations: Vec<String> = seeds.filter_map(|seed| simulate(seed).err()).collect();
+    let violations: Vec<String> = seeds
+        .filter_map(|seed| play(seed, is_elastic).err())
+        .collect();
     assert!(
         violations.is_empty(),
         "{} seeds fail:\n{}",
@@ -60,18 +71,34 @@ fn check_seeds(default_count: u64) {
 
 #[test]
 fn no_record_is_lost_in_a_sample_of_seeds() {
-    check_seeds(50);
+    check_seeds(50, false);
 }
 
 #[test]
 #[ignore = "takes minutes: make test-long"]
 fn no_record_is_lost_in_thousands_of_seeds() {
-    check_seeds(5_000);
+    check_seeds(5_000, false);
+}
+
+#[test]
+fn keys_keep_their_order_in_a_sample_of_seeds() {
+    check_seeds(50, true);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn keys_keep_their_order_in_thousands_of_seeds() {
+    check_seeds(5_000, true);
 }
 
 #[test]
 fn move_finishes_although_its_source_leads_again() {
     assert_eq!([3_598, 4_944].map(simulate), [Ok(()), Ok(())]);
+}
+
+#[test]
+fn shard_recovers_although_its_only_sound_replica_is_shutting_down() {
+    assert_eq!(simulate(2_020), Ok(()));
 }
 
 #[test]
@@ -86,7 +113,10 @@ fn every_mistake_is_found() {
         CommitsBelowMinIsr,
         AdmitsIncomplete,
         IgnoresLease,
+        SealsEarly,
+        AppendsWhileSealing,
     ] {
+        let simulate = |seed| play(seed, matches!(mistake, SealsEarly | AppendsWhileSealing));
         MISTAKE.set(Some(mistake));
         let found = (0..500).find_map(|seed| Some((seed, simulate(seed).err()?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{mistake:?} survives"));

@@ -39,9 +39,10 @@ pub(super) struct Machine {
 pub(super) struct Process {
     pub(super) member: IsrMember,
     pub(super) core: Core,
-    pub(super) is_stopping: bool,
+    /// Since when it is shutting down.
+    pub(super) stopping_ms: Option<u64>,
     started_ms: u64,
-    lease_end_ms: u64,
+    pub(super) lease_end_ms: u64,
     sent_revision: u64,
     revision: u64,
     sync: Option<(u64, SyncJob)>,
@@ -69,6 +70,8 @@ pub(super) struct World {
     /// The chance in a thousand that a broker gets an append in a step.
     pub(super) load: u64,
     pub(super) value_bytes: usize,
+    pub(super) is_elastic: bool,
+    pub(super) elastic: super::elastic::Elastic,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
     late_reports: Vec<(u64, IsrMember, Report)>,
     serial: u64,
@@ -88,6 +91,8 @@ impl World {
             noise: 0,
             load: 200,
             value_bytes: 0,
+            is_elastic: false,
+            elastic: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
         }
@@ -100,6 +105,10 @@ impl World {
             cluster: CLUSTER,
             name: "orders".to_owned(),
             shards: SHARDS,
+            options: scheduler::entity::GroupOptions {
+                is_elastic: self.is_elastic,
+                ..Default::default()
+            },
             policy: Policy {
                 min_isr,
                 ..Policy::default()
@@ -149,14 +158,16 @@ impl World {
                         .or_else(|| self.start(node))
                 {
                     self.step(&mut process)?;
-                    let may_stop = process.is_stopping
-                        && self
+                    let may_stop = process.stopping_ms.is_some_and(|since| {
+                        let left = self
                             .center
-                            .apply(Command::RequestShutdown(session(process.member)))
-                            == Reply::Shutdown {
-                                leaders: 0,
-                                in_sync: 0,
-                            };
+                            .apply(Command::RequestShutdown(session(process.member)));
+                        left == Reply::Shutdown {
+                            leaders: 0,
+                            in_sync: 0,
+                        } || u128::from(now - since)
+                            >= crate::runtime::options::SHUTDOWN_TIMEOUT.as_millis()
+                    });
                     self.machine(node).process = (!may_stop).then_some(process);
                 }
             }
@@ -164,6 +175,9 @@ impl World {
                 self.center.pass();
             }
             self.check_electable()?;
+            if self.is_elastic && self.center.state().group(GROUP).is_some() {
+                self.step_elastic()?;
+            }
         }
         Ok(())
     }
@@ -178,7 +192,7 @@ impl World {
         Some(Process {
             member,
             core: Core::new(member, Box::new(self.machine(node).disk.clone()), LAG_MS),
-            is_stopping: false,
+            stopping_ms: None,
             started_ms: self.now(),
             lease_end_ms: 0,
             sent_revision: 0,
@@ -326,7 +340,7 @@ impl World {
 
     fn serve_clients(&mut self, process: &mut Process) -> Checked {
         let has_lease = self.now() < process.lease_end_ms;
-        let number = self.random.below(SHARDS.into()) as u32;
+        let number = self.pick_shard();
         let id = ShardId {
             group: GROUP.0,
             number,
@@ -338,6 +352,7 @@ impl World {
                     format!("{}.{index}{}", self.serial, " ".repeat(self.value_bytes)).into()
                 })
                 .collect();
+            self.give_keys(number, &values);
             match process
                 .core
                 .append(id, values.clone(), self.now(), has_lease)

@@ -107,6 +107,8 @@ features! {
     COPY_LIMITS: Format(4), ALWAYS;
     /// A consumer group, or a grant of `consume`. Without it: The request is refused.
     CONSUMER_GROUPS: Format(4), ALWAYS;
+    /// Elastic groups. Without it: The request is refused, until the brokers have registered with this format.
+    ELASTIC_GROUPS: Format(4), ALWAYS;
     /// Voiding an unanswered ISR proposal; this never raises the format. Without it: The leader relies on a timeout.
     VOIDED_PROPOSALS: Format(4), ALWAYS;
     /// Comparing logs after an outage; this never raises the format. Without it: The first replica to return leads.

@@ -56,6 +56,10 @@ impl Controller {
                     Response::Reported
                 }
                 Request::Extents(groups) => Response::Extents(core.extents(groups)?),
+                Request::ScalingVerdict(id) => Response::ScalingVerdict(core.scaling_verdict(*id)?),
+                Request::NewerBytes(cluster, id) => {
+                    Response::NewerBytes(core.newer_bytes(*cluster, *id)?)
+                }
                 Request::TakesUpdates => Response::TakesUpdates,
                 Request::Update(update, signature) => {
                     Response::Updated(encode_reply(self.update(update, signature).await).into())

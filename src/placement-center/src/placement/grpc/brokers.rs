@@ -33,6 +33,7 @@ pub(super) async fn register_node(
         addresses: request.addresses,
         peer_key: request.peer_key,
         compares_logs: request.compares_logs,
+        seals_shards: request.seals_shards,
         listeners: request.listeners.into_iter().collect(),
         labels: labels_from(request.labels.unwrap_or_default()),
         weight: match request.weight {

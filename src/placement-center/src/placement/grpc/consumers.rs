@@ -54,7 +54,8 @@ pub(super) async fn consume(
         seen: request.revision,
         applied: request.applied_revision,
     };
-    let view = |leader: scheduler::ShardLeader<'_>, epoch, offset| HeldShard {
+    let view = |leader: scheduler::ShardLeader<'_>, epoch, offset, end| HeldShard {
+        end,
         leader: Some(super::lookup::leader(leader)),
         epoch,
         offset,

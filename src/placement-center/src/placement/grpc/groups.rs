@@ -29,16 +29,22 @@ pub(super) async fn create_group(
         rules: request.rules.clone().map(rules_from),
         assignment: (assignment.len() > 0).then(|| assignment.collect()),
         recover_id: None,
+        elastic: request.elastic,
         adopt_from: any_broker(request.adopt_from),
         settings: request.settings.clone().into_iter().collect(),
     };
     let cluster = cluster_from(request.cluster)?;
     let ((id, policy), revision) = services.groups().create(&cluster, creation).await?;
+    let elastic_shards = if request.elastic { request.shards } else { 0 };
     let group = Some(Group {
         name: request.name,
         id: id.0,
         policy: Some(translate::policy(&policy, mode)),
-        shards: request.shards,
+        shards: request.shards - elastic_shards,
+        ranges: (0..)
+            .zip(entity::KeyRange::ALL.parts(elastic_shards))
+            .map(translate::range)
+            .collect(),
         mode: Some(request.mode),
         settings_version: Some(if request.settings.is_empty() {
             0

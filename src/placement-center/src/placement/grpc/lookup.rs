@@ -4,8 +4,9 @@ use super::translate::cluster_from;
 use super::translate::listener_from;
 use crate::error::ServiceError;
 use crate::placement::service::following::Update;
+use crate::placement::service::following::check_ranges;
 use crate::placement::service::following::{CONFIRM_INTERVAL, Follower, Position};
-use crate::placement::service::lookup::{Located, shard_count};
+use crate::placement::service::lookup::Located;
 use crate::placement::service::subscription::{Selection, Subscription};
 use crate::placement::service::{Placement, Result, Services};
 use crate::server::grpc::feed::Source;
@@ -24,7 +25,7 @@ pub(super) async fn locate(services: Services<'_>, request: LocateKeyRequest) ->
         Location {
             leader: Some(leader(found.leader())),
             replicas: replicas.collect(),
-            shards: shard_count(found.state, found.id.group),
+            shards: found.state.fixed_shard_count(found.id.group),
             revision: found.state.revision(),
         }
     };
@@ -65,10 +66,13 @@ impl LeaderWatch {
     ) -> Result<LeaderWatch> {
         let (cluster, group) = (cluster_from(request.cluster)?, request.group);
         let listener = listener_from(request.listener);
+        let check =
+            |found: &Located<'_>| check_ranges(found.state, found.id.group, request.elastic);
         services
             .lookup()
-            .shard(&cluster, &group, listener.as_deref(), |_| 0, |_| ())
-            .await?;
+            .locate(&cluster, &group, listener.as_deref(), &[], check)
+            .await?
+            .0?;
         Ok(LeaderWatch {
             placement: Arc::clone(placement),
             follower: Follower {
@@ -76,6 +80,7 @@ impl LeaderWatch {
                 group,
                 listener,
                 position: Position::default(),
+                reads_ranges: request.elastic,
             },
         })
     }
@@ -98,6 +103,11 @@ fn table(update: Update<ShardLeader>) -> WatchLeadersResponse {
         reset: update.reset,
         complete: update.next.rest.is_none(),
         shards: update.shards,
+        ranges: update
+            .ranges
+            .into_iter()
+            .map(super::translate::range)
+            .collect(),
         leaders: update.leaders,
         revision: update.next.after,
     }

@@ -4,6 +4,7 @@ mod brokers;
 mod clusters;
 mod consumers;
 mod deprecated;
+mod elastic;
 mod groups;
 mod heartbeats;
 mod load;
@@ -62,6 +63,7 @@ native_service! {
                         cluster,
                         after: request.after_revision,
                         only: names::any_broker(request.only_node),
+                        includes_elastic: request.elastic,
                     };
                     Ok(watch::watch(Arc::clone(&self.raft.published.placement), call, options))
                 }
@@ -170,6 +172,11 @@ native_service! {
     unary {
         ReportShards: readiness::report_shards(ReportShardsRequest) -> ReportShardsResponse;
         Locate: lookup::locate(LocateKeyRequest) -> Location;
+        Reshard: elastic::reshard(ReshardRequest) -> ReshardResponse;
+        DeleteShard: elastic::delete_shard(GetShardRequest) -> DeleteShardResponse;
+        SealShard: elastic::seal_shard(SealShardRequest) -> SealShardResponse;
+        RollShard: elastic::roll_shard(LedShard) -> ReshardResponse;
+        ExpireShard: elastic::expire_shard(ExpireShardRequest) -> DeleteShardResponse;
     }
 }
 

@@ -69,6 +69,7 @@ pub(super) async fn explain_shard(
         operator: operator.map_or(0, |operator| operator.0),
         waits_for: (waits_for.flatten()).map_or(String::new(), |reason| reason.to_string()),
         limit: explanation.limit.unwrap_or_default(),
+        scaling: explained.scaling.unwrap_or_default(),
         revision,
     })
 }

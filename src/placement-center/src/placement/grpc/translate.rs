@@ -288,7 +288,8 @@ pub(crate) fn group(state: &State, group: &Group) -> wire::Group {
         name: group.name.clone(),
         id: group.id.0,
         policy: Some(policy(&group.policy, group.options.mode)),
-        shards: narrow(state.shards(group.id).len()),
+        shards: state.fixed_shard_count(group.id),
+        ranges: state.ranges(group.id).map(range).collect(),
         mode: Some(mode.into()),
         settings: group.settings.values.clone().into_iter().collect(),
         settings_version: Some(group.settings.version),
@@ -331,7 +332,31 @@ pub(crate) fn shard(id: ShardId, shard: &Shard) -> wire::Shard {
         shard_epoch: shard.shard_epoch,
         preferred: shard.preferred.0,
         recovering: shard.recovering,
+        lineage: lineage(id, shard),
     }
+}
+
+pub(super) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> wire::KeyRange {
+    wire::KeyRange {
+        number,
+        first,
+        last,
+    }
+}
+
+pub(super) fn lineage(id: ShardId, shard: &Shard) -> Option<wire::Lineage> {
+    let lineage = shard.lineage.as_ref()?;
+    let phase = match lineage.phase {
+        Phase::Open => wire::ShardPhase::Open,
+        Phase::Sealing(..) => wire::ShardPhase::Sealing,
+        Phase::Sealed(_) => wire::ShardPhase::Sealed,
+    };
+    Some(wire::Lineage {
+        range: Some(range((id.number, lineage.range))),
+        parents: lineage.parents.clone(),
+        phase: phase.into(),
+        end: lineage.end,
+    })
 }
 
 pub(super) fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<u32> {

@@ -46,6 +46,7 @@ pub(super) struct WatchOptions {
     pub(super) after: u64,
     /// Only shards with a replica on this broker.
     pub(super) only: Option<NodeId>,
+    pub(super) includes_elastic: bool,
 }
 
 struct Watcher {
@@ -232,6 +233,7 @@ impl Watcher {
                 cluster,
                 after,
                 only,
+                ..
             } = self.options;
             self.unsent = placement.since(after, Interest { cluster, only }, CHANGES_MAX)?;
         }
@@ -255,12 +257,15 @@ impl Watcher {
 impl WatchOptions {
     fn covers(&self, shard: &Shard) -> bool {
         self.only.is_none_or(|node| shard.slot(node).is_some())
+            && (self.includes_elastic || shard.lineage.is_none())
     }
 
     /// Adds the current state of `subject`, if it concerns the watcher. A shard must be one that concerns it or used
     /// to.
     fn add_subject(&self, state: &State, subject: Subject, response: &mut ResponseBuilder) {
         match subject {
+            Subject::Group(group) | Subject::Shard(scheduler::entity::ShardId { group, .. })
+                if !self.includes_elastic && state.options(group).is_elastic => {}
             Subject::Config(scope) => {
                 let is_of_other = self
                     .only

@@ -52,6 +52,7 @@ pub(super) async fn explain(
         operator,
         waits_for: waits.flatten().map(|rejection| rejection.to_string()),
         limit: explained.explanation.limit,
+        scaling: explained.scaling,
         load: explained.load.map(|shard| ShardLoadView {
             leader: shard.load.leader,
             follower: shard.load.follower,

@@ -88,7 +88,14 @@ fn group_view(state: &scheduler::State, group: &Group) -> GroupView {
     GroupView {
         name: group.name.clone(),
         id: group.id,
-        shards: state.shards(group.id).len(),
+        shards: state.fixed_shard_count(group.id) as usize,
+        elastic: group.options.is_elastic.then(|| {
+            let open = Vec::from_iter(state.ranges(group.id).map(Into::into));
+            rest::elastic::ElasticShards {
+                sealed: state.shards(group.id).len() - open.len(),
+                open,
+            }
+        }),
         policy: group.policy.clone().into(),
         mode: state.options(group.id).mode.into(),
         rules: state.options(group.id).rules.clone(),

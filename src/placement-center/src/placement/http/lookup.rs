@@ -4,7 +4,7 @@ use super::Shared;
 use super::names::{Named, in_cluster};
 use crate::error::{Outcome, ServiceError};
 use crate::placement::service::following::{CONFIRM_INTERVAL, Follower, Position, Update};
-use crate::placement::service::lookup::{Located, shard_count};
+use crate::placement::service::lookup::Located;
 use crate::placement::service::names::shard_name;
 use crate::placement::service::subscription::Subscription;
 use crate::raft::Caller;
@@ -61,8 +61,13 @@ const ONCE: Parameter = Parameter::new(
     Values::Flag,
     "End the stream when every table has been sent.",
 );
+const ELASTIC: Parameter = Parameter::new(
+    "elastic",
+    Values::Flag,
+    "The client reads `ranges`. Without this, an elastic group is not found.",
+);
 const WAIT_MS_DEFAULT: u64 = 30_000;
-const POLL: &[Parameter] = &[AFTER, REST, WAIT, LISTENER];
+const POLL: &[Parameter] = &[AFTER, REST, WAIT, LISTENER, ELASTIC];
 
 pub(super) fn routes() -> Api<Shared> {
     let locating = about(
@@ -95,7 +100,7 @@ pub(super) fn routes() -> Api<Shared> {
             "/v1/clusters/{cluster}/groups/{group}/leaders/watch",
             watch,
             watching
-                .query(&[LISTENER])
+                .query(&[LISTENER, ELASTIC])
                 .returns_any(200, "text/event-stream"),
         )
         .get(
@@ -138,7 +143,7 @@ async fn locate(
             shard: shard_name(found.state, found.id),
             leader: shard_leader(found.leader()),
             replicas: replicas.collect(),
-            shards: shard_count(found.state, found.id.group),
+            shards: found.state.fixed_shard_count(found.id.group),
             revision: found.state.revision(),
         }
     };
@@ -157,6 +162,7 @@ fn leaders_view(update: Update<Leader>, next: Option<String>) -> Leaders {
         reset: update.reset,
         complete: update.next.rest.is_none(),
         shards: update.shards,
+        ranges: update.ranges.into_iter().map(Into::into).collect(),
         leaders: update.leaders,
         revision: update.next.after,
         next,
@@ -181,6 +187,7 @@ async fn poll(
         group,
         listener: listener(&query),
         position,
+        reads_ranges: query.flag(ELASTIC)?,
     };
     let update = follower.next(&shared.service, wait, shard_leader).await?;
     let rest = update
@@ -192,8 +199,13 @@ async fn poll(
         .listener
         .map(|name| format!("&listener={}", utf8_percent_encode(&name, NON_ALPHANUMERIC)))
         .unwrap_or_default();
+    let elastic = if follower.reads_ranges {
+        "&elastic"
+    } else {
+        ""
+    };
     let next = format!(
-        "{}?after={}{rest}{listener}&wait_ms={wait_ms}",
+        "{}?after={}{rest}{listener}{elastic}&wait_ms={wait_ms}",
         uri.path(),
         update.next.after
     );
@@ -205,15 +217,16 @@ async fn watch(
     name: Named<(String, String)>,
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
-    let listener = listener(&Query::parse(&uri, &[LISTENER])?);
+    let query = Query::parse(&uri, &[LISTENER, ELASTIC])?;
     let (cluster, group) = in_cluster(name)?;
     events(
         shared,
         Followed::One(Follower {
             cluster,
             group,
-            listener,
+            listener: listener(&query),
             position: Position::default(),
+            reads_ranges: query.flag(ELASTIC)?,
         }),
         false,
     )

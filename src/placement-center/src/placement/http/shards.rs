@@ -2,6 +2,7 @@
 
 use super::Shared;
 use super::explain::explain;
+use super::names::in_cluster;
 use super::names::{Named, cluster, shard, shard_parts};
 use super::shard_order::{Conditions, DESCENDING, Order, SEARCH, SORT};
 use super::{next_of, next_page};
@@ -13,10 +14,12 @@ use crate::server::http::ApiError;
 use crate::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::server::http::decode::{AFTER, LIMIT, Query};
 use crate::server::http::reference::{Api, Parameter, Values, about};
+use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::Uri;
+use rest::elastic::{LineageView, Resharded, Resharding};
 use rest::shards::ExplanationView;
 use rest::shards::{ShardView, Shards, Transfer, Transferred};
 use scheduler::controller::readiness::{Readiness, ShardState};
@@ -24,6 +27,7 @@ use scheduler::entity::{NodeId, Shard, ShardId};
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";
 
+const HINT_RESHARD: &str = "send {\"parents\": [0], \"children\": 2} to split shard 0";
 pub(super) const GROUP: Parameter =
     Parameter::new("group", Values::Text, "Only shards of this group.");
 const NODE: Parameter = Parameter::new(
@@ -95,6 +99,22 @@ pub(super) fn routes() -> Api<Shared> {
             .may_take::<Transfer>(HINT_TRANSFER)
             .returns::<Transferred>(200),
         )
+        .post(
+            "/v1/clusters/{cluster}/groups/{group}/reshard",
+            reshard,
+            about(
+                "reshard",
+                "Splits, merges or rolls shards of an elastic group.",
+            )
+            .takes::<Resharding>(HINT_RESHARD)
+            .returns::<Resharded>(200),
+        )
+        .delete(
+            shard,
+            delete,
+            about("delete_shard", "Deletes a sealed shard with its records.")
+                .returns::<Changed>(200),
+        )
 }
 
 pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -> ShardView {
@@ -113,6 +133,10 @@ pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -
         leader_epoch: shard.leader_epoch,
         shard_epoch: shard.shard_epoch,
         recovering: shard.recovering,
+        lineage: shard
+            .lineage
+            .as_ref()
+            .map(|lineage| LineageView::new(id.number, lineage)),
         state: None,
         detail: None,
         restarts: None,
@@ -270,4 +294,30 @@ async fn transfer(
     let expected = merge_versions(condition, wanted.expected_shard_epoch)?;
     let transferring = (shared.services().shards()).transfer_leader(&shard, wanted.to, expected);
     (transferring.await.map(transferred)).map_err(ApiError::conditional(condition))
+}
+
+async fn reshard(
+    State(shared): State<Shared>,
+    name: Named<(String, String)>,
+    request: Request,
+) -> Result<Json<Resharded>, ApiError> {
+    let (cluster, group) = in_cluster(name)?;
+    let change = shared.body(request, HINT_RESHARD).await?;
+    let (children, revision) = shared
+        .services()
+        .elastic()
+        .reshard(&cluster, &group, change)
+        .await?;
+    Ok(Json(Resharded { children, revision }))
+}
+
+async fn delete(
+    State(shared): State<Shared>,
+    name: Named<(String, String, u32)>,
+    uri: Uri,
+) -> Result<Json<Changed>, ApiError> {
+    Query::parse(&uri, &[])?;
+    Ok(Changed::at(
+        shared.services().elastic().delete(&shard(name)?).await?,
+    ))
 }

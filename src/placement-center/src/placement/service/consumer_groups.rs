@@ -1,7 +1,6 @@
 //! What administrators do with consumer groups, and their lag.
 
 use super::leader::Leader;
-use super::lookup::shard_count;
 use super::names::{ClusterName, ConsumerGroupName, SessionName, find_group, missing};
 use super::store::Store;
 use super::{Page, Result};
@@ -62,12 +61,13 @@ fn shards(
     group: ConsumerGroup<'_>,
     extents: &Extents,
 ) -> impl Iterator<Item = ConsumedShardView> {
-    (0..)
-        .zip(state.shards(group.id))
-        .map(move |(number, shard)| {
+    state
+        .readings(group.id)
+        .map(move |(number, shard, reading)| {
             let id = |group| ShardId { group, number };
             let offset = state.offset(id(group.id));
             let extent = extents.get(&id(group.topic.id));
+            let lineage = state.lineage(id(group.topic.id));
             ConsumedShardView {
                 number,
                 member: shard.holder().map(|(holder, _)| holder.node),
@@ -77,8 +77,14 @@ fn shards(
                     .and(shard.leader)
                     .map(|owner| owner.node),
                 offset,
-                end: extent.map(|extent| extent.end),
-                lag: extent.and_then(|extent| extent.lag(offset)),
+                state: lineage.map(|_| reading.into()),
+                end: lineage
+                    .and_then(|lineage| lineage.sealed_end())
+                    .or(extent.map(|extent| extent.end)),
+                lag: match reading {
+                    scheduler::Reading::Finished => Some(0),
+                    _ => extent.and_then(|extent| extent.lag(offset)),
+                },
             }
         })
 }
@@ -210,23 +216,30 @@ fn reset_command(
     extents: &Extents,
 ) -> Result<Command> {
     let topic = &group.topic.name;
-    let count = shard_count(state, group.id);
+
     let numbers = match reset.shard {
-        Some(number) if number >= count => {
+        Some(number)
+            if state
+                .shard(ShardId {
+                    group: group.id,
+                    number,
+                })
+                .is_none() =>
+        {
             return Err(missing(format_args!("shard {topic}/{number}")));
         }
-        Some(number) => number..number + 1,
-        None => 0..count,
+        Some(number) => vec![number],
+        None => state.numbered(group.id).map(|(number, _)| number).collect(),
     };
-    let offsets = numbers.map(|number| {
-        let offset = match (
-            reset.to,
-            extents.get(&ShardId {
-                group: group.topic.id,
-                number,
-            }),
-        ) {
+    let offsets = numbers.into_iter().map(|number| {
+        let log = ShardId {
+            group: group.topic.id,
+            number,
+        };
+        let sealed_end = state.lineage(log).and_then(|lineage| lineage.sealed_end());
+        let offset = match (reset.to, extents.get(&log)) {
             (ResetTarget::Earliest, _) => None,
+            (ResetTarget::Latest, _) if sealed_end.is_some() => sealed_end,
             (ResetTarget::Latest, Some(extent)) => {
                 // The report may be older than a commit.
                 let committed = state.offset(ShardId {

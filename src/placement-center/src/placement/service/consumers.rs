@@ -85,14 +85,14 @@ impl Consumers<'_> {
         Ok(self.store.read(find).await?.0)
     }
 
-    /// Renews a member's lease. `view` gets the leader, the epoch and the offset of each shard that it holds. Returns
-    /// `None` if the membership has ended.
+    /// Renews a member's lease. `view` gets the leader, the epoch, the offset and the sealed end of each shard that it
+    /// holds. Returns `None` if the membership has ended.
     pub(crate) async fn renew<T>(
         self,
         name: &ConsumerGroupName,
         progress: Progress,
         listener: Option<&str>,
-        view: impl Fn(ShardLeader<'_>, u64, Option<u64>) -> T,
+        view: impl Fn(ShardLeader<'_>, u64, Option<u64>, Option<u64>) -> T,
     ) -> Result<Option<Held<T>>> {
         let read = |state: &State| {
             let topic = name.topic(state)?;
@@ -103,9 +103,7 @@ impl Consumers<'_> {
                 member.consumes == Some(group.id) && member.incarnation == progress.incarnation
             });
             Ok(found.map(|(group, member)| {
-                let all = (0..)
-                    .zip(state.shards(group.id))
-                    .zip(state.shards(topic.id));
+                let all = state.numbered(group.id).zip(state.shards(topic.id));
                 let held = all.filter(|((_, own), _)| {
                     own.acting_leader()
                         .is_some_and(|holder| holder.node == member.id)
@@ -116,6 +114,9 @@ impl Consumers<'_> {
                         state.leader_of(topic.cluster, id(topic.id), log, listener),
                         own.leader_epoch,
                         state.offset(id(group.id)),
+                        log.lineage
+                            .as_ref()
+                            .and_then(|lineage| lineage.sealed_end()),
                     )
                 });
                 (
@@ -192,9 +193,9 @@ impl Consumers<'_> {
             offset,
         };
         match self.store.change(Command::CommitOffset(commit)).await {
-            Err(ServiceError::Placement(Rejection::StaleLeaderEpoch { .. })) => {
-                Err(state::kv::Rejection::Deposed.into())
-            }
+            Err(ServiceError::Placement(
+                Rejection::StaleLeaderEpoch { .. } | Rejection::Unknown(_),
+            )) => Err(state::kv::Rejection::Deposed.into()),
             result => result.map(drop),
         }
     }

@@ -2,10 +2,11 @@
 //! go on at any member, and a slow one gets repeated changes coalesced.
 
 use super::lookup::check_listener;
-use super::lookup::shard_count;
 use super::names::{ClusterName, find_group};
 use super::{Placement, Result};
+use crate::error::ServiceError;
 use crate::raft::Deadline;
+use scheduler::entity::KeyRange;
 use scheduler::entity::{ClusterId, NodeId};
 use scheduler::entity::{GroupId, ShardId};
 use scheduler::{ShardLeader, State};
@@ -34,8 +35,10 @@ pub(crate) struct Position {
 pub(crate) struct Update<T> {
     /// A new table begins.
     pub(crate) reset: bool,
-    /// The number of shards in the group.
+    /// See [`State::fixed_shard_count`].
     pub(crate) shards: u32,
+    /// With `reset`, those of an elastic group.
+    pub(crate) ranges: Vec<(u32, KeyRange)>,
     pub(crate) leaders: Vec<T>,
     pub(crate) next: Position,
 }
@@ -45,6 +48,7 @@ pub(crate) struct Follower {
     pub(crate) group: String,
     pub(crate) listener: Option<String>,
     pub(crate) position: Position,
+    pub(crate) reads_ranges: bool,
 }
 
 impl Follower {
@@ -81,14 +85,15 @@ impl Follower {
             .read_with_changes(cluster, after, |state, changes| {
                 let group = find_group(state, cluster, &self.group)?.id;
                 check_listener(state, cluster, listener.filter(|_| after == 0))?;
-                let shards = shard_count(state, group);
+                check_ranges(state, group, self.reads_ranges)?;
+                let shards = state.fixed_shard_count(group);
                 let changed = changes
                     .filter(|_| after > 0)
                     .map(|changes| Changes::of(state, changes, |id| id == group))
                     .filter(|changes| !changes.groups.contains(&group))
                     .map(|mut changes| changes.take_numbers(state, group));
                 let reset = changed.is_none();
-                let from = |first| (first..shards).take(PAGE + 1).collect();
+                let from = |first| table_numbers(state, group, first).take(PAGE + 1).collect();
                 let (numbers, after): (Vec<u32>, _) = match (changed, rest) {
                     (None, _) => (from(0), state.revision()),
                     // Changes wait until the table is whole, or a busy group would never get there.
@@ -108,11 +113,30 @@ impl Follower {
                 Ok(Update {
                     reset,
                     shards,
+                    ranges: state.ranges(group).filter(|_| reset).collect(),
                     leaders: leaders.collect(),
                     next: Position { after, rest },
                 })
             })
     }
+}
+
+/// The shards in a group's table, from the number `first` on. That of an elastic group fits one page.
+pub(super) fn table_numbers(
+    state: &State,
+    group: GroupId,
+    first: u32,
+) -> impl Iterator<Item = u32> {
+    (first..state.fixed_shard_count(group)).chain(state.ranges(group).map(|(number, _)| number))
+}
+
+/// The error is `NotFound`, because released clients drop their table only then.
+pub(crate) fn check_ranges(state: &State, group: GroupId, reads_ranges: bool) -> Result<()> {
+    const PROBLEM: &str = "the group is elastic, so its leaders need a client of version 0.5.0, or `elastic` in the request";
+    if state.options(group).is_elastic && !reads_ranges {
+        return Err(ServiceError::NotFound(PROBLEM.to_owned()));
+    }
+    Ok(())
 }
 
 /// Passes a read barrier, and checks that the caller may still read the cluster.
@@ -174,12 +198,19 @@ impl Changes {
     pub(super) fn take_numbers(&mut self, state: &State, group: GroupId) -> Vec<u32> {
         let mut numbers = self.shards.remove(&group).unwrap_or_default();
         if !self.brokers.is_empty() {
-            let led = (0..).zip(state.shards(group)).filter(|(_, shard)| {
+            let led = state.numbered(group).filter(|(_, shard)| {
                 shard
                     .leader
                     .is_some_and(|leader| self.brokers.contains(&leader.node))
             });
             numbers.extend(led.map(|(number, _)| number));
+        }
+        if state.options(group).is_elastic {
+            numbers.retain(|&number| {
+                state
+                    .lineage(ShardId { group, number })
+                    .is_some_and(|lineage| !lineage.is_sealed())
+            });
         }
         numbers.sort_unstable();
         numbers.dedup();

@@ -1,5 +1,6 @@
 //! Shard groups, with their modes and rules.
 
+use super::clashes::{check_addresses, refuse_clash};
 use super::clusters::Clusters;
 use super::leader::Leader;
 use super::load::Load;
@@ -14,13 +15,13 @@ use rest::groups::{Creation, PolicyPatch, Update};
 use scheduler::entity::*;
 use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, ShardCounts, State};
 use state::placement::{Scan, count_shards};
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 /// Maximum attempts of a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 16;
 /// A page ends after this many bytes of settings, because many clients accept only 4 MiB.
 const PAGE_SETTINGS_BYTES: usize = 1 << 20;
+const RANGE_BYTES: usize = 32;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Groups<'a> {
@@ -46,11 +47,12 @@ impl Groups<'_> {
         );
         let options = GroupOptions {
             mode: new.mode.unwrap_or_default(),
+            is_elastic: new.elastic,
             rules: new.rules.unwrap_or_default(),
         };
         let policy = new.policy.unwrap_or_default().new_policy(options.mode);
         let creating = async {
-            let has_options = options != GroupOptions::default();
+            let has_options = options.is_assignment() || options.rules != Rules::default();
             let origin = match (new.adopt_from, new.recover_id) {
                 (None, None) => Origin::Empty,
                 (None, Some(id)) if !has_options => Origin::Recovered(id),
@@ -193,8 +195,8 @@ impl Groups<'_> {
                 cluster: group.cluster,
                 policy: change.policy.as_ref().unwrap_or(&group.policy).clone(),
                 options: GroupOptions {
-                    mode: group.options.mode,
                     rules,
+                    ..group.options
                 },
                 shards: change.shards?.checked_sub(has)?,
                 ..NewGroup::default()
@@ -307,7 +309,7 @@ impl Groups<'_> {
                 .groups_by_name(cluster, after)
                 .take(limit)
                 .take_while(|group| {
-                    bytes += group.settings.bytes();
+                    bytes += group.settings.bytes() + RANGE_BYTES * state.ranges(group.id).count();
                     bytes <= PAGE_SETTINGS_BYTES
                 })
                 .count();
@@ -470,29 +472,4 @@ impl Groups<'_> {
         let what = format!("delete group {name:?} of {cluster}");
         self.store.administer(what, cluster, command).await
     }
-}
-
-/// Checks that an explicit assignment puts no shard on two brokers with the same address.
-fn check_addresses(state: &State, group: &NewGroup) -> Result<()> {
-    let Some(assignment) = &group.assignment else {
-        return Ok(());
-    };
-    let clashes = state.address_clashes(group.cluster);
-    refuse_clash(assignment.iter().find_map(|brokers| {
-        let mut seen = BTreeMap::new();
-        let other = |node: &NodeId| {
-            seen.insert(clashes.get(node)?, *node)
-                .filter(|it| it != node)
-                .map(|it| (*node, it))
-        };
-        brokers.iter().find_map(other)
-    }))
-}
-
-fn refuse_clash(clash: Option<(NodeId, NodeId)>) -> Result<()> {
-    clash.map_or(Ok(()), |(node, other)| {
-        let text =
-            format!("brokers {other} and {node} have the same address; restart one with its own");
-        Err(Rejection::Waiting(text).into())
-    })
 }

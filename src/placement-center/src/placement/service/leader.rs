@@ -29,6 +29,8 @@ replies! { BrokerResponse:
     Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
     Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
     Extents { BrokerResponse::Extents(extents) => extents }
+    Option<String> { BrokerResponse::ScalingVerdict(text) => text }
+    u64 { BrokerResponse::NewerBytes(bytes) => bytes }
     Readiness { BrokerResponse::Readiness(readiness) => readiness }
     bool { BrokerResponse::ShardsReported(is_recorded) => is_recorded? }
     Vec<LogReport> { BrokerResponse::LogEnds(logs) => logs }

@@ -95,11 +95,6 @@ pub(super) fn check_listener(
     .into())
 }
 
-/// The number of shards in a group.
-pub(crate) fn shard_count(state: &State, group: GroupId) -> u32 {
-    u32::try_from(state.shards(group).len()).unwrap_or(u32::MAX)
-}
-
 pub(crate) struct Lookup<'a> {
     pub(super) store: Store<'a>,
 }
@@ -118,26 +113,26 @@ impl Lookup<'_> {
             cluster,
             group,
             listener,
-            |count| shard_of(key, count).unwrap_or_default(),
+            |state, group| state.shard_of(group, key).unwrap_or_default(),
             view,
         )
         .await
     }
 
-    /// The shard whose number `choose` returns, given the size of the group.
+    /// The shard whose number `choose` returns.
     pub(crate) async fn shard<T>(
         self,
         cluster: &ClusterName,
         group: &str,
         listener: Option<&str>,
-        choose: impl FnOnce(u32) -> u32,
+        choose: impl FnOnce(&State, GroupId) -> u32,
         view: impl FnOnce(&Located<'_>) -> T,
     ) -> Result<Versioned<T>> {
         let read = |state: &State, cluster| {
             let group = find_group(state, cluster, group)?.id;
             let id = ShardId {
                 group,
-                number: choose(shard_count(state, group)),
+                number: choose(state, group),
             };
             let shard = state
                 .shard(id)

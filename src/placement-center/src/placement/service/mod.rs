@@ -5,9 +5,11 @@
 
 pub(crate) mod brokers;
 mod bulk;
+mod clashes;
 pub(crate) mod clusters;
 pub(crate) mod consumer_groups;
 pub(crate) mod consumers;
+pub(crate) mod elastic;
 pub(crate) mod following;
 pub(crate) mod groups;
 pub(crate) mod health;
@@ -87,10 +89,11 @@ services! {
     brokers: brokers::Brokers { store, leader }
     registration: registration::Registration { store, leader, clusters }
     groups: groups::Groups { store, leader, load, clusters }
-    shards: shards::Shards { store, leader, load }
+    shards: shards::Shards { store, leader, load, elastic }
     readiness: readiness::ShardReports { store, leader }
     consumers: consumers::Consumers { store, leader }
     consumer_groups: consumer_groups::ConsumerGroups { store, leader }
+    elastic: elastic::Elastic { store, leader }
     lookup: lookup::Lookup { store }
     recovery: recovery::Recovery { store, leader }
     moves: moves::Moves { store, load }

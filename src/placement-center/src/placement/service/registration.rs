@@ -92,6 +92,13 @@ impl Registration<'_> {
             compares_logs: described.compares_logs
                 && (!described.listeners.is_empty()
                     || self.store.gate.is_enabled(Feature::COMPARED_LOGS)),
+            seals_shards: described.seals_shards
+                && (!described.listeners.is_empty()
+                    || self
+                        .store
+                        .gate
+                        .is_soon_enabled(Feature::ELASTIC_GROUPS)
+                        .await),
             ..described
         });
         let ((epoch, liveness), revision) = self.store.propose(command).await?;

@@ -64,6 +64,7 @@ pub(crate) struct Explained<T> {
     pub(crate) load: Option<LoadExplanation>,
     /// The log ends that were reported, while the shard has no leader.
     pub(crate) logs: Vec<LogReport>,
+    pub(crate) scaling: Option<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -71,6 +72,7 @@ pub(crate) struct Shards<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
     pub(super) load: Load<'a>,
+    pub(super) elastic: super::elastic::Elastic<'a>,
 }
 
 impl Shards<'_> {
@@ -157,6 +159,7 @@ impl Shards<'_> {
             explanation,
             load,
             logs,
+            scaling: self.elastic.explain(id).await,
         };
         Ok((explained, revision))
     }

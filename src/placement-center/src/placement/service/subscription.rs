@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures::{Stream, StreamExt};
+use scheduler::entity::KeyRange;
 use scheduler::entity::{ClusterId, GroupId, ShardId};
 use scheduler::{ShardLeader, State};
 use tokio::time::Instant;
 
+use super::following::table_numbers;
 use super::following::{CONFIRM_INTERVAL, Changes, PAGE, Position, Update, await_change, confirm};
-use super::lookup::{check_listener, shard_count};
+use super::lookup::check_listener;
 use super::names::ClusterName;
 use super::{Placement, Result};
 use crate::error::ServiceError;
@@ -43,6 +45,7 @@ struct Unsent {
     group: GroupId,
     reset: bool,
     shards: u32,
+    ranges: Vec<(u32, KeyRange)>,
     numbers: std::vec::IntoIter<u32>,
 }
 
@@ -180,7 +183,8 @@ impl Subscription {
                     name: name.clone(),
                     group,
                     reset: false,
-                    shards: shard_count(state, group),
+                    ranges: Vec::new(),
+                    shards: state.fixed_shard_count(group),
                     numbers: numbers.into_iter(),
                 });
             }
@@ -189,13 +193,14 @@ impl Subscription {
             let found = state.group_named(cluster, &name).map(|group| group.id);
             self.known.extend(found.map(|group| (group, name.clone())));
             let group = found.unwrap_or_default();
-            let shards = shard_count(state, group);
+            let shards = state.fixed_shard_count(group);
             self.unsent.push_back(Unsent {
                 name,
                 group,
                 reset: true,
                 shards,
-                numbers: Vec::from_iter(0..shards).into_iter(),
+                ranges: state.ranges(group).collect(),
+                numbers: Vec::from_iter(table_numbers(state, group, 0)).into_iter(),
             });
         }
     }
@@ -213,7 +218,7 @@ impl Subscription {
         {
             let group = unsent.group;
             // It was deleted meanwhile, which the next changes say.
-            if unsent.shards > shard_count(state, group) {
+            if unsent.shards > state.fixed_shard_count(group) {
                 continue;
             }
             let leaders: Vec<T> = unsent
@@ -238,6 +243,7 @@ impl Subscription {
             let update = Update {
                 reset: std::mem::take(&mut unsent.reset),
                 shards: unsent.shards,
+                ranges: std::mem::take(&mut unsent.ranges),
                 leaders,
                 next,
             };

@@ -161,6 +161,11 @@ rpcs! {
         Locate: READ, Unary;
         WatchLeaders: READ, ServerStream, list_leaders watch_leaders;
         FollowLeaders: READ, BidiStream, follow_leaders;
+        Reshard: ADMIN, Unary, reshard;
+        DeleteShard: ADMIN, Unary, delete_shard;
+        SealShard: BROKER, Unary;
+        RollShard: BROKER, Unary;
+        ExpireShard: BROKER, Unary;
     }
     "placement.v1.ConsumerService" {
         Consume: CONSUME, Unary;

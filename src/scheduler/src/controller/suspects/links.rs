@@ -46,8 +46,8 @@ impl Links {
         let mut links = Links::default();
         for group in groups().map(|group| group.id) {
             let shards = state.shards(group);
-            for (number, shard) in (0..)
-                .zip(shards)
+            for (number, shard) in state
+                .numbered(group)
                 .take((shards.len() * SAMPLE_MAX).div_ceil(total.max(1)))
             {
                 let Some(leader) = shard.acting_leader().filter(|_| !shard.recovering) else {

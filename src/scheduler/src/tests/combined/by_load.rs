@@ -36,7 +36,14 @@ fn owners_are_reassigned_by_load() {
     let mut loads = vec![requests(20); 60];
     loads[0] = requests(710);
     let (mode, rules) = (GroupMode::Assignment, Rules::default());
-    let group = fleet.add_group(GroupOptions { mode, rules }, &loads);
+    let group = fleet.add_group(
+        GroupOptions {
+            is_elastic: false,
+            mode,
+            rules,
+        },
+        &loads,
+    );
     fleet.run(60);
     let is_hot = fleet.state.shards(group)[0].is_led_by(FIRST);
     fleet.machine(if is_hot { MATE } else { FIRST }).process = Process::Dead;

@@ -43,6 +43,7 @@ fn fleet(other: &[u64], shards: &[&[u32]], leader: u64, follower: u64) -> Fleet 
         .iter()
         .map(|brokers| brokers.iter().copied().map(NodeId).collect());
     let options = GroupOptions {
+        is_elastic: false,
         mode,
         rules: Rules::default(),
     };

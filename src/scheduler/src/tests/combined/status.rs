@@ -24,7 +24,14 @@ fn a_rule_that_no_broker_meets_names_the_label() {
     for mode in [GroupMode::Replicated, GroupMode::Assignment] {
         let mut fleet = brokers(6);
         let rules = Rules::default();
-        let group = fleet.add_group(GroupOptions { mode, rules }, &[requests(1); 6]);
+        let group = fleet.add_group(
+            GroupOptions {
+                is_elastic: false,
+                mode,
+                rules,
+            },
+            &[requests(1); 6],
+        );
         let rules = Rules {
             require: vec!["tier=ssd".to_owned()],
             ..Rules::default()
@@ -104,7 +111,14 @@ fn copies_are_budgeted_in_bytes() {
 fn a_drain_is_done_only_when_the_next_owners_may_work() {
     let mut fleet = brokers(3);
     let (mode, rules) = (GroupMode::Assignment, Rules::default());
-    fleet.add_group(GroupOptions { mode, rules }, &[requests(1); 6]);
+    fleet.add_group(
+        GroupOptions {
+            is_elastic: false,
+            mode,
+            rules,
+        },
+        &[requests(1); 6],
+    );
     fleet.drain(FIRST, true);
     let (node, after) = (fleet.session(FIRST).node, None);
     fleet.apply(Command::ElectBatch { node, after });
@@ -123,7 +137,14 @@ fn a_simulation_by_counts_covers_groups_with_rules_and_assignment_groups() {
     };
     for mode in [GroupMode::Replicated, GroupMode::Assignment] {
         let rules = rules.clone();
-        fleet.add_group(GroupOptions { mode, rules }, &[requests(1); 30]);
+        fleet.add_group(
+            GroupOptions {
+                is_elastic: false,
+                mode,
+                rules,
+            },
+            &[requests(1); 30],
+        );
     }
     let simulator = Simulator::new(&fleet.state, CLUSTER, Domain::Rack, fleet.now);
     let prediction = simulator

@@ -133,6 +133,7 @@ impl World {
             ..Rules::default()
         };
         let options = GroupOptions {
+            is_elastic: false,
             mode: GroupMode::Assignment,
             rules,
         };

@@ -26,7 +26,7 @@ structs! {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
     } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral }
-    since 4 { 4: listeners, 5: peer_key, 6: compares_logs, 7: consumes };
+    since 4 { 4: listeners, 5: peer_key, 6: compares_logs, 7: consumes, 8: seals_shards };
     Suspicion { symptom, since, probation };
     Run { process_id, started, hidden; labels };
     Labels { rack, zone, host, others };
@@ -34,11 +34,14 @@ structs! {
     ClusterIdentity { uuid, restored_at };
     NodeIdentity { directory, durable, served_epoch, user };
     IdentityClaim { directory, cluster_uuid, last_epoch, has_replicas, durable, adopt, user };
-    Group { id, cluster, name, policy } since 3 { 1: options } since 4 { 2: settings };
+    Group { id, cluster, name, policy } since 3 { 1: options } since 4 { 2: settings, 3: lost_numbers };
     Policy { replicas, min_isr, spread, strictness, unclean, priority };
-    GroupOptions { mode, rules };
+    GroupOptions { mode, rules } since 4 { 1: is_elastic };
     Rules { require, forbid, leader_zones };
-    Shard { slots, leader, leader_epoch, shard_epoch, preferred, recovering; handover };
+    Shard { slots, leader, leader_epoch, shard_epoch, preferred, recovering; handover } since 4 { 1: lineage };
+    Lineage { range, parents, split_from, created, reason, phase, end, obstacle };
+    KeyRange { first, last };
+    Reshard { parents, children, reason };
     Leader { node, epoch };
     Handover { from, revision } since 3 { 1: compares_logs };
     ReplicaAddress { epoch, sequence, address };
@@ -71,6 +74,7 @@ enums! {
     Domain { 0 Host, 1 Rack, 2 Zone }
     Strictness { 0 Strict, 1 Preferred }
     Unclean { 0 Never, 1 Ask, 2 Allow }
+    Phase { 0 Open, 1 Sealing(since, change), 2 Sealed(since) }
     GroupMode { 0 Replicated, 1 Assignment }
     Role { 0 Member, 1 Learner, 2 Adding, 3 Removing }
     InSync { 0 No, 1 Yes, 2 Eligible, 3 Formerly, 4 Unverified }
@@ -106,6 +110,7 @@ enums! {
 structs! {
     NewConsumer { topic, name, incarnation, alias };
     OffsetCommit { shard, incarnation, epoch, offset };
+    SealReport { leader, shard, leader_epoch, shard_epoch, end };
     NewAddress { shard, leader_epoch, address };
     LeaderChoice { shard, expected, to, ends_handover };
     LoadPlan { plan, effect, is_automatic };
@@ -122,7 +127,7 @@ structs! {
     Session { node, epoch };
     Registration {
         node, incarnation, alias, addresses, labels, weight, caps, clean_shutdown_of; run
-    } since 3 { 1: identity, 2: is_ephemeral } since 4 { 3: listeners, 4: peer_key, 5: compares_logs };
+    } since 3 { 1: identity, 2: is_ephemeral } since 4 { 3: listeners, 4: peer_key, 5: compares_logs, 6: seals_shards };
     IsrReport { leader, shard, leader_epoch, shard_epoch, isr };
     Recovery { shard, expected, reports, waited, approved };
     LogReport { node, node_epoch, last_epoch, end };
@@ -186,6 +191,11 @@ enums! {
         59 @ 4 JoinConsumers(consumer),
         60 @ 4 CommitOffset(commit),
         61 @ 4 ResetOffsets(group, offsets),
+        62 @ 4 Reshard(group, change, broker),
+        63 @ 4 Seal(report),
+        64 @ 4 Reopen(shard, since),
+        65 @ 4 DeleteShard(shard, broker),
+        66 @ 4 NoteObstacle(shard, obstacle),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },
@@ -208,6 +218,7 @@ enums! {
         0 Unknown, 1 NotServing, 2 StaleEpoch, 3 Stopping, 4 Draining, 5 Cordoned, 6 Maintenance, 7 HasReplica,
         8 NoReplica, 9 NotInSync, 10 Leads, 11 LeadsAlready, 12 ReplicaCap, 13 LeaderCap, 14 Domain, 15 Recovering,
         16 Hidden, 17 Labels, 18 LeaderZone, 19 DiskFull, 20 @ 3 Suspect, 21 @ 3 Ephemeral,
+        22 @ 4 CannotSeal,
     }
     Origin { 0 Empty, 1 Adopted(broker), 2 Recovered(group) }
 }
@@ -252,11 +263,13 @@ enums! {
         4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },
         8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns { cluster, complete },
         11 @ 4 ReportExtents(session, extents), 12 @ 4 Extents(groups),
+        13 @ 4 ScalingVerdict(id), 14 @ 4 NewerBytes(cluster, id),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
         5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
         8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
+        11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),

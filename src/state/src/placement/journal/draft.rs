@@ -28,6 +28,8 @@ enum Suffix {
     /// Whether the plan has completed.
     Plan(PlanId),
     NewPlan,
+    /// What has become of a sealing shard, with the number of its first child.
+    Resharded(ShardId, u32),
 }
 
 impl Draft {
@@ -219,6 +221,46 @@ impl Draft {
             AdvancePlan { plan } => {
                 Some(of_plan(state, *plan, "is done")?.with_suffix(Suffix::Plan(*plan)))
             }
+            command => Draft::of_elastic(state, command),
+        }
+    }
+
+    fn of_elastic(state: &State, command: &Command) -> Option<Draft> {
+        let about = |id: &ShardId, kind, text: &str| {
+            let (cluster, name) = shard_name(state, *id)?;
+            Some(draft(cluster, kind, format!("{name} {text}")))
+        };
+        let parents = |id: &ShardId| {
+            Some(shard_names(
+                state,
+                *id,
+                state.lineage(*id)?.pending()?.parents.iter().copied(),
+            ))
+        };
+        match command {
+            Command::Seal(scheduler::SealReport { shard, end, .. }) => match parents(shard) {
+                Some(names) => Some(
+                    draft(state.group(shard.group)?.cluster, "resharded", names)
+                        .with_suffix(Suffix::Resharded(*shard, state.next_number(shard.group))),
+                ),
+                None => about(
+                    shard,
+                    "resharded",
+                    &format!("ends at offset {end} after its recovery"),
+                ),
+            },
+            Command::Reopen(shard, _) => Some(draft(
+                state.group(shard.group)?.cluster,
+                "reopened",
+                format!("{} reopened: sealing has timed out", parents(shard)?),
+            )),
+            Command::DeleteShard(shard, None) => about(shard, "shard_deleted", "was deleted"),
+            Command::DeleteShard(shard, Some(_)) => {
+                about(shard, "shard_deleted", "was deleted by its leader")
+            }
+            Command::NoteObstacle(shard, Some(cause)) => {
+                about(shard, "not_split", &format!("is not split: {cause}"))
+            }
             _ => None,
         }
     }
@@ -228,7 +270,12 @@ impl Draft {
     }
 
     /// Completes the entry, or returns `None` if the command changed nothing. `state` is the state after the command.
-    pub(crate) fn finish(self, state: &State, time_ms: u64, outcome: &Outcome) -> Option<Entry> {
+    pub(crate) fn finish(
+        mut self,
+        state: &State,
+        time_ms: u64,
+        outcome: &Outcome,
+    ) -> Option<Entry> {
         if outcome.changes.is_empty() || self.cluster == ClusterId::CONSUMERS {
             return None;
         }
@@ -265,6 +312,21 @@ impl Draft {
                 }
             },
             (Suffix::Plan(plan), _) if state.plan(plan)?.state != PlanState::Done => return None,
+            (Suffix::Resharded(shard, number), _) => {
+                match state.lineage(ShardId { number, ..shard }) {
+                    Some(child) => format!(
+                        "{} became {}: {}",
+                        self.text,
+                        shard_names(state, shard, number..state.next_number(shard.group)),
+                        child.reason
+                    ),
+                    None if state.lineage(shard)?.pending().is_some() => return None,
+                    None => {
+                        self.kind = "reopened";
+                        format!("{} reopened: the new shards cannot be placed", self.text)
+                    }
+                }
+            }
             (Suffix::NewPlan, Reply::Plan(plan)) => format!("plan {} {}", plan.0, self.text),
             _ => self.text,
         };
@@ -321,4 +383,10 @@ fn describe_move(from: Option<NodeId>, to: Option<NodeId>) -> String {
 fn shard_name(state: &State, id: ShardId) -> Option<(ClusterId, String)> {
     let group = state.group(id.group)?;
     Some((group.cluster, format!("{}/{}", group.name, id.number)))
+}
+
+fn shard_names(state: &State, sibling: ShardId, numbers: impl Iterator<Item = u32>) -> String {
+    let names =
+        numbers.filter_map(|number| Some(shard_name(state, ShardId { number, ..sibling })?.1));
+    Vec::from_iter(names).join(", ")
 }

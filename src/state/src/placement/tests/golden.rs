@@ -95,7 +95,7 @@ fn commands() -> Vec<(Command, &'static str)> {
 #[rustfmt::skip]
 fn options() -> GroupOptions {
     let rules = Rules { require: vec!["a=b".to_owned()], forbid: vec!["c=d".to_owned()], leader_zones: vec!["z".to_owned()] };
-    GroupOptions { mode: GroupMode::Assignment, rules }
+    GroupOptions { is_elastic: false, mode: GroupMode::Assignment, rules }
 }
 
 #[rustfmt::skip]

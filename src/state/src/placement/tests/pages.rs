@@ -117,3 +117,53 @@ fn page_encoding_is_stable_and_corrupt_pages_are_rejected() {
     }
     assert!(decode_row(&encode_page(shard(u32::MAX), shards)).is_err());
 }
+
+#[test]
+fn deleted_shards_of_an_elastic_group_leave_no_row() {
+    let mut rig = Rig::populated();
+    let node = node_key(9);
+    rig.change(&Command::RegisterNode(scheduler::Registration {
+        node,
+        weight: 1,
+        seals_shards: true,
+        ..Default::default()
+    }));
+    let leader = Session {
+        node,
+        epoch: rig.state().node(node).unwrap().epoch,
+    };
+    rig.change(&Command::ServeNode(leader));
+    let mut new = group("events", 8);
+    new.options.is_elastic = true;
+    new.policy = Policy {
+        replicas: 1,
+        min_isr: 1,
+        ..new.policy
+    };
+    rig.change(&Command::CreateGroup(new));
+    rig.change(&Command::JoinConsumers(scheduler::NewConsumer {
+        topic: GROUP,
+        name: "billing".to_owned(),
+        incarnation: 1,
+        alias: String::new(),
+    }));
+    let rows = rig.rows();
+    for id in (1..80).map(shard) {
+        let change = scheduler::entity::Reshard {
+            parents: vec![id.number],
+            children: 1,
+            reason: String::new(),
+        };
+        rig.change(&Command::Reshard(GROUP, change, None));
+        let sealing = rig.state().shard(id).unwrap().clone();
+        rig.change(&Command::Seal(scheduler::SealReport {
+            leader,
+            shard: id,
+            leader_epoch: sealing.leader_epoch,
+            shard_epoch: sealing.shard_epoch,
+            end: 5,
+        }));
+        rig.change(&Command::DeleteShard(id, None));
+    }
+    assert_eq!(rig.rows(), rows);
+}

@@ -92,6 +92,9 @@ fn encode_shard(id: ShardId, shard: &Shard, bytes: &mut Vec<u8>) {
     number(9, shard.shard_epoch, bytes);
     number(10, shard.preferred.0, bytes);
     number(11, shard.recovering, bytes);
+    if let Some(lineage) = crate::placement::grpc::translate::lineage(id, shard) {
+        message::encode(12, &lineage, bytes);
+    }
 }
 
 #[inline]
@@ -170,7 +173,7 @@ mod tests {
         ) -> (ShardId, Shard) {
             let leader = Leader { node: NodeId(node), epoch };
             let shard = Shard {
-                slots: serde_json::from_value(slots.into()).expect("slots"),
+                lineage: None, slots: serde_json::from_value(slots.into()).expect("slots"),
                 leader: is_led.then_some(leader),
                 leader_epoch,
                 shard_epoch,

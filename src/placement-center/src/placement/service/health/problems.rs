@@ -180,6 +180,24 @@ pub(super) fn of_suspects(state: &State, cluster: ClusterId) -> Vec<Problem> {
     problems.collect()
 }
 
+pub(super) fn of_elastic(state: &State, cluster: ClusterId) -> Option<Problem> {
+    let groups = state
+        .groups()
+        .filter(|group| group.cluster == cluster && group.options.is_elastic);
+    let findings = groups.flat_map(|group| {
+        state.open_shards(group.id).filter_map(|(number, lineage)| {
+            let cause = lineage.obstacle.as_ref()?;
+            Some(format!(
+                "{}/{number} needs a split, but {cause}",
+                group.name
+            ))
+        })
+    });
+    let remedy =
+        "spread a hot key over several, or raise the group's --max-shards or --target-rate";
+    Some(warning("not_split", listed(findings.collect())?, remedy))
+}
+
 pub(super) fn of_pause(placement: &State, cluster: ClusterId) -> Option<Problem> {
     let message = "moves are paused, so lost replicas are not replaced";
     placement.are_moves_paused(cluster).then(|| {

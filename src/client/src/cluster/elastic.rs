@@ -1,0 +1,197 @@
+//! Elastic groups: their key ranges, and the requests that change them.
+
+use super::{ClusterName, Shard};
+use crate::client::CallOptions;
+use crate::level::Level;
+use crate::{Client, Error};
+use std::sync::Arc;
+use wire::shard_service_client::ShardServiceClient;
+use wire::{GetShardRequest, ReshardRequest};
+
+pub(super) const FEATURE: &str = "an elastic group";
+
+/// The hash by which an elastic group divides its keys: XXH3-64.
+pub fn key_hash(key: impl AsRef<[u8]>) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(key.as_ref())
+}
+
+/// The keys of one shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyRange {
+    /// Of the shard.
+    pub number: u32,
+    /// The lowest [`key_hash`].
+    pub first: u64,
+    /// The highest one.
+    pub last: u64,
+}
+
+/// The shards that are not sealed, in the order of their keys. Empty unless the group is elastic. Cheap to clone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyRanges(Arc<[KeyRange]>);
+
+/// Whether a shard takes records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Phase {
+    /// It takes records.
+    #[default]
+    Open,
+    /// Its leader refuses appends, and [reports its end](crate::broker::Broker::seal_shard). It may open again.
+    Sealing,
+    /// Its children have its keys.
+    Sealed,
+}
+
+/// What a shard of an elastic group has besides its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Lineage {
+    /// Its keys.
+    pub range: KeyRange,
+    /// Its nearest ancestors that are not deleted. They have lower numbers, and the earlier records of its keys.
+    pub parents: Vec<u32>,
+    /// Whether it takes records.
+    pub phase: Phase,
+    /// The offset after its last record, once its leader has reported that.
+    pub end: Option<u64>,
+}
+
+fn range(
+    wire::KeyRange {
+        number,
+        first,
+        last,
+    }: wire::KeyRange,
+) -> KeyRange {
+    KeyRange {
+        number,
+        first,
+        last,
+    }
+}
+
+impl KeyRanges {
+    pub(super) fn new(ranges: &[wire::KeyRange]) -> KeyRanges {
+        KeyRanges(ranges.iter().copied().map(range).collect())
+    }
+
+    /// The shard that has a [`key_hash`].
+    pub fn find(&self, hash: u64) -> Option<KeyRange> {
+        self.get(self.partition_point(|range| range.last < hash))
+            .copied()
+    }
+}
+
+impl std::ops::Deref for KeyRanges {
+    type Target = [KeyRange];
+
+    fn deref(&self) -> &[KeyRange] {
+        &self.0
+    }
+}
+
+pub(super) fn split_shard(shard: wire::Shard) -> (Shard, Option<Lineage>) {
+    let lineage = shard.lineage.map(|lineage| Lineage {
+        phase: match lineage.phase() {
+            wire::ShardPhase::Open => Phase::Open,
+            wire::ShardPhase::Sealing => Phase::Sealing,
+            wire::ShardPhase::Sealed => Phase::Sealed,
+        },
+        range: range(lineage.range.unwrap_or_default()),
+        parents: lineage.parents,
+        end: lineage.end,
+    });
+    let pinned = Shard {
+        id: shard.id,
+        replicas: shard.replicas,
+        learners: shard.learners,
+        isr: shard.isr,
+        elr: shard.elr,
+        leader: shard.leader,
+        leader_node_epoch: shard.leader_node_epoch,
+        leader_epoch: shard.leader_epoch,
+        shard_epoch: shard.shard_epoch,
+        preferred: shard.preferred,
+        recovering: shard.recovering,
+    };
+    (pinned, lineage)
+}
+
+impl Client {
+    /// Reads a shard, with its lineage if the group is elastic.
+    pub async fn shard(
+        &self,
+        cluster: &ClusterName,
+        group: &str,
+        number: u32,
+    ) -> Result<(Shard, Option<Lineage>), Error> {
+        let message = GetShardRequest {
+            cluster: Some(cluster.clone()),
+            group: group.to_owned(),
+            number,
+        };
+        let call = |channel, request| async move {
+            super::current_placement(channel).get_shard(request).await
+        };
+        let shard = self
+            .call(CallOptions::IDEMPOTENT, message, call)
+            .await?
+            .shard;
+        shard
+            .map(split_shard)
+            .ok_or_else(|| Error::missing_field("shard"))
+    }
+
+    /// Replaces adjacent open shards by so many `children`: a split, a merge or a roll. Returns their numbers, or none
+    /// if the parents are still sealing after a second.
+    ///
+    /// # Errors
+    /// As for any request. A repetition is refused, and so is safe.
+    pub async fn reshard(
+        &self,
+        cluster: &ClusterName,
+        group: &str,
+        parents: &[u32],
+        children: u32,
+    ) -> Result<Vec<u32>, Error> {
+        let message = ReshardRequest {
+            cluster: Some(cluster.clone()),
+            group: group.to_owned(),
+            parents: parents.to_vec(),
+            children,
+        };
+        let pending = self.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move {
+                Level::TWO
+                    .require(FEATURE, &channel, request.metadata())
+                    .await?;
+                ShardServiceClient::new(channel).reshard(request).await
+            },
+        );
+        Ok(pending.await?.children)
+    }
+
+    /// Deletes a sealed shard with its records.
+    pub async fn delete_shard(
+        &self,
+        cluster: &ClusterName,
+        group: &str,
+        number: u32,
+    ) -> Result<(), Error> {
+        let message = GetShardRequest {
+            cluster: Some(cluster.clone()),
+            group: group.to_owned(),
+            number,
+        };
+        let call = |channel, request| async move {
+            ShardServiceClient::new(channel).delete_shard(request).await
+        };
+        self.call(CallOptions::AT_MOST_ONCE, message, call)
+            .await
+            .map(drop)
+    }
+}
