@@ -58,7 +58,7 @@ EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.s
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
-	python-stubs test-tools stress-test bench-broker
+	python-stubs test-tools stress-test bench-broker bench-elastic
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -168,7 +168,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
-	@$(CARGO_TEST) --lib -- --ignored $(or $(ARGS),no_record_is_lost)
+	@$(CARGO_TEST) --lib -- --ignored $(or $(ARGS),no_record_is_lost keys_keep_their_order)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests core::tests::one_leader)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
 
@@ -313,6 +313,9 @@ bench-broker: setup ## benchmark the broker library beside the example broker of
 	@tests/release/examples.sh 754ee18 $(FLAGS)
 	@$(CARGO) bench --profile release --locked --workspace --bench broker -- \
 	    --baseline "$(TARGET_DIR)/release/examples/broker-754ee18" $(ARGS)
+
+bench-elastic: build examples ## benchmark splits, consumer groups, and a failover with 100,000 sealed shards
+	@$(CARGO) bench --profile release --locked --workspace --bench elastic -- $(ARGS)
 
 bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes
 	@$(CARGO) bench --profile release --locked --workspace --bench control -- $(ARGS)

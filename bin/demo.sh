@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Local placement demo: a three-member center and six example brokers in three racks.
-# Usage: bin/demo.sh start|stop | broker N RACK | stop N | kill N | fill N
+# Usage: bin/demo.sh start|stop|elastic | broker N RACK | stop N | kill N | fill N
 #   start: start everything with empty data   broker: start or restart example broker N
 #   stop N: controlled shutdown, which first moves its leaderships   kill N: kill -9
 #   fill N: write a file that takes the disk of broker N above the high watermark
+#   elastic: let a topic grow and shrink with its load while a broker is killed, and check the order of its keys
 # SHARDS (default: 1000) is the size of the group that start creates. All files are kept under run/demo.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -90,6 +91,8 @@ Meanwhile, in another terminal:
   $ctl leader transfer          # changes the center's leader, even during moves
 Was anything lost?
   $broker check --acknowledged $demo/acknowledged
+Watch a topic split and merge with its load, in about three minutes:
+  bin/demo.sh elastic
 
 See it in a browser: $(sed -n 's/^The console, in a browser: //p' "$demo/cluster.out")
 docs/reference/placement.md and docs/reference/load-balancing.md explain what happens. Stop it all with: make demo-stop
@@ -144,9 +147,52 @@ fill() {
     echo "the disk of broker $node is 91 % full; remove $demo/broker$node/filler to free it"
 }
 
+# await SECONDS COMMAND...
+await() {
+    local deadline=$((SECONDS + $1))
+    while ((SECONDS < deadline)); do
+        "${@:2}" 2>/dev/null && return
+        sleep 1
+    done
+    echo "demo.sh: still waiting for: ${*:2}" >&2
+    "${@:2}"
+}
+
+has_open_shards() {
+    (($("$ctl" shard list --group "$1" | grep -cwE 'open|sealing') == $2))
+}
+
+# load_until TOPIC RATE SHARDS
+load_until() {
+    echo "writing $2 records a second until $1 has $3 open shards"
+    "$broker" load --group "$1" --rate "$2" --acknowledged "$demo/$1.part" &
+    await 300 has_open_shards "$1" "$3"
+    kill $!
+    wait $!
+    cat "$demo/$1.part" >>"$demo/$1.acknowledged"
+    "$ctl" shard list --group "$1"
+}
+
+elastic() {
+    local topic=events-$$ victim=3
+    trap 'jobs -pr | xargs -r kill' EXIT
+    "$ctl" group create "$topic" --shards 1 --elastic --target-rate 2KiB --max-shards 8 --merge-after 10s
+    for _ in 1 2; do
+        "$broker" consume --group "$topic" --name billing --consumed "$demo/$topic.consumed" &
+    done
+    load_until "$topic" 150 4
+    end_broker "$victim" KILL
+    load_until "$topic" 350 8
+    "$ctl" group update "$topic" --min-shards 2
+    load_until "$topic" 20 2
+    await 60 "$broker" check --acknowledged "$demo/$topic.acknowledged" --consumed "$demo/$topic.consumed"
+    # In a subshell, so that it outlasts the trap.
+    (start_broker "$victim" "${racks[victim - 1]}")
+}
+
 [[ $# -eq 1 || $# -ge 2 && $2 =~ ^[1-9][0-9]{0,3}$ ]] || usage
 case $1/$# in
-    start/1 | stop/1) "$1" ;;
+    start/1 | stop/1 | elastic/1) "$1" ;;
     broker/3) start_broker "$2" "$3" ;;
     stop/2) end_broker "$2" TERM ;;
     kill/2) end_broker "$2" KILL ;;
