@@ -56,7 +56,7 @@ fn create(center: &Cluster, shards: u32) -> Result<String> {
         &format!("group create {GROUP} --elastic --shards {shards}"),
         DEADLINE,
     )?;
-    ctl.run("cluster balance manual")?;
+
     ctl.retry("cluster health --check", DEADLINE)
 }
 

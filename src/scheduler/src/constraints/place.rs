@@ -218,14 +218,18 @@ fn place_among(
         replicas: target.node_load.replicas,
         leaders: target.node_load.leaders,
     });
+    let mut candidates = Vec::from_iter(candidates);
+    if options.is_elastic {
+        count_only_class(state, cluster, options, &nodes, &mut candidates);
+    }
     let group = GroupToPlace {
         shards: count,
         replicas: u32::from(policy.replicas),
         racks: racks_of(policy),
         seed: state.revision(),
     };
-    let placed = planner::place(&candidates.collect::<Vec<_>>(), group)
-        .map_err(|rejection| refuse(rejection, group, first))?;
+    let placed =
+        planner::place(&candidates, group).map_err(|rejection| refuse(rejection, group, first))?;
     let shards = placed.chunks(usize::from(policy.replicas.max(1)));
     let ids = shards.map(|shard| {
         let mut replicas: Vec<&Node> = shard.iter().map(|at| nodes[*at as usize]).collect();
@@ -236,6 +240,46 @@ fn place_among(
         replicas.iter().map(|node| node.id).collect()
     });
     Ok(ids.collect())
+}
+
+/// Elastic groups are balanced among themselves. Placed by the counts of all groups, the children of every split could
+/// land on the same brokers, and would be moved right afterwards.
+fn count_only_class(
+    state: &State,
+    cluster: ClusterId,
+    options: &GroupOptions,
+    brokers: &[&Node],
+    candidates: &mut [planner::NodeForGroup],
+) {
+    let mut counts = vec![crate::NodeLoad::default(); brokers.len()];
+    let class = state
+        .groups()
+        .filter(|group| group.cluster == cluster && group.options == *options);
+    for shard in class.flat_map(|group| state.shards(group.id)) {
+        for slot in shard.slots() {
+            if let Ok(index) = brokers.binary_search_by_key(&slot.node, |broker| broker.id) {
+                counts[index].replicas += 1;
+                counts[index].leaders += u32::from(shard.is_led_by(slot.node));
+            }
+        }
+    }
+    let reduced = |cap: u32, others| {
+        if cap == planner::UNLIMITED {
+            cap
+        } else {
+            cap.saturating_sub(others)
+        }
+    };
+    for (candidate, own) in candidates.iter_mut().zip(counts) {
+        candidate.node.replicas_max = reduced(
+            candidate.node.replicas_max,
+            candidate.replicas - own.replicas,
+        );
+        candidate.node.leaders_max =
+            reduced(candidate.node.leaders_max, candidate.leaders - own.leaders);
+        candidate.replicas = own.replicas;
+        candidate.leaders = own.leaders;
+    }
 }
 
 /// Converts the planner's error, adding the number of the first shard that does not fit.

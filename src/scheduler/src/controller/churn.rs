@@ -1,5 +1,5 @@
-//! Holds back small plans while groups come and go. Each deleted group leaves the counts slightly uneven, and the next
-//! new one would even them out without disturbing the clients of the lasting groups.
+//! Holds back small plans while groups or elastic shards come and go. Each deleted group leaves the counts slightly
+//! uneven, and the next new one would even them out without disturbing the clients of the lasting groups.
 
 use crate::State;
 use crate::entity::{ClusterId, GroupId, Millis};
@@ -16,6 +16,8 @@ const MOVES_PER_BROKER_MAX: usize = 2;
 pub(super) struct Churn {
     newest: Option<GroupId>,
     groups: usize,
+    /// Increases with each creation and each deletion of an elastic shard.
+    shard_changes: usize,
     until: Millis,
 }
 
@@ -27,7 +29,13 @@ impl Churn {
                 .filter(|group| group.cluster == cluster)
                 .map(|group| group.id)
         };
-        if ids().filter(|id| Some(*id) <= self.newest).count() < self.groups {
+        let elastic = ids().filter(|id| state.options(*id).is_elastic);
+        let shard_changes = elastic
+            .map(|id| 2 * state.next_number(id) as usize - state.shards(id).len())
+            .sum();
+        if std::mem::replace(&mut self.shard_changes, shard_changes) < shard_changes
+            || ids().filter(|id| Some(*id) <= self.newest).count() < self.groups
+        {
             self.until = now + CHURN_TIME_MS;
         }
         self.newest = ids().max();

@@ -239,3 +239,24 @@ fn restore_reuses_no_number_and_recovers_lost_shards_in_order() {
         Ok(&center.state)
     );
 }
+
+#[test]
+fn children_need_no_rebalancing_beside_an_uneven_group() {
+    let mut center = Fixture::elastic(1, &[]);
+    let assignment = Some(vec![[2, 3, 4].map(NodeId).to_vec(); 30]);
+    center.done(Command::CreateGroup(NewGroup {
+        cluster: CLUSTER,
+        name: "uneven".to_owned(),
+        shards: 30,
+        assignment,
+        ..NewGroup::default()
+    }));
+    for number in 0..12 {
+        center.done(reshard(&[number], 2));
+        center.done(center.seal(number, 0));
+        assert_eq!(
+            center.state.planner_inputs(CLUSTER, center.now)[1].rebalance(),
+            None
+        );
+    }
+}
