@@ -24,7 +24,7 @@ endif
 SERVER := $(TARGET_DIR)/release/placement-center
 # The commits of the releases, oldest first.
 RELEASES := 3e66a85 c568056 2cd13bd 754ee18
-PUBLIC_CRATES := placement-client protocol consensus storage replica
+PUBLIC_CRATES := placement-client placement-broker protocol consensus storage replica
 TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center/tools
 export PATH := $(PATH):$(TOOLS)/bin
 PROGRAMS := placement-center placement-ctl placement-agent
@@ -209,7 +209,7 @@ upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	done
 
 # As a minor release: between versions 0.x the tool would allow every break. It skips hidden modules, so the
-# baseline gets that mark on the two that are not public.
+# baseline gets that mark on the two that are not public. A crate that the release lacks is not compared.
 semver-test: setup ## compare the Rust API of the public crates with the last release
 	@bin/cargo-tool.sh "$(TOOLS)" semver-checks
 	@rm -rf "$(TARGET_DIR)/semver-baseline"
@@ -217,7 +217,7 @@ semver-test: setup ## compare the Rust API of the public crates with the last re
 	@git archive $(lastword $(RELEASES)) | tar -x -C "$(TARGET_DIR)/semver-baseline"
 	@sed -i -E 's/pub mod (peer|internal) /#[doc(hidden)] &/' "$(TARGET_DIR)/semver-baseline/src/protocol/src/lib.rs"
 	@$(CARGO) semver-checks --baseline-root "$(TARGET_DIR)/semver-baseline" --release-type minor --default-features \
-	    $(addprefix --package ,$(PUBLIC_CRATES))
+	    $$(sed -nE 's/^name = "($(subst $() ,|,$(PUBLIC_CRATES)))"$$/--package \1/p' "$(TARGET_DIR)/semver-baseline/Cargo.lock")
 
 api-test: test-programs ## test every HTTP route with generated requests (schemathesis); takes minutes
 	@tests/center/api/install.sh
