@@ -1,10 +1,11 @@
 // What is shown on a page of its own, by its name.
 
+import { aliasOf } from './names.js';
 import { link } from './parts.js';
 import { to } from './visit.js';
 
 export function broker(node) {
-    return link(`Broker ${node}`, to('brokers', { node }));
+    return link(aliasOf(node) ?? `Broker ${node}`, to('brokers', { node }));
 }
 
 export function shard(name) {

@@ -1,6 +1,8 @@
 // What pages are made of: words, buttons, links, facts, notices.
 
 import { h } from './dom.js';
+import { withNames } from './names.js';
+import { plural } from './words.js';
 
 /** A word with a colour: good, warn, bad, busy or none. */
 export function mark(word, kind, title) {
@@ -57,11 +59,12 @@ export function fold(line, ...content) {
 }
 
 /** The status of long-running work, with its constraint and remedy if it is blocked. */
-export function intentNotice({ title, state, remaining, unit, reason, remedy }) {
+export function intentNotice({ title, state, remaining, unit, reason, remedy, ...more }) {
+    const named = (text) => withNames(text, more.cluster);
     const kind = { blocked: 'warn', cancelled: 'warn', done: 'good' }[state] ?? '';
-    const left = state === 'done' ? '' : `, ${remaining} ${unit} left`;
-    const status = h('p', null, `${title}: ${state}${left}${reason ? `: ${reason}` : ''}`);
-    return notice(kind, h('div', null, status, remedy && h('p', null, h('small', null, prose(remedy)))));
+    const left = state === 'done' ? '' : `, ${plural(remaining, unit.replace(/s$/, ''))} left`;
+    const status = h('p', null, named(`${title}: ${state}${left}${reason ? `: ${reason}` : ''}`));
+    return notice(kind, h('div', null, status, remedy && h('p', null, h('small', null, prose(named(remedy))))));
 }
 
 /** What went wrong, and what can be done about it. */

@@ -2,6 +2,7 @@
 
 import { getLastKnown, path, query } from './api.js';
 import { h, show } from './dom.js';
+import { loadNames, selectNames } from './names.js';
 import { loading, notice, problem } from './parts.js';
 import { span } from './words.js';
 
@@ -104,7 +105,9 @@ export class Visit {
             this.#age = undefined;
             const hasPlace = await this.#hasPlace();
             const { values } = this;
+            const names = hasPlace && this.#page.ofBrokers && loadNames(values.cluster);
             const data = hasPlace ? await this.#page.load(this) : null;
+            await names;
             this.#told = { data, values, age: this.#age, time: performance.now() };
             this.#failure = null;
         } catch (error) {
@@ -126,6 +129,7 @@ export class Visit {
     /** Shows what is known. */
     draw() {
         if (this.signal.aborted) return;
+        selectNames(this.#page.ofBrokers ? this.values.cluster : '');
         show(this.#place, this.#warning(), this.#content());
         this.#markBusy();
     }

@@ -2,6 +2,7 @@
 // The overview's notices: the worst first, one line for each cause, with its details folded.
 
 import { h } from '../dom.js';
+import { aliasOf, withNames } from '../names.js';
 import { fold, intentNotice, link, loading, notice, prose } from '../parts.js';
 import { PROBLEMS } from '../problems.js';
 import * as pulse from '../pulse.js';
@@ -82,9 +83,11 @@ function ofCenter(isOverQuota, members) {
 function ofBrokers({ cluster, health }) {
     const down = health.nodes_not_serving;
     if (down.length === 0) return [];
-    const text = `${cluster}: ${plural(down.length, 'broker')} not serving: ${listed(down)}`;
+    const names = down.map((node) => aliasOf(node, cluster) ?? node);
+    const text = `${cluster}: ${plural(down.length, 'broker')} not serving: ${listed(names)}`;
     const repairs = health.intents.filter((intent) => followsFromOutage(intent, health));
-    return [{ kind: 'warn', text, href: to('brokers', { cluster }), details: repairs.map(intentNotice) }];
+    const details = repairs.map((intent) => intentNotice({ ...intent, cluster }));
+    return [{ kind: 'warn', text, href: to('brokers', { cluster }), details }];
 }
 
 /**
@@ -104,7 +107,7 @@ function followsFromOutage({ kind, node }, health) {
 function ofShards({ code, kind, text }, { cluster, health }) {
     if (!health[code]) return [];
     const reported = health.problems.filter((problem) => problem.code === code);
-    const details = reported.map(({ message, remedy }) => h('p', null, prose(`${message}: ${remedy}`)));
+    const details = reported.map(({ message, remedy }) => h('p', null, prose(withNames(`${message}: ${remedy}`, cluster))));
     const href = to('shards', { cluster, only: code });
     return [{ kind, text: `${cluster}: ${plural(health[code], 'shard')} ${text}`, href, details }];
 }
@@ -121,16 +124,17 @@ function ofOthers({ cluster, health }) {
     return [
         ...problems.map(({ code, severity, message, remedy }) => ({
             kind: severity === 'critical' ? 'bad' : 'warn',
-            text: `${cluster}: ${message}`,
+            text: `${cluster}: ${withNames(message, cluster)}`,
             href: to(ABOUT_LOAD.includes(code) ? 'load' : 'brokers', { cluster }),
-            details: [h('p', null, prose(remedy))],
+            details: [h('p', null, prose(withNames(remedy, cluster)))],
         })),
         ...[...similar.values()].map((all) => {
-            const [{ kind, state, title }] = all;
+            const [{ kind, state }] = all;
+            const title = withNames(all[0].title, cluster);
             return {
                 kind: state === 'blocked' ? 'warn' : '',
                 text: `${cluster}: ${all.length > 1 ? plural(all.length, `${plain(kind)} task`) : title}: ${state}`,
-                details: all.map(intentNotice),
+                details: all.map((intent) => intentNotice({ ...intent, cluster })),
             };
         }),
     ];

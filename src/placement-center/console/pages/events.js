@@ -2,6 +2,7 @@
 
 import { h } from '../dom.js';
 import { choice } from '../form.js';
+import { loadNames, withNames } from '../names.js';
 import { part, pager } from '../pager.js';
 import { mark } from '../parts.js';
 import { follow } from '../stream.js';
@@ -52,7 +53,7 @@ export default {
                     { name: 'Time', cell: ({ time }) => h('time', null, clock(time)) },
                     { name: 'Type', cell: ({ kind }) => mark(plain(kind), KINDS[kind]) },
                     { name: 'Cluster', cell: ({ cluster }) => cluster ?? 'center' },
-                    { name: 'Event', cell: ({ text }) => text },
+                    { name: 'Event', cell: ({ text, cluster }) => withNames(text, cluster) },
                     { name: 'Revision', align: 'number', cell: ({ revision }) => (revision ? count(revision) : '') },
                 ],
             }),
@@ -80,6 +81,7 @@ function begin(visit) {
         after: '0',
         told({ data }) {
             number += 1;
+            if (data.cluster) loadNames(data.cluster).then(draw);
             // Who leads is said again whenever a stream begins, and that is no event of its own.
             const last = events.list.find(({ kind }) => kind === data.kind);
             if (data.kind === 'leader' && last?.text === data.text) return;

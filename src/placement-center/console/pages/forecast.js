@@ -12,7 +12,7 @@ export function wondering(nodes, visit) {
     const racks = [...new Set(nodes.map((node) => node.labels.rack).filter(Boolean))].sort();
     const options = [
         ...racks.map((rack) => [JSON.stringify({ lose_domain: rack }), `all of rack ${rack} were lost`]),
-        ...nodes.map(({ id }) => [JSON.stringify({ lose_node: id }), `broker ${id} were lost`]),
+        ...nodes.map(({ id, alias }) => [JSON.stringify({ lose_node: id }), `broker ${alias || id} were lost`]),
     ];
     return {
         title: 'What if …',

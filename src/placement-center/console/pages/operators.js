@@ -4,6 +4,7 @@ import { post } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { shard } from '../links.js';
+import { aliasOf } from '../names.js';
 import { mark } from '../parts.js';
 import { table } from '../table.js';
 import { clock, plain } from '../words.js';
@@ -23,7 +24,7 @@ export function operatorTable(operators, running, visit) {
                 { name: 'Operator', cell: ({ id }) => id },
                 { name: 'Shard', cell: (operator) => shard(operator.shard) },
                 { name: 'Reason', cell: ({ kind, plan }) => plain(kind) + (plan === null ? '' : `, plan ${plan}`) },
-                { name: 'Replica', cell: ({ from, to }) => `${from ?? '–'} → ${to ?? '–'}` },
+                { name: 'Replica', cell: ({ from, to }) => [from, to].map((id) => aliasOf(id) ?? id ?? '–').join(' → ') },
                 { name: 'State', cell: ({ state, reason }) => [mark(state, KINDS[state]), ' ', reason] },
                 { name: 'Next', cell: ({ state, steps }) => state === 'running' && plain(steps[0]) },
                 { name: 'Started', cell: (operator) => clock(operator.created_ms) },

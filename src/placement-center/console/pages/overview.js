@@ -4,6 +4,7 @@ import { download, path, post } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import * as history from '../history.js';
+import { loadNames } from '../names.js';
 import { link, loading, mark, problem, section } from '../parts.js';
 import { PROBLEMS } from '../problems.js';
 import * as pulse from '../pulse.js';
@@ -70,6 +71,8 @@ async function askForBrokers(visit) {
         health: await visit.look(path`/v1/clusters/${cluster.cluster}/health`),
     }));
     const fleets = await Promise.all(asked);
+    const troubled = fleets.filter(({ health }) => health.problems?.length || health.intents?.length);
+    await Promise.all(troubled.map(({ cluster }) => loadNames(cluster)));
     visit.kept.brokers = { fleets, error: error ?? fleets.find(({ health }) => health.error)?.health.error };
     visit.draw();
 }

@@ -5,6 +5,7 @@ import { choose, detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { broker, shard } from '../links.js';
+import { aliasOf } from '../names.js';
 import { mark } from '../parts.js';
 import { table } from '../table.js';
 import { loadEffect } from '../utilization.js';
@@ -135,8 +136,9 @@ function gainTable(rows) {
 function moveList(moves) {
     const few =
         moves.length > LISTED ? `The first ${LISTED} of ${count(moves.length)} moves` : plural(moves.length, 'move');
+    const name = (node) => aliasOf(node) ?? node;
     const told = ({ from, to: target }) =>
-        from === null ? `leader moves to ${target}` : `replica moves from ${from} to ${target}`;
+        from === null ? `leader moves to ${name(target)}` : `replica moves from ${name(from)} to ${name(target)}`;
     const items = moves.slice(0, LISTED).map((move) => h('li', null, shard(move.shard), ' ', told(move)));
     return h('details', null, h('summary', null, few), h('ul', { class: 'moves' }, items));
 }

@@ -6,6 +6,7 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { number } from '../form.js';
 import { broker } from '../links.js';
+import { withNames } from '../names.js';
 import { bar, facts, mark, section } from '../parts.js';
 import { table } from '../table.js';
 import { clock, count, plural, span } from '../words.js';
@@ -41,7 +42,7 @@ export default {
 };
 
 function status({ state, reason, blocked_by: blocker }) {
-    return blocker ? [mark('blocked', 'warn'), ' ', blocker] : [mark(state, KINDS[state]), ' ', reason];
+    return [blocker ? mark('blocked', 'warn') : mark(state, KINDS[state]), ' ', withNames(blocker ?? reason ?? '')];
 }
 
 function list(restarts, visit) {

@@ -29,7 +29,7 @@ export default {
     view({ limits, nodes, config }, visit) {
         const { node = '' } = visit.values;
         const act = acting(visit);
-        const whom = [['', 'all brokers'], ...nodes.map(({ id }) => [String(id), `broker ${id} only`])];
+        const whom = [['', 'all brokers'], ...nodes.map(({ id, alias }) => [String(id), `broker ${alias || id} only`])];
         return [
             section(
                 'Broker settings',

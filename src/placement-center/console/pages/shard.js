@@ -6,12 +6,13 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { repeat } from '../form.js';
 import { broker } from '../links.js';
+import { aliasOf, withNames } from '../names.js';
 import { facts, fold, link, mark, notice } from '../parts.js';
 import { PROBLEMS, isDown } from '../problems.js';
 import { table } from '../table.js';
 import { to } from '../visit.js';
 import { count, plural } from '../words.js';
-import { marks } from './broker.js';
+import { called, marks } from './broker.js';
 import { cause } from './cause.js';
 
 /** Group and number, as a path has them. */
@@ -40,7 +41,7 @@ export function state({ problem, state: reported, detail: text, restarts }) {
     const found = PROBLEMS.filter(({ code }) => code === problem || code === reported);
     if (found.length === 0) return reported ? [mark(reported, 'good'), restarted] : '–';
     const words = found.map(({ name, kind }) => mark(name, kind));
-    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, text), restarted];
+    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, withNames(text)), restarted];
 }
 
 /** What the center has `told` of the shard that is chosen. */
@@ -79,7 +80,7 @@ function reasons(nodes, shard, visit) {
         columns: [
             { name: 'Broker', cell: ({ node }) => broker(node) },
             { name: 'State', cell: (row) => h('span', { class: 'marks' }, marks(row)) },
-            { name: 'Reason', cell: ({ reason }) => reason },
+            { name: 'Reason', cell: ({ reason }) => withNames(reason) },
             { name: 'Leaders', align: 'number', cell: ({ leaders }) => count(leaders) },
             { name: 'Replicas', align: 'number', cell: ({ replicas }) => count(replicas) },
             { name: '', align: 'tools', cell: (row) => tool(row, shard, visit) },
@@ -90,7 +91,7 @@ function reasons(nodes, shard, visit) {
 /** The brokers without a replica: one line for each kind of reason, which opens to the reasons. */
 function folded(nodes) {
     const line = ([reason, same]) =>
-        h('p', null, reason, h('small', { class: 'below' }, same.map(({ node }) => node).join(', ')));
+        h('p', null, reason, h('small', { class: 'below' }, same.map(({ node }) => aliasOf(node) ?? node).join(', ')));
     return [...Map.groupBy(nodes, ({ reason }) => reason.split(/[:;,]/)[0])].map(([kind, all]) =>
         fold(`${plural(all.length, 'other broker')}: ${kind}`, [...Map.groupBy(all, (row) => row.reason)].map(line)),
     );
@@ -98,7 +99,7 @@ function folded(nodes) {
 
 function tool(row, shard, visit) {
     if (isDown(row) || !row.reason.startsWith('could take over the lead')) return null;
-    const told = `Broker ${row.node} leads ${shard.shard}.`;
+    const told = `${called(row)} leads ${shard.shard}.`;
     return acting(visit)('Make leader', handingOver(row.node, shard, visit), told);
 }
 
@@ -108,7 +109,8 @@ function lastResort(shard, nodes, policy, visit) {
     const isComplete = ({ node }) => shard.isr.includes(node) || shard.elr.includes(node);
     if (shard.leader !== null || policy.unclean === 'never' || !running.length || running.some(isComplete)) return null;
     const elect = ({ node, log }) => {
-        const [label, told] = [`Unclean election of broker ${node}`, `Broker ${node} leads ${shard.shard}.`];
+        const name = aliasOf(node) ?? node;
+        const [label, told] = [`Unclean election of broker ${name}`, `Broker ${name} leads ${shard.shard}.`];
         const end = log && h('small', null, ` Its log ends at ${count(log.end)}, in epoch ${log.last_epoch}.`);
         return h('p', null, acting(visit)(label, recovering(node, shard, visit), told, { kind: 'danger' }), end);
     };
@@ -118,7 +120,7 @@ function lastResort(shard, nodes, policy, visit) {
 
 function handingOver(node, { shard, shard_epoch: epoch }, visit) {
     return {
-        title: `Make broker ${node} the leader of ${shard}?`,
+        title: `Make broker ${aliasOf(node) ?? node} the leader of ${shard}?`,
         text: 'The shard’s clients switch to it immediately.',
         confirm: 'Transfer',
         run: () => post(`${visit.cluster}/shards/${named(shard)}/leader`, { to: node, expected_shard_epoch: epoch }),
@@ -131,7 +133,7 @@ function recovering(node, { shard, shard_epoch: epoch }, visit) {
     return {
         title: `Elect an incomplete replica of ${shard}?`,
         text: [
-            notice('bad', loss),
+            notice('bad', withNames(loss)),
             'Do this only if no broker with a complete replica will ever return. ' +
                 'If one does, it discards the records that the others lack.',
         ],

@@ -7,6 +7,7 @@ import { h } from '../dom.js';
 import { choice, field, filter } from '../form.js';
 import { broker } from '../links.js';
 import { searchField, sorting } from '../listing.js';
+import { aliasOf } from '../names.js';
 import { paged, pager } from '../pager.js';
 import { mark } from '../parts.js';
 import { PROBLEMS } from '../problems.js';
@@ -126,7 +127,7 @@ function leader({ leader: node, preferred, recovering, address }) {
         broker(node),
         ' ',
         recovering && mark('recovering', 'warn'),
-        isOther && h('span', { class: 'dim' }, `prefers ${preferred}`),
+        isOther && h('span', { class: 'dim' }, `prefers ${aliasOf(preferred) ?? preferred}`),
         address && h('small', { class: 'below key' }, address),
     ];
 }
@@ -139,8 +140,10 @@ function copies({ replicas, learners, isr, elr, leader: first }) {
         if (isr.includes(node)) return ['', 'in sync'];
         return elr.includes(node) ? ['eligible', 'not in sync, has every committed record'] : ['behind', 'not in sync'];
     };
-    const one = (node, [kind, title]) =>
-        h('span', { class: `copy ${kind}`, title }, node, kind && h('span', { class: 'spoken' }, ` ${title}`));
+    const one = (node, [kind, title]) => {
+        const spoken = kind && h('span', { class: 'spoken' }, ` ${title}`);
+        return h('span', { class: `copy ${kind}`, title }, aliasOf(node) ?? node, spoken);
+    };
     const made = learners.map((node) => one(node, ['learner', 'catching up']));
     return h(
         'span',

@@ -5,6 +5,7 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { notice, section } from '../parts.js';
 import { table } from '../table.js';
+import { called } from './broker.js';
 import { ROOT, newRole, roleTable } from './roles.js';
 
 const OPEN = {
@@ -41,7 +42,7 @@ async function lockouts(visit, users) {
         const { nodes, error: failure } = await visit.look(path`/v1/clusters/${cluster}/nodes`);
         if (failure) return [`The brokers of ${cluster} cannot be checked: ${failure.message}`];
         const atRisk = nodes.filter((node) => RUNNING.includes(node.state) && risk(node, users, { cluster, closed }));
-        return atRisk.map((node) => `Broker ${node.id} of ${cluster}: ${risk(node, users, { cluster, closed })}`);
+        return atRisk.map((node) => `${called(node)} of ${cluster}: ${risk(node, users, { cluster, closed })}`);
     };
     return (await Promise.all(clusters.map(ofCluster))).flat();
 }

@@ -45,6 +45,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "listing.js",
     "load.css",
     "main.js",
+    "names.js",
     "pager.js",
     "pages/attention.js",
     "pages/audit.js",
