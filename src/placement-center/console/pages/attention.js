@@ -86,7 +86,8 @@ function ofBrokers({ cluster, health }) {
     const names = down.map((node) => aliasOf(node, cluster) ?? node);
     const text = `${cluster}: ${plural(down.length, 'broker')} not serving: ${listed(names)}`;
     const repairs = health.intents.filter((intent) => followsFromOutage(intent, health));
-    const details = repairs.map((intent) => intentNotice({ ...intent, cluster }));
+    const remedy = `Start ${down.length > 1 ? 'them' : 'it'}. Drain and remove a broker that will not return.`;
+    const details = [h('p', null, remedy), ...repairs.map((intent) => intentNotice({ ...intent, cluster }))];
     return [{ kind: 'warn', text, href: to('brokers', { cluster }), details }];
 }
 

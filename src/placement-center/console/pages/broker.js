@@ -5,9 +5,10 @@ import { detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { number } from '../form.js';
-import { facts, intentNotice, link, mark } from '../parts.js';
+import { facts, intentNotice, link, mark, notice } from '../parts.js';
+import { isDown } from '../problems.js';
 import { to } from '../visit.js';
-import { bytes, clock, count, plural } from '../words.js';
+import { bytes, clock, count, plural, span } from '../words.js';
 
 export const KINDS = {
     serving: 'good',
@@ -27,7 +28,7 @@ export function called(node) {
 /** What keeps a broker from taking its share. */
 export function marks(node) {
     return [
-        mark(node.status, KINDS[node.status]),
+        mark(node.status ?? 'unknown', KINDS[node.status]),
         node.fencing_frozen && mark('repair frozen', 'bad', 'placement.fence_percent delays its repair'),
         node.suspect && mark(`suspect: ${node.suspect.symptom}`, 'warn', node.suspect.reason),
         node.cordoned && mark('cordoned', 'warn', 'Gets no new replicas'),
@@ -44,8 +45,8 @@ export function about(node, visit) {
         labels.rack && `rack ${labels.rack}`,
         labels.zone && `zone ${labels.zone}`,
         labels.host && `host ${labels.host}`,
-        ...Object.entries(labels.others).map(([name, value]) => `${name} ${value}`),
     ].filter(Boolean);
+    const others = Object.entries(labels.others).map(([name, value]) => `${name}=${value}`);
     const limit = (value) => h('small', null, value === null ? 'no limit' : `at most ${count(value)}`);
     const copies = link(count(node.replicas), to('shards', { node: node.id }), 'Shards with a replica on this broker');
     return detail(visit, {
@@ -54,21 +55,30 @@ export function about(node, visit) {
         told: node,
         tools: () => actions(node, visit),
         view: () => [
+            outage(node),
             node.intents.map(intentNotice),
             facts([
                 ['ID', String(node.id)],
                 ['State', h('span', { class: 'marks' }, marks(node))],
                 ['Addresses', node.addresses.join(', ') || '–'],
                 ['Location', labelled.join(', ') || 'no rack, zone or host'],
+                others.length > 0 && ['Labels', others.join(', ')],
                 ['Weight', count(node.weight)],
                 ['Leader of', plural(node.leaders, 'shard'), limit(node.caps.leaders)],
                 ['Replicas', copies, limit(node.caps.replicas)],
-                ['In sync', count(node.in_sync)],
-                ['Epoch', count(node.epoch)],
-                ...(load ? busy(load) : []),
+                !isDown(node) && ['In sync', count(node.in_sync)],
+                ['Epoch', String(node.epoch)],
+                ...(load && !isDown(node) ? busy(load) : []),
             ]),
         ],
     });
+}
+
+function outage({ status, hidden, last_contact_ms: silence }) {
+    if (hidden || !['stopped', 'unresponsive', 'fenced'].includes(status)) return null;
+    const silent = silence === null ? 'It sends no heartbeats' : `It has sent no heartbeat for ${span(silence)}`;
+    const cause = status === 'stopped' ? 'It was shut down' : silent;
+    return notice(KINDS[status], `${cause}. Start it. If it will not return, drain and remove it.`);
 }
 
 /** How busy it is, as far as it says so. */

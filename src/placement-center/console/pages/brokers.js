@@ -23,7 +23,7 @@ export default {
         ]);
         const fresh = (load.nodes ?? []).filter(({ reports }) => reports === 'fresh');
         const peaks = new Map(fresh.map((usage) => [usage.node, busiest(usage)]));
-        return nodes.map((node) => ({ ...node, peak: peaks.get(node.id) }));
+        return nodes.map((node) => ({ ...node, peak: isDown(node) ? undefined : peaks.get(node.id) }));
     },
 
     view(nodes, visit) {

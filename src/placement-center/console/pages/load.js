@@ -141,7 +141,7 @@ function heatMap(nodes) {
         name: resource.name,
         align: 'number',
         cell: (/** @type {NodeLoad} */ node) =>
-            node.reports === 'missing' ? '–' : heat(resource, node.used, node.capacity),
+            ['missing', 'stale'].includes(node.reports) ? '–' : heat(resource, node.used, node.capacity),
     }));
     return table({
         label: 'Utilization of each broker',

@@ -134,7 +134,7 @@ function fleetTable({ fleets, error } = {}) {
         none: NO_BROKERS,
         columns: [
             { name: 'Cluster', cell: ({ cluster }) => link(cluster, to('brokers', { cluster })) },
-            { name: 'Brokers', align: 'number', cell: ({ nodes }) => count(nodes) },
+            { name: 'Brokers', align: 'number', cell: brokerCount },
             { name: 'Groups', align: 'number', cell: ({ groups }) => count(groups) },
             {
                 name: 'Shards',
@@ -144,6 +144,12 @@ function fleetTable({ fleets, error } = {}) {
             ...PROBLEMS.filter(({ code }) => !['failing', 'starting'].includes(code)).map(ailing),
         ],
     });
+}
+
+function brokerCount({ cluster, nodes, health }) {
+    const down = health.nodes_not_serving?.length;
+    if (!down) return count(nodes);
+    return link(mark(`${count(down)} of ${count(nodes)} down`, 'bad'), to('brokers', { cluster }));
 }
 
 function store({ kv, disk_bytes: disk }) {
