@@ -11,7 +11,14 @@ import { clock, count, plain } from '../words.js';
 
 /** Events that stay on the page. */
 const KEPT = 500;
-const KINDS = { fenced: 'bad', unavailable: 'bad', missed: 'warn', dropped: 'warn', serving: 'good', leader: 'warn' };
+/** The types of event by color. Routine ones have none. */
+const KINDS = {
+    bad: ['fenced', 'unavailable', 'unclean'],
+    warn: ['missed', 'dropped', 'suspect', 'reopened', 'not_split'],
+    good: ['serving', 'trusted'],
+};
+/** Outcomes that share their type with routine ones. */
+const OUTCOMES = { bad: / now leaderless$/, warn: / (timed out|removed by force|above the \w+ disk watermark)$/ };
 
 export default {
     title: 'Events',
@@ -51,7 +58,7 @@ export default {
                     : 'Waiting for the center …',
                 columns: [
                     { name: 'Time', cell: ({ time }) => h('time', null, clock(time)) },
-                    { name: 'Type', cell: ({ kind }) => mark(plain(kind), KINDS[kind]) },
+                    { name: 'Type', cell: (event) => mark(plain(event.kind), color(event)) },
                     { name: 'Cluster', cell: ({ cluster }) => cluster ?? 'center' },
                     { name: 'Event', cell: ({ text, cluster }) => withNames(text, cluster) },
                     { name: 'Revision', align: 'number', cell: ({ revision }) => (revision ? count(revision) : '') },
@@ -61,6 +68,10 @@ export default {
         ];
     },
 };
+
+function color({ kind, text }) {
+    return Object.keys(KINDS).find((name) => KINDS[name].includes(kind) || OUTCOMES[name]?.test(text));
+}
 
 function begin(visit) {
     const events = { list: [], live: false, problem: null };
