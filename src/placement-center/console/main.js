@@ -54,7 +54,7 @@ function draw() {
 /** Which brokers there are, and whether access is restricted. */
 async function learn() {
     const [access, told] = await Promise.allSettled([api.getLastKnown('/v1/access'), api.getLastKnown('/v1/clusters')]);
-    if (access.value) who.learn(access.value.restricted);
+    if (access.value) who.learn(access.value.restricted, Boolean(told.value) || told.reason.status === 403);
     clusters = told.value?.clusters ?? clusters;
     draw();
     drawTools();

@@ -7,19 +7,23 @@ import { button } from './parts.js';
 
 /** Undefined until the center has said. */
 let restricted;
+/** The center knows the user without a token, which takes a client certificate. */
+let hasCertificate = false;
 let asking = false;
 /** Somebody would rather not sign in; nobody asks again unless told to. */
 let declined = false;
 
 /** Takes note of whether the center wants to know who asks. */
-export function learn(isRestricted) {
+export function learn(isRestricted, isIdentified) {
     restricted = isRestricted;
+    hasCertificate = isRestricted && isIdentified && !api.user();
 }
 
 /** What the menu says of it. `wish` is called when somebody wants to sign in. */
 export function badge(wish) {
     if (restricted === undefined) return null;
     if (!restricted) return h('p', { class: 'dim' }, 'Authentication is disabled.');
+    if (hasCertificate) return h('p', { class: 'dim' }, 'Signed in by certificate.');
     const name = api.user();
     if (!name) return button('Sign in', wish);
     const leave = () => {
@@ -36,7 +40,7 @@ export function badge(wish) {
 export async function signIn(reason) {
     if (asking || (reason && declined)) return false;
     asking = true;
-    restricted = true;
+    learn(true, false);
     const isOver = reason?.code === 'invalid_token';
     const name = await ask({
         title: 'Sign in',
