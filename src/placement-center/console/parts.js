@@ -2,7 +2,7 @@
 
 import { h } from './dom.js';
 import { withNames } from './names.js';
-import { plural } from './words.js';
+import { bytes, listed, plural, span } from './words.js';
 
 /** A word with a colour: good, warn, bad, busy or none. */
 export function mark(word, kind, title) {
@@ -64,7 +64,26 @@ export function intentNotice({ title, state, remaining, unit, reason, remedy, ..
     const kind = { blocked: 'warn', cancelled: 'warn', done: 'good' }[state] ?? '';
     const left = state === 'done' ? '' : `, ${plural(remaining, unit.replace(/s$/, ''))} left`;
     const status = h('p', null, named(`${title}: ${state}${left}${reason ? `: ${reason}` : ''}`));
-    return notice(kind, h('div', null, status, remedy && h('p', null, h('small', null, prose(named(remedy))))));
+    const advice = remedy && h('p', null, h('small', null, prose(named(remedy))));
+    return notice(kind, h('div', { class: 'intent' }, status, more.copy && copyProgress(more.copy, named), advice));
+}
+
+/** Leaves out what the brokers do not report. */
+function copyProgress(copy, named) {
+    const { copied_bytes: copied, remaining_bytes: left, bytes_per_second: rate, seconds_left: seconds } = copy;
+    const figures = [
+        copied !== null && `${bytes(copied)} copied`,
+        left !== null && `${bytes(left)} to go`,
+        rate !== null && `${bytes(rate)}/s`,
+        seconds > 0 && `about ${span(seconds * 1_000)} left`,
+    ];
+    const ignoring = copy.not_enforced_by;
+    const brokers = named(`${ignoring.length > 1 ? 'brokers' : 'broker'} ${listed(ignoring)}`);
+    return [
+        copied !== null && left > 0 && bar(copied / (copied + left)),
+        h('p', null, figures.filter(Boolean).join(' · ') || 'No progress has been reported.'),
+        ignoring.length > 0 && h('p', null, `The copy rate and pauses are not enforced by ${brokers}.`),
+    ];
 }
 
 /** What went wrong, and what can be done about it. */

@@ -22,7 +22,8 @@ import { listed, plain, plural } from '../words.js';
 const KINDS = ['bad', 'warn', ''];
 /** Problems that have a line from another part of the report. */
 const COVERED = ['brokers_down', 'blocked', ...PROBLEMS.map(({ code }) => code)];
-const ABOUT_LOAD = ['overloaded', 'too_hot', 'load_unknown'];
+/** @type {Record<string, string>} The page for a problem, unless that is Brokers. */
+const PAGES = { overloaded: 'load', too_hot: 'load', load_unknown: 'load', paused: 'moves', not_split: 'groups' };
 
 /**
  * @param {{ kv: { over_quota: boolean } }} own
@@ -126,7 +127,7 @@ function ofOthers({ cluster, health }) {
         ...problems.map(({ code, severity, message, remedy }) => ({
             kind: severity === 'critical' ? 'bad' : 'warn',
             text: `${cluster}: ${withNames(message, cluster)}`,
-            href: to(ABOUT_LOAD.includes(code) ? 'load' : 'brokers', { cluster }),
+            href: to(PAGES[code] ?? 'brokers', { cluster }),
             details: [h('p', null, prose(withNames(remedy, cluster)))],
         })),
         ...[...similar.values()].map((all) => {

@@ -4,6 +4,7 @@ import { change, query } from '../api.js';
 import { acting } from '../dialog.js';
 import { choice } from '../form.js';
 import { section } from '../parts.js';
+import { copySection, loadCopies } from './copies.js';
 import { foreseen, idle, wondering } from './forecast.js';
 import { LISTED, operatorTable } from './operators.js';
 import { making, planTable, planned } from './plans.js';
@@ -21,20 +22,22 @@ export default {
     async load(visit) {
         const { plan, running } = visit.values;
         const filter = query({ running: running === 'no' ? undefined : 'true', limit: LISTED });
-        const [summary, { plans }, { operators }, chosen, { nodes }] = await Promise.all([
+        const [summary, { plans }, { operators }, chosen, { nodes }, copies] = await Promise.all([
             visit.get(visit.cluster),
             visit.get(`${visit.cluster}/plans`),
             visit.get(`${visit.cluster}/operators${filter}`),
             plan && visit.look(`${visit.cluster}/plans/${encodeURIComponent(plan)}`),
             visit.get(`${visit.cluster}/nodes`),
+            loadCopies(visit),
         ]);
-        return { summary, plans, operators, chosen, nodes };
+        return { summary, plans, operators, chosen, nodes, copies };
     },
 
-    view({ summary, plans, operators, chosen, nodes }, visit) {
+    view({ summary, plans, operators, chosen, nodes, copies }, visit) {
         const act = acting(visit);
         const running = visit.values.running ?? 'yes';
         return [
+            copySection(copies, visit),
             section(
                 'Plans',
                 [

@@ -55,6 +55,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "pages/cause.js",
     "pages/checks.js",
     "pages/claims.js",
+    "pages/copies.js",
     "pages/counters.js",
     "pages/events.js",
     "pages/folders.js",
