@@ -5,7 +5,8 @@ import { h } from '../dom.js';
 import { choice, filter } from '../form.js';
 import { listing, searchField } from '../listing.js';
 import { isDown } from '../problems.js';
-import { RESOURCES, percent } from '../utilization.js';
+import { loadUsage } from '../usage.js';
+import { percent } from '../utilization.js';
 import { count, plural, span } from '../words.js';
 import { KINDS, about, called, marks } from './broker.js';
 
@@ -17,12 +18,7 @@ export default {
     every: 2_000,
 
     async load(visit) {
-        const [{ nodes }, load] = await Promise.all([
-            visit.get(`${visit.cluster}/nodes`),
-            visit.look(`${visit.cluster}/load`),
-        ]);
-        const fresh = (load.nodes ?? []).filter(({ reports }) => reports === 'fresh');
-        const peaks = new Map(fresh.map((usage) => [usage.node, busiest(usage)]));
+        const [{ nodes }, { peaks }] = await Promise.all([visit.get(`${visit.cluster}/nodes`), loadUsage(visit, 0)]);
         return nodes.map((node) => ({ ...node, peak: isDown(node) ? undefined : peaks.get(node.id) }));
     },
 
@@ -50,13 +46,6 @@ export default {
         ];
     },
 };
-
-/** The resource of which a broker uses the largest share; undefined if it states no capacity. */
-function busiest({ used, capacity }) {
-    const stated = RESOURCES.filter(({ key }) => capacity[key] > 0);
-    const shares = stated.map(({ key, name }) => ({ name, permille: (1_000 * used[key]) / capacity[key] }));
-    return shares.sort((one, other) => other.permille - one.permille)[0];
-}
 
 function utilization({ peak }) {
     return peak ? [h('span', { class: 'dim' }, `${peak.name} `), percent(peak.permille)] : '–';

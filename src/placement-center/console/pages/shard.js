@@ -36,12 +36,13 @@ export async function explain(shard, visit) {
 }
 
 /** A shard's worst problem, and what its brokers report. */
-export function state({ problem, state: reported, detail: text, restarts }) {
-    const restarted = restarts && h('small', { class: 'below' }, `Restarts: ${restarts}`);
+export function state({ problem, state: reported, detail: text, lineage }) {
     const found = PROBLEMS.filter(({ code }) => code === problem || code === reported);
-    if (found.length === 0) return reported ? [mark(reported, 'good'), restarted] : '–';
     const words = found.map(({ name, kind }) => mark(name, kind));
-    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, withNames(text)), restarted];
+    if (lineage && lineage.phase !== 'open') words.push(mark(lineage.phase, lineage.phase === 'sealing' ? 'busy' : ''));
+    if (lineage?.obstacle) words.push(mark('not split', 'warn', lineage.obstacle));
+    if (words.length === 0) return reported ? mark(reported, 'good') : '–';
+    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, withNames(text))];
 }
 
 /** What the center has `told` of the shard that is chosen. */
@@ -59,6 +60,10 @@ export function explanation(told, visit) {
                     ['State', state(shard)],
                     [isAssigned ? 'Owner' : 'Leader', shard.leader === null ? 'none' : broker(shard.leader)],
                     ['Address', shard.address ?? '–'],
+                    ['Group', link(group.name, to('groups', { group: group.name }))],
+                    ['Leader epoch', String(shard.leader_epoch)],
+                    ['Shard epoch', String(shard.shard_epoch)],
+                    shard.restarts && ['Restarts', count(shard.restarts)],
                     operator && ['In progress', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
                     limit && ['Limited by', limit],
                 ]),

@@ -12,10 +12,15 @@ import { paged, pager } from '../pager.js';
 import { mark } from '../parts.js';
 import { PROBLEMS } from '../problems.js';
 import { table } from '../table.js';
+import { loadUsage, shardLoad } from '../usage.js';
 import { count, plural } from '../words.js';
+import { loadLags } from './consumers.js';
 import { explain, explanation, state } from './shard.js';
 
 const AILMENTS = [['', 'all'], ...PROBLEMS.map(({ code, text }) => [code, text])];
+
+/** The offsets of a group come all at once, which is too much for every refresh of a larger one. */
+const LAG_SHARDS_MAX = 2_000;
 
 const LEGEND = [
     ['leads', 'leader'],
@@ -34,12 +39,16 @@ export default {
         const { group, node, only, shard, search, descending, after } = visit.values;
         // A page that starts after a shard's name belongs to the unsorted list.
         const order = /\D/.test(after ?? '') ? {} : { sort: sorting(visit).sort, descending, search };
-        const [groups, page, chosen] = await Promise.all([
+        const [groups, page, chosen, { hottest }] = await Promise.all([
             visit.get(`${visit.cluster}/groups`),
             paged(visit, `${visit.cluster}/shards`, { group, node, only, ...order }),
             shard && explain(shard, visit),
+            loadUsage(visit),
         ]);
-        return { groups, ...page, chosen };
+        const small = groups.groups.filter((listed) => shardCount(listed) <= LAG_SHARDS_MAX).map(({ name }) => name);
+        const lags = await loadLags(visit, small);
+        const shards = page.shards.map((row) => ({ ...row, hot: hottest.get(row.shard), lag: lags.get(row.shard) }));
+        return { groups, ...page, shards, chosen };
     },
 
     view({ groups, shards, next, total, chosen }, visit) {
@@ -64,12 +73,16 @@ export default {
     },
 };
 
+export function shardCount({ shards, elastic }) {
+    return elastic ? elastic.open.length + elastic.sealed : shards;
+}
+
 /** Where there are more groups than are told at once, one has to be named. */
 function ofGroup({ groups, next }, visit) {
     const { group = '' } = visit.values;
     const choose = (value) => visit.filter({ group: value });
     if (next) return field('Group', group, choose, { placeholder: 'all' });
-    const names = [['', 'all'], ...groups.map(({ name, shards: size }) => [name, `${name} (${count(size)})`])];
+    const names = [['', 'all'], ...groups.map((entry) => [entry.name, `${entry.name} (${count(shardCount(entry))})`])];
     return choice('Group', names, group, choose);
 }
 
@@ -102,6 +115,8 @@ function list(shards, isAssigned, visit) {
     const hasReplicas = !shards.every(isAssigned);
     const none = 'No shards. Create a shard group here or from a client.';
     const why = { title: 'Explain placement' };
+    const optional = (name, key) =>
+        shards.some((row) => row[key] !== undefined) && { name, align: 'number', cell: (row) => count(row[key]) };
     return table({
         label: 'Shards',
         rows: shards,
@@ -114,8 +129,9 @@ function list(shards, isAssigned, visit) {
             { name: 'State', sort: 'problem', cell: state },
             { name: hasReplicas ? 'Leader' : 'Owner', sort: 'leader', cell: leader },
             hasReplicas && { name: 'Replicas', cell: (row) => (isAssigned(row) ? 'one owner' : copies(row)) },
-            { name: 'Leader epoch', sort: 'leader_epoch', align: 'number', cell: (row) => count(row.leader_epoch) },
-            { name: 'Shard epoch', sort: 'shard_epoch', align: 'number', cell: (row) => count(row.shard_epoch) },
+            { name: 'Load', align: 'number', cell: ({ hot }) => shardLoad(hot) ?? '–' },
+            optional('Consumer lag', 'lag'),
+            optional('Restarts', 'restarts'),
         ].filter(Boolean),
     });
 }
