@@ -17,7 +17,8 @@ export function paged(visit, path, values) {
 
 /** The page that is looked at of a list that came whole. */
 export function part(visit, rows) {
-    const from = Number(visit.values.after) || 0;
+    const after = Number(visit.values.after);
+    const from = after < rows.length ? after : 0;
     const end = from + PAGE;
     return { rows: rows.slice(from, end), next: end < rows.length ? `?after=${end}` : null };
 }

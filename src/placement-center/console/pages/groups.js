@@ -1,7 +1,7 @@
 // Groups of shards: how many copies each shard has, where they may stand, and what happens when they are lost.
 
 import { change, path, post, query } from '../api.js';
-import { choose, detail } from '../detail.js';
+import { detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { filter, number, repeat } from '../form.js';
@@ -11,8 +11,12 @@ import { facts, intentNotice, link, mark, section } from '../parts.js';
 import { PROBLEMS } from '../problems.js';
 import { to } from '../visit.js';
 import { count, plural } from '../words.js';
+import { consumerSection, loadConsumers } from './consumers.js';
 import { described, fields, policyOf } from './policy.js';
+import { loadRanges, rangeSection } from './ranges.js';
 import { describedRules, editingRules } from './rules.js';
+import { groupSettings } from './settings.js';
+import { shardCount } from './shards.js';
 
 /** Shards of an assignment group whose owners its panel names. */
 const OWNERS_LISTED = 12;
@@ -32,11 +36,16 @@ export default {
         if (chosen?.mode === 'assignment') {
             const first = await visit.get(`${visit.cluster}/shards${query({ group, limit: OWNERS_LISTED })}`);
             chosen.owned = first.shards;
+        } else if (chosen && !chosen.error) {
+            const ranges = chosen.elastic && loadRanges(chosen, visit);
+            [chosen.ranges, chosen.consumers] = await Promise.all([ranges, loadConsumers(visit)]);
         }
         return { groups, chosen, intents };
     },
 
     view({ groups, chosen, intents }, visit) {
+        const work = intents.filter(({ kind }) => ['replica_count', 'rules'].includes(kind));
+        if (chosen) return page({ ...chosen, health: groups.find(({ id }) => id === chosen.id)?.health }, work, visit);
         const made = ({ name }) => `Group ${name} was created.`;
         return section(
             'Groups',
@@ -44,8 +53,7 @@ export default {
                 acting(visit)('New assignment group', makingAssignment(visit), made),
                 acting(visit)('New group', making(visit), made, { kind: 'primary' }),
             ],
-            intents.filter(({ kind }) => ['replica_count', 'rules'].includes(kind)).map(intentNotice),
-            chosen && about(chosen, visit),
+            work.map(intentNotice),
             filter(searchField(visit, 'name or problem')),
             list(groups, visit),
         );
@@ -60,16 +68,16 @@ function list(groups, visit) {
     };
     const replicated = [ofReplicas('Min ISR', 'min_isr', 'number'), ofReplicas('Spread over', 'spread')];
     const priority = ({ policy }) => policy.priority;
+    const groupLink = (group) => link(group, visit.at({ group, after: undefined }));
     return listing(visit, {
         label: 'Shard groups',
         rows: groups,
         key: ({ name }) => name,
         words: (group) => [group.name, group.mode, health(group).textContent],
         none: 'No groups. Create one here or from a client.',
-        chosen: ({ name }) => name === visit.values.group,
         columns: [
-            { name: 'Group', sort: 'name', value: (it) => it.name, cell: ({ name }) => choose(visit, 'group', name) },
-            { name: 'Shards', align: 'number', sort: 'shards', value: (group) => group.shards, cell: shards },
+            { name: 'Group', sort: 'name', value: (it) => it.name, cell: ({ name }) => groupLink(name) },
+            { name: 'Shards', align: 'number', sort: 'shards', value: shardCount, cell: shards },
             { name: 'Health', sort: 'problem', value: rank, cell: health },
             ofReplicas('Replicas', 'replicas', 'number', 'one owner'),
             ...(groups.some(({ mode }) => mode !== 'assignment') ? replicated : []),
@@ -95,8 +103,19 @@ function health({ name, health: counts }) {
     return found.length > 0 ? h('span', { class: 'marks' }, found) : mark('healthy', 'good');
 }
 
-function shards({ name, shards: size }) {
-    return link(count(size), to('shards', { group: name }), `The shards of ${name}`);
+function shards({ name, shards: size, elastic }) {
+    const label = elastic ? `${count(elastic.open.length)} open, ${count(elastic.sealed)} sealed` : count(size);
+    return link(label, to('shards', { group: name }), `The shards of ${name}`);
+}
+
+function page(group, work, visit) {
+    return [
+        about(group, visit),
+        work.filter(({ id }) => id === group.id).map(intentNotice),
+        group.ranges && rangeSection(group, group.ranges, visit),
+        group.consumers && consumerSection(group.consumers),
+        !group.error && groupSettings(group, visit.cluster + path`/groups/${group.name}`, visit),
+    ];
 }
 
 function about(told, visit) {
@@ -108,6 +127,7 @@ function about(told, visit) {
         view: (group) => [
             facts([
                 ['Shards', shards(group)],
+                group.health && ['Health', health(group)],
                 ...(group.mode === 'assignment' ? [['Mode', 'one owner per shard']] : described(group.policy)),
                 ...describedRules(group.rules),
             ]),
@@ -117,14 +137,15 @@ function about(told, visit) {
 }
 
 function making(visit) {
-    const size = number('shards', 'Shards', 12, { hint: 'Can be increased later, but not reduced' });
+    const size = number('shards', 'Shards', 12, { hint: 'Can be increased later, but reduced only in an elastic group' });
+    const elasticity = { name: 'elastic', label: 'Elastic: shards can be split and merged', kind: 'checkbox' };
     return {
         title: 'New group',
-        fields: [{ name: 'name', label: 'Name', required: true }, size, ...fields()],
+        fields: [{ name: 'name', label: 'Name', required: true }, size, elasticity, ...fields()],
         confirm: 'Create',
-        run: ({ name, shards: wanted, ...policy }) =>
-            post(`${visit.cluster}/groups`, { name, shards: Number(wanted), policy: policyOf(policy) }),
-        goOn: ({ name }) => visit.set({ group: name }),
+        run: ({ name, shards: wanted, elastic, ...policy }) =>
+            post(`${visit.cluster}/groups`, { name, shards: Number(wanted), elastic, policy: policyOf(policy) }),
+        goOn: ({ name }) => visit.filter({ group: name }),
     };
 }
 
@@ -140,18 +161,21 @@ function makingAssignment(visit) {
     };
 }
 
-function tools({ name, shards: size, policy, mode, rules }, visit) {
+function tools(group, visit) {
+    const { name, policy, mode, rules, elastic } = group;
+    const size = shardCount(group);
+    const growth = elastic ? [] : [number('shards', 'Shards', size, { min: size })];
     const act = acting(visit);
     const base = `${visit.cluster}${path`/groups/${name}`}`;
     const revision = {
         title: `Edit ${name}`,
         text: 'Replicas are added, moved or removed until all shards match the policy.',
-        fields: [number('shards', 'Shards', size, { min: size }), ...(mode === 'assignment' ? [] : fields(policy))],
+        fields: [...growth, ...(mode === 'assignment' ? [] : fields(policy))],
         confirm: 'Save',
         // Refused if somebody else has changed the policy meanwhile.
         run: ({ shards: wanted, ...wish }) =>
             change('PATCH', base, {
-                shards: Number(wanted),
+                ...(!elastic && { shards: Number(wanted) }),
                 ...(mode !== 'assignment' && { policy: policyOf(wish), expected: policy }),
             }),
     };
@@ -162,7 +186,7 @@ function tools({ name, shards: size, policy, mode, rules }, visit) {
         confirm: 'Delete group',
         danger: true,
         run: () => change('DELETE', base),
-        goOn: () => visit.set({ group: undefined }),
+        goOn: () => visit.filter({ group: undefined }),
     };
     return [
         act('Edit', revision, `${name} was changed.`),

@@ -45,8 +45,14 @@ export default {
     },
 };
 
+/** The settings of the group at the URL `path`. */
+export function groupSettings({ settings: values = {}, settings_version: version = 0 }, path, visit) {
+    const config = { values, version, path, isGroup: true };
+    return section('Settings', acting(visit)('New setting', setting(config), told), settingTable(config, visit));
+}
+
 function told({ version }) {
-    return `Saved as version ${count(version)}.`;
+    return version ? `Saved as version ${count(version)}.` : 'Saved.';
 }
 
 function settingTable(config, visit) {
@@ -64,7 +70,7 @@ function settingTable(config, visit) {
         label: 'Settings',
         rows: Object.entries(config.values),
         key: ([name]) => name,
-        none: visit.values.node ? 'No overrides for this broker.' : 'No broker settings.',
+        none: visit.values.node ? 'No overrides for this broker.' : `No ${config.isGroup ? 'group' : 'broker'} settings.`,
         columns: [
             { name: 'Setting', cell: ([name]) => h('b', null, name) },
             { name: 'Value', cell: ([, value]) => h('code', null, value) },
@@ -92,7 +98,8 @@ function inForce({ version, in_force: done, pending }) {
 }
 
 /** Nothing changes if somebody else has changed the settings meanwhile. */
-function tell({ version, path }, values) {
+function tell({ version, path, isGroup }, values) {
+    if (isGroup) return change('PATCH', path, { settings: values, expected_settings_version: version });
     return change('PATCH', path, { values, expected_version: version });
 }
 

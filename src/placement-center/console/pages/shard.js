@@ -14,6 +14,7 @@ import { to } from '../visit.js';
 import { count, plural } from '../words.js';
 import { called, marks } from './broker.js';
 import { cause } from './cause.js';
+import { reshardButtons } from './reshard.js';
 
 /** Group and number, as a path has them. */
 export function named(shard) {
@@ -51,7 +52,9 @@ export function explanation(told, visit) {
         name: 'shard',
         title: `Placement of ${visit.values.shard}`,
         told,
-        view: ({ shard, group, nodes, operator, waits_for: waits, limit }) => {
+        tools: ({ shard: { lineage }, group }) =>
+            lineage && reshardButtons(group, lineage.range.number, lineage.phase, visit),
+        view: ({ shard, group, nodes, operator, waits_for: waits, limit, scaling }) => {
             const { own = [], others = [] } = Object.groupBy(nodes, ({ role }) => (role ? 'own' : 'others'));
             const isAssigned = group.mode === 'assignment';
             return [
@@ -64,6 +67,8 @@ export function explanation(told, visit) {
                     ['Leader epoch', String(shard.leader_epoch)],
                     ['Shard epoch', String(shard.shard_epoch)],
                     shard.restarts && ['Restarts', count(shard.restarts)],
+                    shard.lineage?.reason && ['Origin', shard.lineage.reason],
+                    scaling && ['Scaling', scaling],
                     operator && ['In progress', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
                     limit && ['Limited by', limit],
                 ]),

@@ -1,0 +1,101 @@
+// @ts-check
+// What an administrator can do to an elastic group: split, merge, delete sealed shards, and scale automatically.
+
+import { change, path, post } from '../api.js';
+import { acting } from '../dialog.js';
+import { number, repeat } from '../form.js';
+import { listed } from '../words.js';
+
+/**
+ * @typedef {import('../visit.js').Visit} Visit
+ * @typedef {{ number: number, first: string, last: string }} Range
+ * @typedef {{ name: string, elastic: { open: Range[], sealed: number }, settings?: Record<string, string> }} Group
+ */
+
+const CHILDREN_MAX = 64;
+const SCALING = [
+    { name: 'target_rate', label: 'Target rate per shard (bytes per second)', placeholder: 'none' },
+    { name: 'min_shards', label: 'Fewest open shards', placeholder: '1' },
+    { name: 'max_shards', label: 'Most open shards', placeholder: '1000' },
+    { name: 'merge_after_ms', label: 'Merge cool shards after (ms)', placeholder: '600000', min: 0 },
+];
+
+/**
+ * Split and merge for an open shard, and deletion for a sealed one.
+ * @param {Group} group
+ * @param {number} shard
+ * @param {string | undefined} phase
+ * @param {Visit} visit
+ * @returns {HTMLElement[]}
+ */
+export function reshardButtons({ name, elastic: { open } }, shard, phase, visit) {
+    if (phase === 'sealed') return [deleteButton(name, shard, visit)];
+    const position = open.findIndex((range) => range.number === shard);
+    const next = open[position + 1]?.number;
+    const url = visit.cluster + path`/groups/${name}/reshard`;
+    const split = {
+        title: `Split ${name}/${shard}?`,
+        text: 'It is sealed and stays readable. New shards share its keys evenly.',
+        fields: [number('children', 'New shards', 2, { min: 2, max: CHILDREN_MAX })],
+        confirm: 'Split',
+        run: (/** @type {{ children: string }} */ { children }) =>
+            post(url, { parents: [shard], children: Number(children) }),
+    };
+    const merge = {
+        title: `Merge ${name}/${shard} and ${name}/${next}?`,
+        text: 'Both are sealed and stay readable. One new shard takes their keys.',
+        confirm: 'Merge',
+        run: () => post(url, { parents: [shard, next], children: 1 }),
+    };
+    const outcome = (/** @type {{ children: number[] }} */ { children }) =>
+        children.length > 0
+            ? `The keys now belong to ${listed(children.map((child) => `${name}/${child}`))}.`
+            : 'Still sealing. New shards appear if that completes in time.';
+    const disabled = phase === 'sealing' || position < 0;
+    return [
+        acting(visit)('Split', split, outcome, { disabled }),
+        acting(visit)('Merge with next', merge, outcome, { disabled: disabled || next === undefined }),
+    ];
+}
+
+/**
+ * @param {string} group
+ * @param {number} shard
+ * @param {Visit} visit
+ * @returns {HTMLElement}
+ */
+function deleteButton(group, shard, visit) {
+    const name = `${group}/${shard}`;
+    const question = {
+        title: `Delete ${name}?`,
+        text: 'The brokers delete all its replicas. Its records are lost.',
+        fields: [repeat(name)],
+        confirm: 'Delete shard',
+        danger: true,
+        run: () => change('DELETE', visit.cluster + path`/shards/${group}/${shard}`),
+        goOn: () => visit.set({ shard: undefined }),
+    };
+    return acting(visit)('Delete', question, `${name} was deleted.`, { kind: 'danger' });
+}
+
+/**
+ * @param {Group} group
+ * @param {Visit} visit
+ * @returns {HTMLElement}
+ */
+export function scalingButton(group, visit) {
+    const question = {
+        title: `Automatic scaling of ${group.name}`,
+        text: 'With a target rate, the center splits hot shards and merges cool ones.',
+        fields: SCALING.map(({ name, label, ...others }) =>
+            number(name, label, group.settings?.[`placement.${name}`], { required: false, ...others }),
+        ),
+        confirm: 'Save',
+        run: (/** @type {unknown} */ _, /** @type {Record<string, string>} */ edited) => {
+            const changes = Object.entries(edited).map(([name, value]) => [`placement.${name}`, value || null]);
+            const url = visit.cluster + path`/groups/${group.name}`;
+            return changes.length > 0 ? change('PATCH', url, { settings: Object.fromEntries(changes) }) : undefined;
+        },
+    };
+    return acting(visit)('Automatic scaling', question, `The scaling of ${group.name} was changed.`);
+}
