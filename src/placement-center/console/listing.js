@@ -56,18 +56,30 @@ export function sorting(visit) {
 }
 
 /**
- * Searches, sorts and pages a list that came whole. A row matches if it has every word of the search.
+ * The rows that have every word of the search.
+ * @template Row
+ * @param {Row[]} rows
+ * @param {(row: Row) => unknown[]} words
+ * @param {Visit} visit
+ * @returns {Row[]}
+ */
+export function matching(rows, words, visit) {
+    const wanted = String(visit.values.search ?? '').toLowerCase();
+    return rows.filter((row) => {
+        const text = words(row).filter(Boolean).join(' ').toLowerCase();
+        return wanted.split(' ').every((word) => text.includes(word));
+    });
+}
+
+/**
+ * Searches, sorts and pages a list that came whole.
  * @template Row
  * @param {Visit} visit
  * @param {Listing<Row>} list
  * @returns {unknown[]}
  */
 export function listing(visit, { rows: all, words, none, ...others }) {
-    const wanted = String(visit.values.search ?? '').toLowerCase();
-    const found = all.filter((row) => {
-        const text = words(row).filter(Boolean).join(' ').toLowerCase();
-        return wanted.split(' ').every((word) => text.includes(word));
-    });
+    const found = matching(all, words, visit);
     const order = sorting(visit);
     const value = others.columns.find(({ sort }) => sort === order.sort)?.value;
     if (value) found.sort((one, other) => compare(value(one), value(other)));
@@ -75,7 +87,8 @@ export function listing(visit, { rows: all, words, none, ...others }) {
     const { rows, next } = part(visit, found);
     const shown = { chosen: null, small: false, ...others, rows, none: all.length > 0 ? 'Nothing matches.' : none };
     return [
-        wanted !== '' && h('p', { class: 'summary' }, `${count(found.length)} of ${count(all.length)} match`),
+        Boolean(visit.values.search) &&
+            h('p', { class: 'summary' }, `${count(found.length)} of ${count(all.length)} match`),
         table({ ...shown, sorting: order }),
         pager(visit, next),
     ];

@@ -18,6 +18,7 @@ import groups from './pages/groups.js';
 import keys from './pages/keys.js';
 import leases from './pages/leases.js';
 import load from './pages/load.js';
+import map from './pages/map.js';
 import moves from './pages/moves.js';
 import overview from './pages/overview.js';
 import restarts from './pages/restarts.js';
@@ -30,7 +31,7 @@ import users from './pages/users.js';
 /** Every page by the name in its address, in the parts of the menu. */
 const MENU = [
     ['', { overview }],
-    ['Placement', { brokers, load, groups, shards, moves, restarts, broadcasts, settings }],
+    ['Placement', { map, brokers, load, groups, shards, moves, restarts, broadcasts, settings }],
     ['Coordination', { services, ...claims, counters }],
     ['Data', { keys, leases }],
     ['Administration', { users, audit, events, routes }],

@@ -54,6 +54,14 @@ export function percent(permille) {
 }
 
 /**
+ * @param {number} share
+ * @returns {string}
+ */
+export function heatClass(share) {
+    return `heat-${Math.min(Math.round(share * SHADES), SHADES)}`;
+}
+
+/**
  * One cell of a heat map. Without a capacity there is no utilization, so it shows only the amount.
  * @param {(typeof RESOURCES)[number]} resource
  * @param {Resources} used
@@ -64,9 +72,8 @@ export function heat({ key, format }, used, capacity) {
     const amount = format(used[key]);
     if (!capacity[key]) return h('span', { class: 'heat dim', title: 'No capacity reported' }, amount);
     const share = used[key] / capacity[key];
-    const shade = Math.min(Math.round(share * SHADES), SHADES);
     const title = `${amount} of ${format(capacity[key])}`;
-    return h('span', { class: `heat heat-${shade}`, title }, percent(share * 1000));
+    return h('span', { class: `heat ${heatClass(share)}`, title }, percent(share * 1000));
 }
 
 /**

@@ -51,19 +51,19 @@ function utilization({ peak }) {
     return peak ? [h('span', { class: 'dim' }, `${peak.name} `), percent(peak.permille)] : '–';
 }
 
-function summary(nodes) {
+export function summary(nodes) {
     const states = Map.groupBy(nodes, (node) => node.status);
     const words = [...states].map(([state, inside]) => `${count(inside.length)} ${state}`);
     return `${plural(nodes.length, 'broker')} in ${plural(racks(nodes).length, 'rack')}: ${words.join(', ')}`;
 }
 
-function racks(nodes) {
+export function racks(nodes) {
     return [...Map.groupBy(nodes, (node) => node.labels.rack)].sort(([one], [other]) =>
         one.localeCompare(other, 'en', { numeric: true }),
     );
 }
 
-function words(node) {
+export function words(node) {
     const { others, ...location } = node.labels;
     const labels = Object.entries({ ...location, ...others }).map(([name, value]) => value && `${name}=${value}`);
     const states = marks(node).map((mark) => mark?.textContent);

@@ -133,7 +133,7 @@ function fleetTable({ fleets, error } = {}) {
         key: ({ cluster }) => cluster,
         none: NO_BROKERS,
         columns: [
-            { name: 'Cluster', cell: ({ cluster }) => link(cluster, to('brokers', { cluster })) },
+            { name: 'Cluster', cell: ({ cluster }) => link(cluster, to('map', { cluster })) },
             { name: 'Brokers', align: 'number', cell: brokerCount },
             { name: 'Groups', align: 'number', cell: ({ groups }) => count(groups) },
             {
