@@ -11,7 +11,8 @@ import { listed, plain, plural } from '../words.js';
 
 /**
  * @typedef {{ kind: string, text: string, href?: string, details?: unknown[] }} Finding
- * @typedef {Parameters<typeof intentNotice>[0] & { kind: string, node: number | null }} Intent
+ * @typedef {Record<'kind' | 'title' | 'state' | 'unit', string> & { node: number | null, remaining: number }} Work
+ * @typedef {Work & { reason: string | null, remedy: string | null }} Intent
  * @typedef {{ code: string, severity: string, message: string, remedy: string }} Problem
  * @typedef {{ problems: Problem[], intents: Intent[], nodes_not_serving: number[] } & Record<string, number>} Health
  * @typedef {{ cluster: string, health: Health }} Fleet
@@ -109,7 +110,9 @@ function followsFromOutage({ kind, node }, health) {
 function ofShards({ code, kind, text }, { cluster, health }) {
     if (!health[code]) return [];
     const reported = health.problems.filter((problem) => problem.code === code);
-    const details = reported.map(({ message, remedy }) => h('p', null, prose(withNames(`${message}: ${remedy}`, cluster))));
+    const details = reported.map(({ message, remedy }) =>
+        h('p', null, prose(withNames(`${message}: ${remedy}`, cluster))),
+    );
     const href = to('shards', { cluster, only: code });
     return [{ kind, text: `${cluster}: ${plural(health[code], 'shard')} ${text}`, href, details }];
 }

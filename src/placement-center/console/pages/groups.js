@@ -137,7 +137,7 @@ function about(told, visit) {
 }
 
 function making(visit) {
-    const size = number('shards', 'Shards', 12, { hint: 'Can be increased later, but reduced only in an elastic group' });
+    const size = number('shards', 'Shards', 12, { hint: 'Can be increased later, but reduced only if elastic' });
     const elasticity = { name: 'elastic', label: 'Elastic: shards can be split and merged', kind: 'checkbox' };
     return {
         title: 'New group',

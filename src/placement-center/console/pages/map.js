@@ -44,7 +44,7 @@ export default {
     async load(visit) {
         const [brokers, health, usage, copies] = await Promise.all([
             /** @type {Promise<{ nodes: Broker[] }>} */ (visit.get(`${visit.cluster}/nodes`)),
-            visit.look(`${visit.cluster}/health`),
+            /** @type {Promise<Fleet['health']>} */ (visit.look(`${visit.cluster}/health`)),
             loadUsage(visit),
             loadCopies(visit),
         ]);

@@ -14,6 +14,7 @@ export const LISTED = 100;
 const KINDS = { running: 'busy', done: 'good', cancelled: '', expired: 'bad', obsolete: '' };
 
 export function operatorTable(operators, running, visit) {
+    const called = (node) => aliasOf(node) ?? node ?? '–';
     return [
         table({
             label: 'Operators',
@@ -24,7 +25,7 @@ export function operatorTable(operators, running, visit) {
                 { name: 'Operator', cell: ({ id }) => id },
                 { name: 'Shard', cell: (operator) => shard(operator.shard) },
                 { name: 'Reason', cell: ({ kind, plan }) => plain(kind) + (plan === null ? '' : `, plan ${plan}`) },
-                { name: 'Replica', cell: ({ from, to }) => [from, to].map((id) => aliasOf(id) ?? id ?? '–').join(' → ') },
+                { name: 'Replica', cell: ({ from, to }) => `${called(from)} → ${called(to)}` },
                 { name: 'State', cell: ({ state, reason }) => [mark(state, KINDS[state]), ' ', reason] },
                 { name: 'Next', cell: ({ state, steps }) => state === 'running' && plain(steps[0]) },
                 { name: 'Started', cell: (operator) => clock(operator.created_ms) },

@@ -57,6 +57,7 @@ function told({ version }) {
 
 function settingTable(config, visit) {
     const act = acting(visit);
+    const scope = config.isGroup ? 'group' : 'broker';
     const removal = (name) => ({
         title: `Remove ${name}?`,
         text: visit.values.node
@@ -70,7 +71,7 @@ function settingTable(config, visit) {
         label: 'Settings',
         rows: Object.entries(config.values),
         key: ([name]) => name,
-        none: visit.values.node ? 'No overrides for this broker.' : `No ${config.isGroup ? 'group' : 'broker'} settings.`,
+        none: visit.values.node ? 'No overrides for this broker.' : `No ${scope} settings.`,
         columns: [
             { name: 'Setting', cell: ([name]) => h('b', null, name) },
             { name: 'Value', cell: ([, value]) => h('code', null, value) },

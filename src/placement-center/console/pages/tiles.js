@@ -70,7 +70,9 @@ export function replicaTiles(node, shards, colors) {
     own.sort((one, other) => Number(other.leader === node.id) - Number(one.leader === node.id));
     const tiles = own.map((shard) => {
         const [role, trouble] = roleOf(node, shard);
-        const problem = PROBLEMS.find(({ code }) => code === shard.problem);
+        // A new replica reports that it is starting for as long as it is copied.
+        const isRoutine = shard.problem === 'starting' && shard.learners.length > 0;
+        const problem = isRoutine ? undefined : PROBLEMS.find(({ code }) => code === shard.problem);
         const hot = isDown(node) ? undefined : colors.hottest.get(shard.shard);
         const worst = TROUBLES.find((kind) => kind === trouble || kind === problem?.kind);
         const kind = color(trouble === 'busy' ? trouble : worst, hot && hot.permille / (top.permille || 1), colors);
