@@ -34,7 +34,7 @@ const HEIGHT_MAX: u64 = 1600;
 const FIND: &str = "
     const [label, near] = arguments;
     const root = [...document.querySelectorAll('dialog[open]')].at(-1) ?? document;
-    const named = (it) => [it.innerText.trim(), it.title, it.ariaLabel].includes(label);
+    const named = (it) => [it.innerText?.trim(), it.title, it.ariaLabel].includes(label);
     const isNear = (it) => !near || it.closest('tr, li, .notice, section')?.innerText.includes(near);
     const usable = (it) => it.checkVisibility() && !it.disabled && named(it) && isNear(it);
     const found = [...root.querySelectorAll('button, a, summary')].find(usable);

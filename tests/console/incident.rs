@@ -98,6 +98,8 @@ fn visit_pages(browser: &Browser) -> Result<()> {
         ("overview", "overview", "138 shards without"),
         ("shards", "shards", "payments/0"),
         ("brokers", "brokers", "Broker 283"),
+        ("map", "map", "1 of 30 down"),
+        ("map-broker", "map?node=17", "Shards of Broker 17"),
         ("shard", "shards?shard=payments%2F0", "are down"),
         ("groups", "groups?group=jobs", "Owners"),
         ("load", "load", "No broker reports its load"),

@@ -28,10 +28,12 @@ const PAGES: &[(&str, &str, &[&str])] = &[
             "Weight",
         ],
     ),
+    ("map", "map", &["Rack c", "Broker 6", "Squares lead"]),
+    ("map-load", "map?color=load", &["relative to the hottest"]),
     (
         "groups",
         "groups?group=orders",
-        &["orders", "Replicas per shard", "racks"],
+        &["orders", "Replicas per shard", "racks", "No consumer group"],
     ),
     (
         "shards",

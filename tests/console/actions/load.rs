@@ -47,6 +47,7 @@ pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {
     fixture.put(&format!("{orders}/rules"), "{}")?;
 
     let jobs = format!("{FLEET}/groups/jobs");
+    browser.click("Close")?;
     browser.click("New assignment group")?;
     browser.fill("name", "jobs")?;
     browser.click("Create")?;

@@ -22,11 +22,20 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     fixture.brokers.kill(complete)?;
     fixture.until(&path, |shard| shard["leader"].is_null())?;
     browser.go("overview")?;
-    browser.sees(&["2 brokers not serving", "without a serving leader"])?;
+    browser.sees(&[
+        "2 brokers not serving",
+        "2 of 6 down",
+        "without a serving leader",
+    ])?;
     browser.screenshot("trouble")?;
     browser.go("brokers")?;
     browser.sees(&["fenced"])?;
     browser.screenshot("brokers-fenced")?;
+    browser.go("map?node=5")?;
+    browser.sees(&["Start it.", "1 of 2 down"])?;
+    browser.has("[data-key='broker 5'] .replicas .bad")?;
+    ensure!(!browser.text(".panel .facts")?.contains("Disk"));
+    browser.screenshot("map-fenced")?;
 
     fixture.brokers.start(behind)?;
     let serves = |node: &Value| node["state"] == "serving";
@@ -49,6 +58,8 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     browser.closed()?;
     let recovered = |shard: &Value| shard["leader"] == behind && shard["recovering"] == false;
     fixture.until(&path, recovered)?;
+    browser.go("events")?;
+    ensure!(browser.text("td .mark.bad")? == "unclean");
     browser.go("audit")?;
     browser.sees(&["accept the loss of records of shard fragile/0"])?;
 
