@@ -14,7 +14,7 @@ import { RESOURCES } from './utilization.js';
 const HOTTEST_MAX = 1_000;
 
 /**
- * Leaves out whatever has no fresh report.
+ * Leaves out whatever has no recent report.
  * @param {import('./visit.js').Visit} visit
  * @param {number} [limit] The number of shards.
  * @returns {Promise<Usage>}
@@ -24,7 +24,9 @@ export async function loadUsage(visit, limit = HOTTEST_MAX) {
     const { nodes = [], hottest = [] } = await visit.look(`${visit.cluster}/load?limit=${limit}`);
     const fresh = nodes.filter(({ reports }) => reports === 'fresh');
     const peaks = new Map(fresh.map((usage) => [usage.node, busiest(usage)]));
-    const current = hottest.filter(({ leader }) => leader !== null && peaks.has(leader));
+    // After a failover, a broker's sum is incomplete, but the figures of its shards hold.
+    const warming = new Set(nodes.filter(({ reports }) => reports === 'warming_up').map(({ node }) => node));
+    const current = hottest.filter(({ leader }) => leader !== null && (peaks.has(leader) || warming.has(leader)));
     return { peaks, hottest: new Map(current.map((hot) => [hot.shard, hot])) };
 }
 
