@@ -8,13 +8,12 @@ import { clock } from '../words.js';
 /**
  * @typedef {import('./reshard.js').Range} Range
  * @typedef {object} Lineage An open shard that is older than the loaded ones has only its range.
- * @property {Range} range
  * @property {string} [phase]
  * @property {number} [created_ms]
  * @property {number | null} [sealed_ms]
  * @property {string} [reason]
  * @property {string | null} [obstacle]
- * @typedef {{ shard: string, leader?: number | null, lineage: Lineage }} Shard
+ * @typedef {{ shard: string, leader?: number | null, lineage: Range & Lineage }} Shard
  */
 
 const HASHES = 2 ** 64;
@@ -58,12 +57,12 @@ export function lineagePicture(shards) {
  * @returns {SVGElement}
  */
 function box({ shard, leader, lineage }, times) {
-    const { range, phase, created_ms: created = times[0], sealed_ms: sealed, reason, obstacle } = lineage;
+    const { number, first, phase, created_ms: created = times[0], sealed_ms: sealed, reason, obstacle } = lineage;
     const start = times.indexOf(created);
     const end = times.findIndex((time) => time > created && time >= (sealed ?? Infinity));
     const width = ((end < 0 ? times.length : end) - start) / times.length;
-    const height = keyShare(range);
-    const corner = { x: length(start / times.length), y: length(parseInt(range.first, 16) / HASHES) };
+    const height = keyShare(lineage);
+    const corner = { x: length(start / times.length), y: length(parseInt(first, 16) / HASHES) };
     const middle = { x: '50%', y: '50%' };
     const label = [shard, phase, leader === null && 'no leader', reason, obstacle].filter(Boolean).join(' · ');
     const kind = (leader === null && 'bad') || (obstacle && 'warn') || phase;
@@ -75,7 +74,7 @@ function box({ shard, leader, lineage }, times) {
             'svg',
             { ...corner, width: length(width), height: length(height) },
             svg('rect', { width: '100%', height: '100%' }),
-            Math.min(width, height) >= LABEL_SHARE && svg('text', middle, range.number),
+            Math.min(width, height) >= LABEL_SHARE && svg('text', middle, number),
         ),
     );
 }

@@ -1,7 +1,7 @@
 // @ts-check
 // The key ranges of an elastic group: their history, and the open shards.
 
-import { query } from '../api.js';
+import { path, query } from '../api.js';
 import { h } from '../dom.js';
 import { broker, shard as shardLink } from '../links.js';
 import { pager, part } from '../pager.js';
@@ -21,6 +21,8 @@ import { reshardButtons, scalingButton } from './reshard.js';
 
 /** How many shards are loaded beyond the number of open ones. */
 const HISTORY = 60;
+/** How many open shards that are older than those are loaded, with one request each. */
+const OLD_OPEN_MAX = 20;
 const SHARE = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 
 /**
@@ -35,12 +37,15 @@ export async function loadRanges({ name, elastic }, visit) {
     const url = `${visit.cluster}/shards${query({ group: name, after, limit })}`;
     const [page, { hottest }] = await Promise.all([visit.get(url), loadUsage(visit)]);
     const { shards } = /** @type {{ shards: Shard[] }} */ (page);
-    const byNumber = new Map(shards.map((shard) => [shard.lineage.range.number, shard]));
+    const byNumber = new Map(shards.map((shard) => [shard.lineage.number, shard]));
+    const old = elastic.open.filter(({ number }) => !byNumber.has(number)).slice(0, OLD_OPEN_MAX);
+    const requests = old.map(({ number }) => visit.get(visit.cluster + path`/shards/${name}/${number}`));
+    for (const shard of /** @type {Shard[]} */ (await Promise.all(requests))) byNumber.set(shard.lineage.number, shard);
     const open = elastic.open.map(
-        (range) => byNumber.get(range.number) ?? { shard: `${name}/${range.number}`, lineage: { range } },
+        (range) => byNumber.get(range.number) ?? { shard: `${name}/${range.number}`, lineage: range },
     );
     // A shard may have been sealed since the group was read.
-    const sealed = shards.filter(({ lineage }) => lineage.phase === 'sealed');
+    const sealed = [...byNumber.values()].filter(({ lineage }) => lineage.phase === 'sealed');
     return { open: open.filter((shard) => !sealed.includes(shard)), sealed, hottest };
 }
 
@@ -56,14 +61,14 @@ export function rangeSection(group, { open, sealed, hottest }, visit) {
     /** @type {{ name: string, align?: string, cell: (shard: Shard) => unknown }[]} */
     const columns = [
         { name: 'Open shard', cell: title },
-        { name: 'Keys', align: 'number', cell: ({ lineage }) => `${SHARE.format(100 * keyShare(lineage.range))} %` },
+        { name: 'Keys', align: 'number', cell: ({ lineage }) => `${SHARE.format(100 * keyShare(lineage))} %` },
         { name: 'Leader', cell: leader },
         { name: 'Origin', cell: ({ lineage }) => lineage.reason || '–' },
         { name: 'Load', align: 'number', cell: ({ shard }) => shardLoad(hottest.get(shard)) ?? '–' },
         {
             name: '',
             align: 'tools',
-            cell: ({ lineage }) => reshardButtons(group, lineage.range.number, lineage.phase, visit),
+            cell: ({ lineage }) => reshardButtons(group, lineage.number, lineage.phase, visit),
         },
     ];
     const key = (/** @type {Shard} */ { shard }) => shard;

@@ -53,7 +53,7 @@ export function explanation(told, visit) {
         title: `Placement of ${visit.values.shard}`,
         told,
         tools: ({ shard: { lineage }, group }) =>
-            lineage && reshardButtons(group, lineage.range.number, lineage.phase, visit),
+            lineage && reshardButtons(group, lineage.number, lineage.phase, visit),
         view: ({ shard, group, nodes, operator, waits_for: waits, limit, scaling }) => {
             const { own = [], others = [] } = Object.groupBy(nodes, ({ role }) => (role ? 'own' : 'others'));
             const isAssigned = group.mode === 'assignment';
@@ -67,11 +67,10 @@ export function explanation(told, visit) {
                     ['Leader epoch', String(shard.leader_epoch)],
                     ['Shard epoch', String(shard.shard_epoch)],
                     shard.restarts && ['Restarts', count(shard.restarts)],
-                    shard.lineage?.reason && ['Origin', shard.lineage.reason],
-                    scaling && ['Scaling', scaling],
                     operator && ['In progress', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
                     limit && ['Limited by', limit],
                 ]),
+                scaling && h('p', null, `Scaling: ${scaling}`),
                 reasons(own, shard, visit),
                 folded(others),
                 !isAssigned && lastResort(shard, own, group.policy, visit),
