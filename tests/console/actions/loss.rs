@@ -59,6 +59,7 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     let recovered = |shard: &Value| shard["leader"] == behind && shard["recovering"] == false;
     fixture.until(&path, recovered)?;
     browser.go("events")?;
+    browser.sees(&["had an unclean election"])?;
     ensure!(browser.text("td .mark.bad")? == "unclean");
     browser.go("audit")?;
     browser.sees(&["accept the loss of records of shard fragile/0"])?;
