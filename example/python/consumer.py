@@ -1,11 +1,14 @@
 """Prints the records of a topic of tiny_broker. Start several with the same name, and they share its shards."""
 
 import argparse
+import dataclasses
 import json
 import logging
 import signal
 import sys
 import time
+from http import HTTPStatus
+from urllib.error import HTTPError
 from urllib.parse import quote
 from urllib.request import urlopen
 
@@ -20,8 +23,14 @@ def process(topic: str, shard: ConsumedShard) -> None:
         raise ConnectionError("it has no leader")
     start = "" if shard.offset is None else f"&offset={shard.offset}"
     url = f"http://{shard.address}/{quote(topic, safe='')}/{shard.number}?wait_ms={WAIT_MS}{start}"
-    with urlopen(url, timeout=TIMEOUT_S) as response:
-        batch = json.load(response)
+    try:
+        with urlopen(url, timeout=TIMEOUT_S) as response:
+            batch = json.load(response)
+    except HTTPError as error:
+        if error.code != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE or shard.offset is None:
+            raise
+        logging.warning("offset %d of shard %d is gone; going on at its first record", shard.offset, shard.number)
+        return process(topic, dataclasses.replace(shard, offset=None))
     for record in batch["records"]:
         print(record, flush=True)
     if batch["next"] != (shard.offset or 0):

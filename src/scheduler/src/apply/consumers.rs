@@ -245,7 +245,7 @@ impl Edit<'_> {
                 "the offset is {current} already; only `placement-ctl consumer reset` moves it back"
             )));
         }
-        self.set_offset(commit.shard, Some(commit.offset));
+
         let topic = self.state.topic_of(commit.shard.group);
         let end = topic.and_then(|group| {
             self.state
@@ -255,7 +255,13 @@ impl Edit<'_> {
                 })?
                 .sealed_end()
         });
-        if end.is_some_and(|end| commit.offset >= end) {
+        if let Some(end) = end.filter(|end| commit.offset > *end) {
+            return Err(Rejection::Invalid(format!(
+                "the sealed shard ends at offset {end}"
+            )));
+        }
+        self.set_offset(commit.shard, Some(commit.offset));
+        if end == Some(commit.offset) {
             self.reassign(commit.shard.group);
         }
         Ok(Reply::Done)
@@ -276,6 +282,19 @@ impl Edit<'_> {
         }
         self.reassign(group);
         Ok(Reply::Done)
+    }
+
+    /// After an unclean election, new records get the offsets from `end` on. No consumer may be beyond it, not even one
+    /// that has yet to commit.
+    pub(super) fn rewind_consumers(&mut self, log: ShardId, end: u64) {
+        // A sealed shard gets no new records. It stays finished, because its next leader lowers its end.
+        let is_sealed = self.state.lineage(log).is_some_and(Lineage::is_sealed);
+        let limit = if is_sealed { u64::MAX } else { end };
+        for group in self.readers_of(log.group) {
+            let id = ShardId { group, ..log };
+            self.set_offset(id, self.state.offset(id).map(|offset| offset.min(limit)));
+            self.edit_shard(id, |shard| shard.leader_epoch += 1);
+        }
     }
 
     pub(super) fn set_offset(&mut self, id: ShardId, offset: Option<u64>) {

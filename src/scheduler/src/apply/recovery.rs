@@ -15,6 +15,13 @@ impl Edit<'_> {
         let group = self.group(id.group)?;
         let leader = self.state.choose_unclean_leader(group, shard, recovery)?;
         let policy = group.policy.clone();
+        if let Some(log) = recovery
+            .reports
+            .iter()
+            .find(|report| report.node == leader.node)
+        {
+            self.rewind_consumers(id, log.end);
+        }
         Ok(self.edit_shard(id, |shard| {
             for slot in &mut shard.slots {
                 slot.sync = InSync::No;

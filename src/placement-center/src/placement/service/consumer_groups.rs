@@ -68,6 +68,13 @@ fn shards(
             let offset = state.offset(id(group.id));
             let extent = extents.get(&id(group.topic.id));
             let lineage = state.lineage(id(group.topic.id));
+            let (end, lag) = match (reading, extent) {
+                (scheduler::Reading::Finished, _) => {
+                    (lineage.and_then(|lineage| lineage.end), Some(0))
+                }
+                (_, Some(extent)) => (Some(extent.end), extent.lag(offset)),
+                (_, None) => (None, None),
+            };
             ConsumedShardView {
                 number,
                 member: shard.holder().map(|(holder, _)| holder.node),
@@ -78,13 +85,8 @@ fn shards(
                     .map(|owner| owner.node),
                 offset,
                 state: lineage.map(|_| reading.into()),
-                end: lineage
-                    .and_then(|lineage| lineage.sealed_end())
-                    .or(extent.map(|extent| extent.end)),
-                lag: match reading {
-                    scheduler::Reading::Finished => Some(0),
-                    _ => extent.and_then(|extent| extent.lag(offset)),
-                },
+                end,
+                lag,
             }
         })
 }
