@@ -228,6 +228,10 @@ impl IntentContext<'_> {
         let is_lost = node.liveness != Liveness::Serving;
         let why = if is_lost { Kind::Repair } else { Kind::Drain };
         let blocker = self.first_if_all_blocked(running, why, shards.map(|(it, _)| (it, Some(id))));
+        let is_dead = kind == IntentKind::Repair && node.liveness == Liveness::Fenced;
+        let first_step = is_dead.then(|| format!("start broker {id}; if it will not return, "));
+        let blocker =
+            blocker.map(|(reason, remedy)| (reason, first_step.unwrap_or_default() + &remedy));
         let is_moving = self.operators().any(|it| it.from == Some(id));
         let blocker = blocker.or_else(|| self.grace_period(node).filter(|_| !is_moving));
         Some(intent.blocked_by(blocker))
