@@ -102,6 +102,8 @@ mod plant {
         ElectsSilent,
         /// A rolling restart stops a broker that shards need.
         RestartUnchecked,
+        /// A job that exits counts only while its worker reports it as failing.
+        LateCrashesIgnored,
     }
 
     impl Mutation {

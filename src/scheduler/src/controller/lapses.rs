@@ -4,6 +4,7 @@
 use super::readiness::{ShardState, ShardStatus};
 use crate::State;
 use crate::entity::*;
+use crate::mutation::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A shard that has worked for this long has a clean record.
@@ -103,7 +104,9 @@ impl Lapses {
                         .group(id.group)
                         .is_some_and(|group| group.cluster == broker.cluster)
             };
-            if status.state == ShardState::Ready && status.restarts == 0 {
+            if status.state == ShardState::Ready && status.restarts == 0
+                || status.state != ShardState::Failing && mutant!(LateCrashesIgnored)
+            {
                 continue;
             }
             let Some(shard) = state.shard(*id).filter(is_current) else {

@@ -9,6 +9,7 @@ use super::closed_loop::seeds;
 use super::fleet::Process;
 use crate::controller::readiness::ShardState;
 use crate::entity::*;
+use crate::mutation::{Mutation, plant};
 use world::{Fault, World};
 
 const DISTURBANCES: usize = 2;
@@ -137,6 +138,14 @@ fn a_pool_comes_to_rest_in_a_sample_of_seeds() {
 #[ignore = "takes minutes: make test-long"]
 fn a_pool_comes_to_rest_in_thousands_of_seeds() {
     check_seeds(5_000);
+}
+
+#[test]
+fn a_crash_after_a_long_run_that_goes_unreported_is_found() {
+    plant(Some(Mutation::LateCrashesIgnored));
+    let mut violations = (0..100).filter_map(|seed| World::draw(seed).play().err());
+    assert!(violations.any(|violation| violation.contains("fails: true")));
+    plant(None);
 }
 
 #[test]
