@@ -103,6 +103,11 @@ fn group_follows_its_load_and_retention_deletes_the_sealed_shards() -> Result<()
         "--target-rate 500B --max-shards 4 --merge-after 1s --setting retention=1GiB",
     )?;
     rig.ctl("load settings --report-interval-ms 500")?;
+    rig.expect(
+        "group settings events placement.max_shard=8",
+        1,
+        &["placement.max_shards"],
+    )?;
     let load = rig.brokers.load_with(TOPIC, &["--rate", "200"])?;
     rig.await_shards(4, |sealed| sealed > 0)?;
     rig.until(
@@ -147,6 +152,32 @@ fn backup_has_the_lineage_and_offsets_and_later_shards_are_recovered() -> Result
     assert_eq!(stored(&rig)?, before);
     rig.ctl("group create events --elastic --shards 6 --recover-id 2")?;
     let _member = rig.brokers.consume(TOPIC, READERS)?;
+    rig.check_consumed()
+}
+
+#[test]
+fn consumers_skip_no_record_that_is_written_after_an_unclean_election() -> Result<()> {
+    let mut rig = Rig::elastic(3, "--replicas 1")?;
+    let _member = rig.brokers.consume(TOPIC, READERS)?;
+    rig.load(TOPIC)?.stop()?;
+    rig.check_consumed()?;
+    let leader = rig.get("/shards/events/0")?["leader"]
+        .as_u64()
+        .context("a leader")? as u32;
+    rig.brokers.kill(leader)?;
+    std::fs::remove_dir_all(rig.brokers.data(leader).join("logs"))?;
+    rig.brokers.start(leader)?;
+    rig.center
+        .member(1)?
+        .ctl()
+        .retry("shard recover events/0 --accept-loss", DEADLINE)?;
+    assert_eq!(
+        rig.get("/groups/events/consumers/billing")?["shards"][0]["offset"],
+        0
+    );
+    std::fs::remove_file(rig.brokers.acknowledged(TOPIC))?;
+    rig.load(TOPIC)?.stop()?;
+    rig.ctl("shard split events/0")?;
     rig.check_consumed()
 }
 

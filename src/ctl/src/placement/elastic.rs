@@ -77,6 +77,7 @@ fn rate(text: &str) -> Result<Setting, &'static str> {
         .then(|| {
             Unit::BytesPerSecond
                 .parse(text)
+                .filter(|_| text.ends_with(char::is_alphabetic))
                 .ok_or("expected a size per second such as 10MiB, or none")
         })
         .transpose()
@@ -163,6 +164,9 @@ async fn reshard(api: &ClusterApi<'_>, shards: &[ShardName], children: u32) -> R
         Vec::from_iter(numbers.iter().map(|number| format!("{group}/{number}"))).join(", ")
     };
     let mut result: Resharded = api.post(&format!("{path}/reshard"), &request)?;
+    if result.children.is_empty() {
+        crate::output::notify("sealing has begun, and goes on without this command");
+    }
     for _ in 0..POLLS_MAX {
         if !result.children.is_empty() {
             return Ok(api.output.message(

@@ -39,9 +39,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             let all = cluster_api.pages::<Groups>("/groups", "groups", 0)?;
             Ok(output.print(&all, |all| groups_table(&all.groups))?)
         }
-        GroupCommand::Show { name } => {
-            cluster_api.show::<GroupView>(&format!("/groups/{}", segment(name)))
-        }
+        GroupCommand::Show { name } => Ok(output.print(&client.get(&path(name))?, details)?),
         GroupCommand::Settings(settings) => settings.run(&cluster_api),
         GroupCommand::Leaders(leaders) => leaders.run(&cluster_api),
         GroupCommand::Create {
@@ -232,4 +230,17 @@ fn groups_table(groups: &[GroupView]) -> String {
             ("RULES", |group| cell(&group.rules)),
         ],
     )
+}
+
+fn details(group: &Response<GroupView>) -> String {
+    let mut shown = json!(group);
+    if let Some(shards) = &group.elastic {
+        shown["shards"] = json!(format!(
+            "{} open, {} sealed",
+            shards.open.len(),
+            shards.sealed
+        ));
+        shown["elastic"] = json!(true);
+    }
+    facts(&shown)
 }

@@ -133,7 +133,7 @@ impl Edit<'_> {
         self.check_requester(id, broker)?;
         let (group, shard, lineage) = self.state.elastic_shard(id)?;
         if !lineage.is_sealed() {
-            return Err(Rejection::Waiting(format!(
+            return Err(Rejection::Invalid(format!(
                 "shard {}/{} is not sealed; roll it first",
                 group.name, id.number
             )));

@@ -11,7 +11,6 @@ use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Constraint, Rejection, Reply};
 use crate::scaling::Scaling;
-use crate::state::OPEN_SHARDS_MAX;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -379,14 +378,14 @@ impl NewGroup {
         check_policy(&self.policy, &self.options)?;
         check_rules(&self.options.rules)?;
         check_shards(self.shards)?;
-        if self.options.is_elastic && self.shards > OPEN_SHARDS_MAX {
-            return Err(Rejection::Invalid(format!(
-                "an elastic group has at most {OPEN_SHARDS_MAX} open shards"
-            )));
-        }
         let settings =
             Config::default().patched(None, self.setting_changes(), GROUP_BOUNDS, revision)?;
-        Scaling::of(&self.options, &settings)?;
+        let most = Scaling::of(&self.options, &settings)?.max_shards;
+        if self.options.is_elastic && self.shards as usize > most {
+            return Err(Rejection::Invalid(format!(
+                "the group can have at most {most} open shards"
+            )));
+        }
         Ok(Group {
             id: GroupId(0),
             cluster: self.cluster,

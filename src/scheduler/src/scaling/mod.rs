@@ -3,7 +3,7 @@
 mod settings;
 
 pub(crate) use settings::Scaling;
-pub use settings::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
+pub use settings::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE, check_names};
 
 use crate::entity::*;
 use crate::{Command, State};

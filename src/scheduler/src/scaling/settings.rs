@@ -20,7 +20,7 @@ const VALUE_MAX: u64 = 1_000_000_000_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scaling {
     pub(super) min_shards: usize,
-    pub(super) max_shards: usize,
+    pub(crate) max_shards: usize,
     pub(super) target: Option<u64>,
     pub(super) merge_after_ms: Millis,
 }
@@ -52,4 +52,20 @@ impl Scaling {
             merge_after_ms: read(MERGE_AFTER, 0, VALUE_MAX)?.unwrap_or(DEFAULT_MERGE_AFTER_MS),
         })
     }
+}
+
+/// Refuses a misspelled setting of a group. `apply` does not, because later versions may add some.
+///
+/// # Errors
+/// For an unknown name with the center's prefix.
+pub fn check_names<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), Rejection> {
+    const KNOWN: [&str; 4] = [TARGET_RATE, MIN_SHARDS, MAX_SHARDS, MERGE_AFTER];
+    let unknown =
+        names.find(|name| name.starts_with("placement.") && !KNOWN.contains(&name.as_str()));
+    unknown.map_or(Ok(()), |name| {
+        Err(Rejection::Invalid(format!(
+            "{name:?} is none of the center's settings: {}",
+            KNOWN.join(", ")
+        )))
+    })
 }

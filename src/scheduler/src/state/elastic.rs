@@ -125,7 +125,12 @@ impl State {
         for &number in parents {
             let (group, shard, lineage) = self.elastic_shard(ShardId { group: id, number })?;
             let problem = match lineage.phase {
-                Phase::Sealed(_) => "is sealed already",
+                Phase::Sealed(_) => {
+                    return Err(Rejection::Invalid(format!(
+                        "shard {}/{number} is sealed already",
+                        group.name
+                    )));
+                }
                 Phase::Sealing(..) => "is being sealed already",
                 Phase::Open if shard.leader.is_none() => "has no leader",
                 Phase::Open if shard.isr().count() < group.policy.min_isr.into() => {

@@ -147,6 +147,29 @@ fn shard_waits_for_ancestors_beyond_empty_and_deleted_ones() {
 }
 
 #[test]
+fn commit_beyond_a_sealed_end_is_refused() {
+    let mut center = Fixture::elastic(1, &[]);
+    center.roll(0, 5);
+    let shard = ShardId {
+        group: READERS,
+        number: 0,
+    };
+    let epoch = center.shard(shard).leader_epoch;
+    let commit = |offset| {
+        Command::CommitOffset(OffsetCommit {
+            shard,
+            incarnation: 1,
+            epoch,
+            offset,
+        })
+    };
+    let refusal = center.refused(commit(6)).to_string();
+    assert!(refusal.contains("ends at offset 5"), "{refusal}");
+    center.done(commit(5));
+    assert_eq!(center.held(), [1]);
+}
+
+#[test]
 fn merge_that_times_out_reopens_both_parents_and_voids_their_reports() {
     let mut center = Fixture::elastic(2, &[]);
     let before = center.state.clone();
@@ -198,6 +221,14 @@ fn refusals_name_their_cause() {
                 ..topic(1)
             }),
             "broker 1 cannot seal",
+        ),
+        (
+            Command::CreateGroup(NewGroup {
+                name: "wide".to_owned(),
+                settings: [(scaling::MAX_SHARDS.to_owned(), "2".to_owned())].into(),
+                ..topic(3)
+            }),
+            "at most 2 open shards",
         ),
     ] {
         let text = center.refused(command).to_string();

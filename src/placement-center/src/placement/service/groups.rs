@@ -13,6 +13,7 @@ use crate::members::features::Feature;
 use crate::raft::reply::FromReply;
 use rest::groups::{Creation, PolicyPatch, Update};
 use scheduler::entity::*;
+use scheduler::scaling::check_names;
 use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, ShardCounts, State};
 use state::placement::{Scan, count_shards};
 use std::fmt::Display;
@@ -52,6 +53,7 @@ impl Groups<'_> {
         };
         let policy = new.policy.unwrap_or_default().new_policy(options.mode);
         let creating = async {
+            check_names(new.settings.keys())?;
             let has_options = options.is_assignment() || options.rules != Rules::default();
             let origin = match (new.adopt_from, new.recover_id) {
                 (None, None) => Origin::Empty,
@@ -386,6 +388,8 @@ impl Groups<'_> {
             })
         };
         let updating = async {
+            let set = update.settings.iter().filter(|(_, value)| value.is_some());
+            check_names(set.map(|(name, _)| name)).map_err(ServiceError::from)?;
             if update.rules.is_some() {
                 self.store.require(Feature::SCHEDULING).await?;
             }

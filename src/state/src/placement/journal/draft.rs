@@ -98,7 +98,10 @@ impl Draft {
             SetConfig(change) => {
                 let scope = change.scope.node.map(|node| format!("broker {node}"));
                 let scope = scope.unwrap_or_else(|| "all brokers".to_owned());
-                let text = format!("{scope}: {} settings were changed", change.values.len());
+                let text = match change.values.len() {
+                    1 => format!("{scope}: a setting was changed"),
+                    count => format!("{scope}: {count} settings were changed"),
+                };
                 Some(draft(change.scope.cluster, "settings", text))
             }
             SetWatermark(node, Watermark::None) => {
@@ -254,9 +257,20 @@ impl Draft {
                 "reopened",
                 format!("{} reopened: sealing has timed out", parents(shard)?),
             )),
-            Command::DeleteShard(shard, None) => about(shard, "shard_deleted", "was deleted"),
-            Command::DeleteShard(shard, Some(_)) => {
-                about(shard, "shard_deleted", "was deleted by its leader")
+            Command::DeleteShard(shard, leader) => {
+                let cause = leader.map_or("an administrator", |_| "its broker, as for retention");
+                let end = state.lineage(*shard)?.end;
+                let mut readers = state.consumer_groups_of(shard.group).into_iter();
+                let offset = |group| state.offset(ShardId { group, ..*shard }).unwrap_or(0);
+                let behind = readers.find(|group| Some(offset(group.id)) < end);
+                let unread = behind
+                    .map(|group| format!("; consumer group {} had not finished it", group.name))
+                    .unwrap_or_default();
+                about(
+                    shard,
+                    "shard_deleted",
+                    &format!("was deleted by {cause}{unread}"),
+                )
             }
             Command::NoteObstacle(shard, Some(cause)) => {
                 about(shard, "not_split", &format!("is not split: {cause}"))

@@ -193,8 +193,8 @@ pub(super) fn of_elastic(state: &State, cluster: ClusterId) -> Option<Problem> {
             ))
         })
     });
-    let remedy =
-        "spread a hot key over several, or raise the group's --max-shards or --target-rate";
+    let remedy = "for a hot key, use more keys; at the maximum, raise --max-shards; for lack of room, add brokers, \
+                  raise their caps or delete sealed shards";
     Some(warning("not_split", listed(findings.collect())?, remedy))
 }
 
