@@ -100,7 +100,7 @@ fn commands_send_expected_requests_and_print_responses() {
                     1       9         3\n\
                     -       8         2\n\
                     after one more loss, a broker would lead at most 5 shards\n\
-                    1 shards cannot be repaired, such as a/0: gone\n";
+                    1 shard cannot be repaired, such as a/0: gone\n";
     #[rustfmt::skip]
     let cases = [
         ("node list", "GET", "/nodes", nodes),
@@ -215,6 +215,7 @@ fn invalid_usage_gives_a_hint_before_any_request() {
         ),
         ("group create a", "--shards"),
         ("group create a --shards 0", "1..=10000"),
+        ("group create a --shards 10001", "1..=10000"),
         ("group create a --shards 1 --spread street", "rack"),
         ("shard show a", "such as orders/17"),
         ("shard show a/-1", "such as orders/17"),

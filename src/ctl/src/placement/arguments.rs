@@ -205,7 +205,7 @@ pub enum GroupCommand {
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         /// Number of shards; more can be added later
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+        #[arg(long, value_name = "N")]
         shards: u32,
         #[command(flatten)]
         policy: Policy,

@@ -19,11 +19,9 @@ use crate::tables::{cell, facts, listed_with};
 pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
     // A group that is recovered can have had more.
     if let GroupCommand::Create {
-        shards,
-        recover_id: None,
-        ..
+        shards, recover_id, ..
     } = command
-        && *shards > SHARDS_MAX
+        && (*shards == 0 || *shards > SHARDS_MAX && recover_id.is_none())
     {
         let problem = format!(
             "invalid value '{shards}' for '--shards <N>': {shards} is not in 1..={SHARDS_MAX}\n"
