@@ -91,7 +91,7 @@ Meanwhile, in another terminal:
   $ctl leader transfer          # changes the center's leader, even during moves
 Was anything lost?
   $broker check --acknowledged $demo/acknowledged
-Watch a topic split and merge with its load, in about three minutes:
+Watch a topic split and merge with its load, in about two minutes:
   bin/demo.sh elastic
 
 See it in a browser: $(sed -n 's/^The console, in a browser: //p' "$demo/cluster.out")

@@ -126,6 +126,21 @@ fn group_follows_its_load_and_retention_deletes_the_sealed_shards() -> Result<()
 }
 
 #[test]
+fn refused_split_names_the_broker_that_cannot_take_a_child() -> Result<()> {
+    let rig = Rig::elastic(3, "")?;
+    rig.ctl("broker cordon 2")?;
+    rig.until("shard split events/0", &["broker 2 is cordoned"])?;
+    rig.ctl("broker uncordon 2")?;
+    rig.ctl("broker caps 3 --replicas 2")?;
+    rig.expect(
+        "shard split events/0",
+        1,
+        &["broker 3 is at its replica cap"],
+    )?;
+    Ok(())
+}
+
+#[test]
 fn backup_has_the_lineage_and_offsets_and_later_shards_are_recovered() -> Result<()> {
     let mut rig = Rig::elastic(4, "")?;
     let member = rig.brokers.consume(TOPIC, READERS)?;

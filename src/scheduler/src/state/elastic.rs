@@ -3,9 +3,10 @@
 use super::State;
 use crate::apply::consumers::CONSUMED_SHARDS_MAX;
 use crate::command::Command;
+use crate::constraints::Duty;
 use crate::entity::*;
 use crate::planner::shard_of;
-use crate::reply::{Missing, Rejection};
+use crate::reply::{Constraint, Missing, Rejection};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Every broker receives the ranges of a group's open shards after each change.
@@ -174,9 +175,38 @@ impl State {
         } else if first.checked_add(change.children + 1).is_none() {
             "no shard numbers are left".to_owned()
         } else {
-            return self.place_new(group, first, change.children, true);
+            return self
+                .place_new(group, first, change.children, true)
+                .map_err(|rejection| self.with_excluded_broker(group, rejection));
         };
         Err(Rejection::Limit(limit))
+    }
+
+    /// Names a broker that can take no child. A fleet that holds the parents is rarely just too small.
+    fn with_excluded_broker(&self, group: &Group, rejection: Rejection) -> Rejection {
+        if !matches!(
+            rejection,
+            Rejection::TooFewNodes { .. } | Rejection::CapsReached(_)
+        ) {
+            return rejection;
+        }
+        let excluded = self.node_entries(group.cluster).find_map(|entry| {
+            let constraint = self
+                .candidate(group.cluster, &group.options, &entry.node)
+                .if_need_be()
+                .holding(entry.node_load.replicas, entry.node_load.leaders)
+                .constraint(Duty::Replica)?;
+            Some((entry.node.id, constraint))
+        });
+        match excluded {
+            Some((node, constraint @ Constraint::ReplicaCap)) => Rejection::Waiting(format!(
+                "{rejection}; broker {node} {constraint}, which sealed shards count towards"
+            )),
+            Some((node, constraint)) => {
+                Rejection::Waiting(format!("{rejection}; broker {node} {constraint}"))
+            }
+            None => rejection,
+        }
     }
 
     /// Gives up the changes whose parents were not sealed in time.
