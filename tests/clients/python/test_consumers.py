@@ -40,6 +40,8 @@ class Consumers(unittest.TestCase):
         self.client.groups.delete("orders")
         self.assertRaisesRegex(RefusedError, "no group", until, "the end", lambda: first.poll(1) is None)
         self.assertEqual(self.center.show("consumer list")["consumers"], [])
+        self.client.groups.create(NewGroup("orders", 4, mode="assignment"))
+        self.assertRaises(DeposedError, stale.commit, 9)
 
     def test_a_member_that_hangs_loses_its_shards_and_joins_again(self) -> None:
         self.start()

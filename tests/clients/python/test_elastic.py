@@ -6,6 +6,8 @@ import unittest
 from center import BINARIES, PORTS, Center, fetch, try_fetch, until
 from placement_client import Client, NewGroup, RefusedError
 
+SHOW = "consumer show --cluster tiny:main orders"
+
 
 class Elastic(unittest.TestCase):
     def test_lookups_and_consumers_follow_a_split(self) -> None:
@@ -35,3 +37,8 @@ class Elastic(unittest.TestCase):
         self.assertEqual((parent.number, parent.end), (0, 1))
         parent.commit(1)
         until("their turn", lambda: [shard.number for shard in consumer.poll()] == [1, 2, 3])
+
+        consumer.poll()[0].commit(500)
+        client.groups.reshard("orders", [1], 1)
+        until("the seal", lambda: center.show(f"{SHOW} billing")["shards"][1]["state"] == "finished")
+        self.assertIsNone(center.show(f"{SHOW} billing")["shards"][1]["lag"])

@@ -284,15 +284,12 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// After an unclean election, new records get the offsets from `end` on. No consumer may be beyond it, not even one
-    /// that has yet to commit.
+    /// An unclean election has lost the records from `end` on, and new ones may get their offsets. No consumer may stay
+    /// beyond it, not even one that has yet to commit.
     pub(super) fn rewind_consumers(&mut self, log: ShardId, end: u64) {
-        // A sealed shard gets no new records. It stays finished, because its next leader lowers its end.
-        let is_sealed = self.state.lineage(log).is_some_and(Lineage::is_sealed);
-        let limit = if is_sealed { u64::MAX } else { end };
         for group in self.readers_of(log.group) {
             let id = ShardId { group, ..log };
-            self.set_offset(id, self.state.offset(id).map(|offset| offset.min(limit)));
+            self.set_offset(id, self.state.offset(id).map(|offset| offset.min(end)));
             self.edit_shard(id, |shard| shard.leader_epoch += 1);
         }
     }

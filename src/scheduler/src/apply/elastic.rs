@@ -55,11 +55,13 @@ impl Edit<'_> {
         let (since, change) = match lineage.phase {
             Phase::Open => return Err(Rejection::Invalid("the shard is open".to_owned())),
             Phase::Sealing(since, change) => (since, change),
+            Phase::Sealed(_) if lineage.end.is_some_and(|known| known <= end) => {
+                return Ok(Reply::Done);
+            }
             // After an unclean election, consumers would otherwise wait for the lost records.
             Phase::Sealed(_) => {
-                self.edit_lineage(id, |sealed| {
-                    sealed.end = Some(sealed.end.map_or(end, |old| old.min(end)))
-                });
+                self.edit_lineage(id, |sealed| sealed.end = Some(end));
+                self.rewind_consumers(id, end);
                 return self.update_consumer_groups(group);
             }
         };

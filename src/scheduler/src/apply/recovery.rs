@@ -15,11 +15,10 @@ impl Edit<'_> {
         let group = self.group(id.group)?;
         let leader = self.state.choose_unclean_leader(group, shard, recovery)?;
         let policy = group.policy.clone();
-        if let Some(log) = recovery
-            .reports
-            .iter()
-            .find(|report| report.node == leader.node)
-        {
+        // The consumers of a sealed shard follow when its leader lowers the end, so that it stays finished.
+        let is_sealed = self.state.lineage(id).is_some_and(Lineage::is_sealed);
+        let mut logs = recovery.reports.iter();
+        if !is_sealed && let Some(log) = logs.find(|report| report.node == leader.node) {
             self.rewind_consumers(id, log.end);
         }
         Ok(self.edit_shard(id, |shard| {

@@ -142,8 +142,13 @@ fn shard_waits_for_ancestors_beyond_empty_and_deleted_ones() {
     assert_eq!(center.reset(0, 5), [3]);
     assert_eq!(center.reset(0, 4), [0]);
     // As after an unclean election.
-    center.done(center.seal(0, 4));
+    center.done(center.seal(0, 3));
     assert_eq!(center.held(), [3]);
+    let consumed = ShardId {
+        group: READERS,
+        number: 0,
+    };
+    assert_eq!(center.state.offset(consumed), Some(3));
 }
 
 #[test]
@@ -167,6 +172,44 @@ fn commit_beyond_a_sealed_end_is_refused() {
     assert!(refusal.contains("ends at offset 5"), "{refusal}");
     center.done(commit(5));
     assert_eq!(center.held(), [1]);
+}
+
+#[test]
+fn unclean_election_moves_consumers_back_and_fences_their_commits() {
+    let mut center = Fixture::elastic(1, &[]);
+    center.reset(0, 9);
+    let consumed = ShardId {
+        group: READERS,
+        number: 0,
+    };
+    let epoch = center.shard(consumed).leader_epoch;
+    let mut lost = center.shard(id(0)).clone();
+    lost.leader = None;
+    lost.slots
+        .iter_mut()
+        .for_each(|slot| slot.sync = InSync::No);
+    let expected = lost.shard_epoch;
+    center.state.replace_shard(id(0), lost);
+    let log = LogReport {
+        node: NodeId(2),
+        node_epoch: center.session(2).epoch,
+        last_epoch: 1,
+        end: 4,
+    };
+    center.done(Command::ApproveUnclean(Recovery {
+        shard: id(0),
+        expected,
+        reports: vec![log],
+        waited: true,
+        approved: true,
+    }));
+    assert_eq!(center.state.offset(consumed), Some(4));
+    center.refused(Command::CommitOffset(OffsetCommit {
+        shard: consumed,
+        incarnation: 1,
+        epoch,
+        offset: 10,
+    }));
 }
 
 #[test]

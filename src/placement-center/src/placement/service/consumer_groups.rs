@@ -70,7 +70,9 @@ fn shards(
             let lineage = state.lineage(id(group.topic.id));
             let (end, lag) = match (reading, extent) {
                 (scheduler::Reading::Finished, _) => {
-                    (lineage.and_then(|lineage| lineage.end), Some(0))
+                    let end = lineage.and_then(|lineage| lineage.end);
+                    // An offset beyond the end may have skipped records.
+                    (end, (offset <= end).then_some(0))
                 }
                 (_, Some(extent)) => (Some(extent.end), extent.lag(offset)),
                 (_, None) => (None, None),

@@ -180,7 +180,12 @@ impl Consumers<'_> {
         (number, epoch): (u32, u64),
         offset: u64,
     ) -> Result<()> {
-        let find = |state: &State| Ok((name.find(state)?.id, state.revision()));
+        let find = |state: &State| {
+            let group = state.consumer_group(name.topic(state)?.id, &name.name);
+            // It was deleted, perhaps with an earlier topic of this name.
+            let group = group.ok_or(state::kv::Rejection::Deposed)?;
+            Ok((group.id, state.revision()))
+        };
         // An epoch is at least the revision at which its consumer group was created.
         let group = match self.store.local().read(find) {
             Ok((group, revision)) if revision >= epoch => group,
