@@ -29,6 +29,8 @@ pub struct Shard {
 
 /// The leader of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// Without padding, the `Option` in every shard is eight bytes smaller.
+#[repr(Rust, packed(4))]
 pub struct Leader {
     /// The broker.
     pub node: NodeId,

@@ -42,7 +42,6 @@ structs! {
     Lineage { range, parents, split_from, created, reason, phase, end, obstacle };
     KeyRange { first, last };
     Reshard { parents, children, reason };
-    Leader { node, epoch };
     Handover { from, revision } since 3 { 1: compares_logs };
     ReplicaAddress { epoch, sequence, address };
     Slot { node, role, sync };
@@ -278,5 +277,22 @@ enums! {
     LoadResponse {
         0 Report(is_recorded), 1 Summary(summary), 2 Explain(explanation), 3 Plan(plan, effect), 4 Simulate(effect),
         5 WithinWatermarks(plan), 6 Intents(intents),
+    }
+}
+
+/// Like `Leader { node, epoch }` in `structs!`, which cannot borrow the fields of a packed struct.
+impl super::Encodable for Leader {
+    fn write(&self, output: &mut super::Writer) {
+        let Leader { node, epoch } = *self;
+        node.write(output);
+        epoch.write(output);
+        output.end();
+    }
+
+    fn read(input: &mut super::Reader<'_>) -> super::Decoded<Self> {
+        let node = super::Encodable::read(input)?;
+        let epoch = super::Encodable::read(input)?;
+        input.end("Leader")?;
+        Ok(Leader { node, epoch })
     }
 }
