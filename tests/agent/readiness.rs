@@ -95,3 +95,24 @@ fn drain_is_blocked_when_its_target_dies_before_it_is_ready() -> Result<()> {
         })
         .map(drop)
 }
+
+#[test]
+fn broken_worker_of_a_full_pool_is_drained_although_a_job_then_waits() -> Result<()> {
+    let script = "while [[ ! -e broken$PLACEMENT_NODE ]]; do sleep 0.1; done; exit 7";
+    let fleet = Fleet::with_script(2, &format!("{WORKER}max_replicas = 1"), script)?;
+    fleet.ctl("group create urgent --mode assignment --shards 1 --priority 9")?;
+    fleet.create_jobs(2, 1)?;
+    let broken = fleet.wait_for_state("urgent/0", "ready", "")?;
+    fleet.wait_for_state("jobs/0", "ready", "")?;
+    fleet.touch(&format!("broken{broken}"))?;
+    fleet.wait_for("shards/urgent/0", |shard| shard["leader"] == 3 - broken)?;
+    fleet.wait_for("shards/jobs/0", |shard| shard["leader"] == broken)?;
+    fleet.ctl(&format!("broker drain {broken}"))?;
+    fleet.wait_for("shards/jobs/0", |shard| shard["leader"].is_null())?;
+    fleet.ctl(&format!("broker drain {broken} --wait"))?;
+    fleet
+        .wait_for("health", |health| {
+            health.to_string().contains("no_capacity")
+        })
+        .map(drop)
+}

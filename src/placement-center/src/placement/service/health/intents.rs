@@ -83,7 +83,12 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
         .taken_from
         .iter()
         .filter(|(_, from)| relieved.is_some_and(|node| from.contains(&node)));
-    let handed_over: Vec<ShardId> = handed_over.map(|(id, _)| *id).collect();
+    let mut handed_over: Vec<ShardId> = handed_over.map(|(id, _)| *id).collect();
+    let waits_for_room = |id: &ShardId| state.shard(*id).is_some_and(|shard| shard.is_waiting());
+    // Keeping a worker on which jobs fail would not help those that find no other. Health reports them.
+    if relieved.is_some_and(|node| readiness.runs.blamed.contains(&node)) {
+        handed_over.retain(|id| !waits_for_room(id));
+    }
     if intent.state == IntentState::Done && !handed_over.is_empty() {
         (intent.state, intent.remaining) = (IntentState::Progressing, handed_over.len() as u64);
     }
@@ -91,9 +96,13 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
         .iter()
         .find(|id| state.shard(**id).is_some_and(|it| it.leader.is_none()));
     let leaderless = leaderless.map(|id| {
+        let first_step = match waits_for_room(id) {
+            true => "add a worker, raise the workers' caps",
+            false => "start the brokers that are down",
+        };
         (
             format!("{} has no leader", shard_name(state, *id)),
-            "start the brokers that are down, or put this one back into service".to_owned(),
+            format!("{first_step}, or put this one back into service"),
         )
     });
     let mut awaited: Vec<&Unready> = handed_over
