@@ -3,7 +3,7 @@
 
 use super::service::{KvService, SHORT_RANGE_KEYS_MAX};
 use crate::error::ServiceError;
-use crate::memory::{Charge, RANGE_COPIES, UNIT_BYTES};
+use crate::memory::{Account, Charge, RANGE_COPIES, UNIT_BYTES};
 use crate::raft::Deadline;
 use crate::raft::reply::FromReply;
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use state::auth::AccessRequest;
 use state::kv::{self, Footprint, Touched};
 use state::machine::Reply;
 use storage::View;
+use tokio::sync::SemaphorePermit;
 
 /// Applying a write may take this much without a reservation. Apply ends its batches by size, so these do not add up.
 const UNRESERVED_APPLY_BYTES: usize = 1 << 20;
@@ -45,13 +46,7 @@ impl KvService {
         // A write that got its memory at the last moment would time out, with an unknown outcome.
         let admission = deadline.halved();
         let _turn = match touched.returns_range() {
-            true => {
-                let turn = admission.within(&raft.abort, raft.memory.range_writes.acquire());
-                Some(
-                    turn.await
-                        .map_err(|interrupted| raft.no_memory(interrupted))?,
-                )
-            }
+            true => Some(self.take_turn(admission).await?),
             false => None,
         };
         let footprint = self.measure(touched, admission).await?;
@@ -69,6 +64,22 @@ impl KvService {
         let reply = raft.propose(command, deadline).await?;
         reservation.into_iter().for_each(Charge::keep_until_encoded);
         Ok(reply)
+    }
+
+    /// Waits behind the other writes that return a range. That counts as a wait for memory, because it can use up the
+    /// time for measuring.
+    async fn take_turn(&self, deadline: Deadline) -> Result<SemaphorePermit<'_>, ServiceError> {
+        let raft = &self.raft;
+        let turn = async {
+            let permit = raft.memory.range_writes.acquire();
+            match Account::current() {
+                Some(account) => account.wait(permit).await,
+                None => permit.await,
+            }
+        };
+        let turn = deadline.within(&raft.abort, turn).await;
+        turn.map_err(|interrupted| raft.no_memory(interrupted))?
+            .map_err(|error| ServiceError::internal(error))
     }
 
     async fn measure(

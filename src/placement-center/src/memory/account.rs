@@ -175,8 +175,14 @@ impl Account {
 
     /// Waits until the budget has room for `bytes`, and charges them. Cancel-safe.
     pub(crate) async fn reserve(self: &Arc<Self>, bytes: usize) -> Charge {
-        let mut reserving = pin!(self.budget().reserve(bytes, || self.hold(bytes)));
-        poll_fn(|task| self.note_wait(reserving.as_mut().poll(task))).await
+        self.wait(self.budget().reserve(bytes, || self.hold(bytes)))
+            .await
+    }
+
+    /// Awaits something that the budget rations. See [`Account::has_waited`].
+    pub(crate) async fn wait<T>(&self, rationed: impl Future<Output = T>) -> T {
+        let mut rationed = pin!(rationed);
+        poll_fn(|task| self.note_wait(rationed.as_mut().poll(task))).await
     }
 
     /// Whether the request has ever had to wait for the budget.
