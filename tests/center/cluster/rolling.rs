@@ -83,3 +83,21 @@ fn may_restart(cluster: &Cluster, id: u64) -> Option<()> {
         .ok()?;
     (check["may_restart"] == true).then_some(())
 }
+
+#[test]
+fn restart_is_refused_at_once_after_another_member_has_died() -> Result<()> {
+    let mut cluster = Cluster::three()?;
+    let leader = cluster.leader(DEADLINE)?;
+    let followers = cluster.others(leader);
+    wait::until("permission to restart", DEADLINE, || {
+        may_restart(&cluster, followers[1])
+    })?;
+    cluster.kill(followers[0])?;
+    let check = cluster.get_json(leader, &format!("/v1/members/{}/check", followers[1]))?;
+    let reason = format!("member {} is unresponsive", followers[0]);
+    ensure!(
+        check["may_restart"] == false && check["reasons"][0] == reason,
+        "{check}"
+    );
+    Ok(())
+}

@@ -7,6 +7,7 @@ use super::{AddMember, Cluster, MemberRef, RestartCheck};
 use crate::error::admin::AdminError;
 use bytes::Bytes;
 use consensus::{ChangeError, ChangeRefused, MemberChange, TransferError};
+use futures::future::join_all;
 use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
 use state::integrity::Alarm;
@@ -247,9 +248,24 @@ impl Cluster {
         timeout_at(deadline.min(soon), leading).await.is_ok()
     }
 
+    /// The voters, other than this member and `except`, that answer a request now.
+    async fn answering_voters(&self, except: u64) -> Vec<u64> {
+        let mut voters = self.handle.status().voters.clone();
+        voters.retain(|voter| ![self.node_id, except].contains(voter));
+        let answers = voters
+            .into_iter()
+            .map(|voter| async move { self.status_of(voter).await.is_ok().then_some(voter) });
+        join_all(answers).await.into_iter().flatten().collect()
+    }
+
     /// Checks that an up-to-date quorum remains while a member is down.
-    pub(super) fn check_as_leader(&self, member: &MemberRef) -> Result<RestartCheck, AdminError> {
+    pub(super) async fn check_as_leader(
+        &self,
+        member: &MemberRef,
+    ) -> Result<RestartCheck, AdminError> {
         let id = self.id_of(member)?;
+        // A member that has just stopped has not been silent for long enough to be missed.
+        let answering = self.answering_voters(id).await;
         let status = self.handle.status();
         let mut reasons = Vec::new();
         let mut healthy = 0;
@@ -260,7 +276,7 @@ impl Cluster {
                     .is_none_or(|ticks| ticks > UNRESPONSIVE_TICKS_MAX)
             });
             let lag = progress.map_or(0, |peer| status.last_index.saturating_sub(peer.matched));
-            if *voter != self.node_id && is_unresponsive {
+            if *voter != self.node_id && (is_unresponsive || !answering.contains(voter)) {
                 reasons.push(format!("member {voter} is unresponsive"));
             } else if self.published.integrity.is_active(Alarm::corrupt(*voter)) {
                 reasons.push(format!("member {voter} is corrupt"));

@@ -194,7 +194,7 @@ impl Cluster {
             Request::Promote(member) => self.promote_as_leader(&member, deadline).await,
             Request::Demote(member) => self.demote_as_leader(&member, deadline).await,
             Request::Transfer(to) => self.transfer_as_leader(to.as_ref(), deadline).await,
-            Request::Check(member) => self.check_as_leader(&member).map(Response::Check),
+            Request::Check(member) => self.check_as_leader(&member).await.map(Response::Check),
         };
         response.unwrap_or_else(Response::Error)
     }
@@ -352,7 +352,7 @@ impl Cluster {
         }
     }
 
-    async fn status_of(&self, id: u64) -> Result<NodeStatus, String> {
+    pub(super) async fn status_of(&self, id: u64) -> Result<NodeStatus, String> {
         if id == self.node_id {
             return Ok(self.own_status().await);
         }
