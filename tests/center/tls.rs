@@ -483,3 +483,41 @@ async fn peer_tls_works_through_slow_tunnels() -> Result<()> {
     }
     crate::center::cluster::links::serves_through_slow_tunnels(certificates.peer_ports()).await
 }
+
+#[test]
+fn doctor_finds_a_revocation_list_that_reached_only_one_member() -> Result<()> {
+    const WARNING: &str = "the peer lists differ between";
+    let certificates = Certificates::new()?;
+    let listed = Instant::now();
+    let distribute = |id: u64| {
+        let own = certificates.path(&format!("peer-ca-{id}.crl"));
+        fs::copy(certificates.path("peer-ca.crl"), own).map(drop)
+    };
+    for id in ["2", "3", "4"] {
+        certificates.cert(&["issue", "member", id])?;
+    }
+    (1..=3).try_for_each(distribute)?;
+    let cluster = Cluster::start(Plan {
+        config: certificates.peer_ports().replace(".crl", "-{id}.crl"),
+        ..Plan::default()
+    })?;
+    let doctor = || {
+        let output = cluster.ctl(&[1])?.output("--timeout 30 doctor")?;
+        anyhow::Ok(String::from_utf8(output.stdout)?)
+    };
+    let report = doctor()?;
+    ensure!(!report.contains(WARNING), "{report}");
+    // The times in a list are whole seconds.
+    wait::until("the next second", DEADLINE, || {
+        (listed.elapsed().as_secs() > 0).then_some(())
+    })?;
+    certificates.cert(&["revoke", &certificates.text("node-4-peer.crt")])?;
+    distribute(1)?;
+    wait::until("a warning", DEADLINE, || {
+        doctor().ok()?.contains(WARNING).then_some(())
+    })?;
+    (2..=3).try_for_each(distribute)?;
+    wait::until("the end of the warning", DEADLINE, || {
+        (!doctor().ok()?.contains(WARNING)).then_some(())
+    })
+}

@@ -9,6 +9,7 @@ use rest::members::NodeStatus;
 use rest::status::{MemberStatus, Status, Store};
 use tokio::time::sleep;
 
+use super::rotation::RevocationLists;
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
@@ -79,9 +80,11 @@ pub async fn check(client: &Client) -> Vec<Finding> {
             error.printable(),
         )),
     }
+    let mut lists = RevocationLists::default();
     for entry in &cluster.members {
-        findings.extend(check_member(client, entry, cluster.leader()));
+        findings.extend(check_member(client, entry, cluster.leader(), &mut lists));
     }
+    findings.extend(lists.differences());
     findings
 }
 
@@ -311,7 +314,12 @@ fn compaction(store: &Store) -> Option<Finding> {
 }
 
 /// Checks one member's clock, disk and certificates through its own HTTP address.
-fn check_member(client: &Client, entry: &MemberStatus, leader: Option<u64>) -> Vec<Finding> {
+fn check_member(
+    client: &Client,
+    entry: &MemberStatus,
+    leader: Option<u64>,
+    lists: &mut RevocationLists,
+) -> Vec<Finding> {
     let member = &entry.member;
     if entry.status.is_none() {
         return Vec::new();
@@ -322,6 +330,7 @@ fn check_member(client: &Client, entry: &MemberStatus, leader: Option<u64>) -> V
         .map(|client| client.text("/metrics"));
     match response {
         Some(Ok((metrics, date))) => {
+            lists.add(&member.alias, &metrics);
             let now = clock::unix_seconds();
             let clock = date.map(|date| clock_of(&member.alias, date, now));
             let disk = sync_seconds(&metrics).map(|seconds| disk_of(&member.alias, seconds));
@@ -512,7 +521,13 @@ mod tests {
         let client =
             Client::new(url.parse().unwrap(), None, Duration::from_millis(200), None).unwrap();
         assert_eq!(
-            check_member(&client, &it.members[0], None)[0].outcome,
+            check_member(
+                &client,
+                &it.members[0],
+                None,
+                &mut RevocationLists::default()
+            )[0]
+            .outcome,
             CheckResult::Unknown
         );
     }
@@ -521,7 +536,12 @@ mod tests {
     fn member_without_an_address_is_reported_as_unchecked() {
         let url = "http://127.0.0.1:1".parse().unwrap();
         let client = Client::new(url, None, Duration::from_millis(200), None).unwrap();
-        let findings = check_member(&client, &cluster(|_, _| {}).members[0], None);
+        let findings = check_member(
+            &client,
+            &cluster(|_, _| {}).members[0],
+            None,
+            &mut RevocationLists::default(),
+        );
         let outcomes: Vec<_> = findings.iter().map(|it| it.outcome).collect();
         assert_eq!(outcomes, [CheckResult::Unknown]);
     }
