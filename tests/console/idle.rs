@@ -12,6 +12,7 @@ use protocol::placement::v1::{
 };
 use tokio::runtime::Runtime;
 use tokio_stream::wrappers::IntervalStream;
+use tonic::transport::Channel;
 
 const RACKS: u32 = 10;
 
@@ -25,7 +26,12 @@ impl IdleBrokers {
     /// Registers `count` brokers of a cluster `idle:spare`, in up to ten racks, with a heartbeat every `interval`.
     pub fn start(url: &str, count: u32, interval: Duration) -> Result<IdleBrokers> {
         let runtime = Runtime::new()?;
-        let heartbeats = (1..=count).map(|node| runtime.block_on(register(url, node, interval)));
+        // One for each broker would exceed the usual limit of 1,024 descriptors.
+        let connections = (0..RACKS).map(|_| runtime.block_on(client::connect(url)));
+        let connections = connections.collect::<Result<Vec<_>>>()?;
+        let brokers = (1..=count).zip(connections.into_iter().cycle());
+        let heartbeats =
+            brokers.map(|(node, channel)| runtime.block_on(register(channel, node, interval)));
         Ok(IdleBrokers {
             heartbeats: heartbeats.collect::<Result<_>>()?,
             _runtime: runtime,
@@ -38,8 +44,8 @@ impl IdleBrokers {
     }
 }
 
-async fn register(url: &str, node: u32, interval: Duration) -> Result<AbortHandle> {
-    let mut client = PlacementServiceClient::new(client::connect(url).await?);
+async fn register(channel: Channel, node: u32, interval: Duration) -> Result<AbortHandle> {
+    let mut client = PlacementServiceClient::new(channel);
     let cluster = Some(ClusterName {
         kind: "idle".to_owned(),
         name: "spare".to_owned(),

@@ -1,4 +1,4 @@
-//! An outage in a large cluster: 300 brokers, three of them dead, and 20,000 shards.
+//! An outage in a large cluster: 1,000 brokers, three of them dead, and 20,000 shards.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use super::fixture::Fixture;
 use super::idle::IdleBrokers;
 
 const CLUSTER: &str = "/v1/clusters/idle:spare";
-const BROKERS: u32 = 300;
+const BROKERS: u32 = 1000;
 /// They have all replicas of the group `payments`.
 const DEAD: [usize; 3] = [17, 150, 283];
 
 #[test]
 #[ignore = "needs Chromium: make console-test"]
-fn outage_among_300_brokers_is_found_in_two_clicks() -> Result<()> {
+fn outage_among_1000_brokers_is_found_in_two_clicks() -> Result<()> {
     let fixture = Fixture::empty(Plan {
         size: 1,
         config: "[placement]\nlease_ms = 20000\nheartbeat_ms = 5000".to_owned(),
@@ -98,7 +98,7 @@ fn visit_pages(browser: &Browser) -> Result<()> {
         ("overview", "overview", "138 shards without"),
         ("shards", "shards", "payments/0"),
         ("brokers", "brokers", "Broker 283"),
-        ("map", "map", "1 of 30 down"),
+        ("map", "map", "1 of 100 down"),
         ("map-broker", "map?node=17", "Shards of Broker 17"),
         ("shard", "shards?shard=payments%2F0", "are down"),
         ("groups", "groups?group=jobs", "Owners"),
@@ -121,7 +121,7 @@ fn search_and_sort(browser: &Browser) -> Result<()> {
     let late = browser.read("return String(document.querySelectorAll('.late').length);")?;
     ensure!(late == "3", "{late} heartbeats are shown as late");
     browser.fill("search", "fenced")?;
-    browser.sees(&["3 of 300"])?;
+    browser.sees(&["3 of 1,000"])?;
     browser.click("Broker")?;
     browser.has("th:first-child[aria-sort=ascending]")?;
     browser.click("Broker")?;
