@@ -259,11 +259,12 @@ def firewalled_primary_is_replaced(rig: AgentRig, _: Writer) -> None:
 
 
 def lagging_replica_is_named_and_replaced(rig: AgentRig, _: Writer) -> None:
-    rig.request("limits", put=rig.request("")["limits"] | {"replace_after_ms": 5000})
     wait_asynchronous(rig)
     behind = followers(rig)[0]
     rig.set_blocked(behind, "dport", True)
     until("its name", lambda: f"broker {behind} is suspect: it has fallen behind" in rig.ctl("cluster", "health"))
+    # Only now: a replica that awaits its replacement no longer makes its broker suspect.
+    rig.request("limits", put=rig.request("")["limits"] | {"replace_after_ms": 5000})
     rig.add(4, f"rack{behind}")
     until("its replacement", lambda: behind not in rig.shard()["replicas"])
 
