@@ -128,5 +128,6 @@ pub async fn run(center: Client, cluster: ClusterName, flags: Serve) -> Result<(
         () = signals.next() => return Ok(()),
     };
     tokio::spawn(serve::serve(broker, listener));
-    Ok(running.until_signal().await?.finish()?)
+    let exit = running.until_each(async || signals.next().await).await?;
+    Ok(exit.finish()?)
 }

@@ -1,9 +1,13 @@
 //! Kills, a partition, drains, corruption and retention.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::{binary, wait};
+use harness::brokers::Brokers;
+use harness::cluster::Plan;
+use harness::{Cluster, binary, wait};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::DEADLINE;
@@ -130,4 +134,36 @@ fn leader_that_returns_with_an_older_disk_is_not_elected() -> Result<()> {
         .try_for_each(|node| fleet.spawn(node))?;
     fleet.healthy()?;
     client.check()
+}
+
+#[tokio::test]
+async fn example_stops_on_a_signal_at_the_end_of_its_start() -> Result<()> {
+    /// In each, the signal and the end of the start may be noticed in either order.
+    const STARTS: u32 = 12;
+    const PAUSE: Duration = Duration::from_millis(100);
+    let center = Cluster::start(Plan {
+        size: 1,
+        ..Plan::default()
+    })?;
+    let mut brokers = Brokers::under(&center)?;
+    for node in 1..=STARTS {
+        // Otherwise it would wait for the lease of an earlier one.
+        brokers.cluster = format!("example:round{node}");
+        brokers.add(node, "a")?;
+        let broker = brokers.process(node)?;
+        let started = Instant::now();
+        // The rest of the start takes milliseconds, and each round stops it at another point.
+        while !broker.printed().contains("registered, epoch") {
+            ensure!(started.elapsed() < DEADLINE, "{}", broker.printed());
+        }
+        wait::rest(Duration::from_millis(node.into())).await;
+        let pid = Pid::from_raw(broker.pid().try_into()?).context("a pid")?;
+        kill_process(pid, Signal::STOP)?;
+        // The center's responses arrive meanwhile.
+        wait::rest(PAUSE).await;
+        kill_process(pid, Signal::TERM)?;
+        kill_process(pid, Signal::CONT)?;
+        ensure!(broker.wait(DEADLINE)?.success(), "{}", broker.printed());
+    }
+    Ok(())
 }

@@ -2,15 +2,16 @@
 
 use futures::FutureExt;
 use std::collections::BTreeMap;
-use std::future::ready;
+use std::future::{poll_fn, ready};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::future::{join_all, try_join_all};
 use harness::{Ctl, Kind, Server, binary, ports, wait};
-use placement_broker::{Broker, Delivery, FileLog, Options, Producer, Running};
+use placement_broker::{Broker, Delivery, Exit, FileLog, Options, Producer, Running};
 use placement_client::broker::Registration;
 use placement_client::cluster::{NewGroup, NodeState, cluster};
 use placement_client::{Client, Tls};
@@ -270,5 +271,27 @@ async fn brokers_of_a_center_with_tls_replicate_only_over_tls() -> Result<()> {
             !center.uses_tls()
         );
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signal_while_the_log_closes_turns_a_restart_into_a_stop() -> Result<()> {
+    let server = Server::center()?;
+    let center = Client::new([server.url()])?;
+    let data = server.dir().join("brokers");
+    let (_brokers, mut running) = start(&center, &data).await?;
+    let shutdown_mark = || std::fs::read(data.join("1/stopped")).ok();
+    let unmarked = shutdown_mark();
+    let signal = async || {
+        poll_fn(|_| match shutdown_mark() != unmarked {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        })
+        .await
+    };
+    let registry = center.registry(cluster("log", "main"));
+    registry.start_restart(vec![1], DEADLINE).await?;
+    let exit = timeout(DEADLINE, running.remove(0).until_each(signal)).await??;
+    ensure!(exit == Exit::Stop, "{exit:?}");
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt, stream};
+use futures::{FutureExt, Stream, StreamExt, stream};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, FleetCommand, ShutdownEnd};
 use tokio::net::TcpListener;
@@ -309,11 +309,21 @@ impl Running {
             .await
     }
 
-    async fn run(mut self, stops: impl Stream<Item = ()> + Unpin) -> Result<Exit, Error> {
+    /// Like [`Running::until_signal`], for a program that listens for the signals itself, as it must to handle one during
+    /// [`Broker::start`]. `signal` waits for the next one. A new listener would miss a signal that has come already.
+    pub async fn until_each(self, signal: impl AsyncFnMut()) -> Result<Exit, Error> {
+        let signals = stream::unfold(signal, |mut signal| async {
+            signal().await;
+            Some(((), signal))
+        });
+        self.run(std::pin::pin!(signals)).await
+    }
+
+    async fn run(mut self, mut stops: impl Stream<Item = ()> + Unpin) -> Result<Exit, Error> {
         let exit = tokio::select! {
             reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
             ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
-            exit = hand_over(&self.session, &self.restart, stops, self.shutdown_timeout) => Ok(exit?),
+            exit = hand_over(&self.session, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
         };
         self.tasks.shutdown().await;
         drop(self.stop);
@@ -326,7 +336,11 @@ impl Running {
             self.directory.set_clean_shutdown(me.epoch)
         })
         .await?;
-        exit.inspect(|_| log::info!("node {}: stopped cleanly", me.node))
+        let exit = exit?;
+        log::info!("node {}: stopped cleanly", me.node);
+        // A restart would discard a signal that came while the log was closing.
+        let is_stopped = stops.next().now_or_never().is_some();
+        Ok(if is_stopped { Exit::Stop } else { exit })
     }
 }
 
