@@ -48,13 +48,14 @@ class Installation(unittest.TestCase):
         scripts = [
             self.script(f"example{number}.py", text) for number, text in enumerate(examples("docs/reference/python.md"))
         ]
-        keys, worker, lookup, async_worker = scripts
+        keys, worker, groups, lookup, async_worker = scripts
         self.execute(sys.executable, "-m", "mypy", "--strict", "--python-executable", self.python, *scripts)
         self.execute(self.python, keys)
         process = self.center.spawn([self.python, "-I", "-u", worker], "work")
         self.center.create_jobs(1, 1)
         until("work", (self.center.directory / "work").read_text)
         self.assertIn("node=1", self.execute(self.python, lookup))
+        self.assertIn("reports", self.execute(self.python, groups))
         process.terminate()
         self.assertEqual(process.wait(DEADLINE_S), 0)
         self.center.spawn([self.python, "-I", "-u", async_worker], "async_work")
