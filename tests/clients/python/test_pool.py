@@ -50,7 +50,9 @@ class Pool(unittest.TestCase):
         center.create_jobs(3, 1)
         until("a lack of capacity", lambda: "no_capacity" in str(center.rest(0, "/v1/clusters/worker:main/health")))
         client = center.client()
-        self.assertEqual({client.locate("jobs", key).node for key in "abcdefghijkl"}, {first.worker.node, None})
+        until("the first shards", lambda: len(first.shards) == 2)
+        owners = {first.worker.node, None}
+        until("the owners", lambda: {client.locate("jobs", key).node for key in "abcdefghijkl"} == owners)
         second = Running(center, None, max_replicas=2)
         until("all shards", lambda: (len(first.shards), len(second.shards)) == (2, 1))
 
