@@ -98,6 +98,8 @@ impl Member {
 
     fn ensure_alive(&self, load: &str) -> Result<()> {
         let usage = Usage::of(self.server.pid()).with_context(|| format!("{load}: killed"))?;
+        // A process that has not been reaped yet has no memory.
+        ensure!(usage.peak_bytes > 0, "{load}: killed");
         println!("{load}: at most {} MiB resident", usage.peak_bytes >> 20);
         Ok(())
     }
@@ -372,6 +374,8 @@ async fn large_writes_and_their_responses_stay_within_the_limit() -> Result<()> 
             Err(status) if status.message() == "etcdserver: too many requests" => Ok(0),
             // How fast 450 MB are written is up to the disk.
             Err(status) if status.message() == "etcdserver: request timed out" => Ok(0),
+            // The member closes the connection of a client that stalls, as one of 300 can on a busy machine.
+            Err(status) if status.message() == "transport error" => Ok(0),
             Err(status) => refused(&status).map(|()| 0),
         }
     });
