@@ -12,7 +12,7 @@ use crate::node::peer_settings;
 use crate::tls::Tls;
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
-use replica::peer::{self, Settings};
+use replica::peer::{self, NEWCOMER_ID, Settings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +20,6 @@ use tokio::net::TcpListener;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// The id that a server claims while it has none. No member can have it.
-const NEWCOMER_ID: u64 = u64::MAX;
 /// The pause after a failed attempt. It also makes the next id a new one.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 

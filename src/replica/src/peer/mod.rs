@@ -44,7 +44,7 @@ pub use join::{JoinError, inquire, join};
 pub use links::{LinkState, LinkStatus, Sender};
 pub use reception::serve_inquiries;
 pub use requests::RequestError;
-pub use settings::{Settings, random};
+pub use settings::{NEWCOMER_ID, Settings, random};
 pub use traffic::Traffic;
 
 use bytes::Bytes;

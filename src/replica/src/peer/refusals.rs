@@ -1,6 +1,7 @@
 //! Deduplicates log lines about refused connections. Each peer and reason is logged once, and the count when the peer
 //! is finally accepted. Output stays bounded even if peers and reasons are forged.
 
+use super::NEWCOMER_ID;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,6 +22,18 @@ pub(super) struct Caller {
     pub(super) node: u64,
     /// Its claimed cluster id; 0 likewise.
     pub(super) cluster: u64,
+}
+
+impl Caller {
+    /// The subject of a log line.
+    fn connection(self) -> String {
+        let address = self.address;
+        match self.node {
+            0 => format!("a connection from {address}"),
+            NEWCOMER_ID => format!("a connection of a new server from {address}"),
+            node => format!("a connection of node {node} from {address}"),
+        }
+    }
 }
 
 /// Refusals that were logged.
@@ -45,11 +58,7 @@ impl Refusals {
             *more += 1;
             return None;
         }
-        let address = caller.address;
-        let line = match caller.node {
-            0 => format!("a connection from {address} was refused: {reason}"),
-            node => format!("a connection of node {node} from {address} was refused: {reason}"),
-        };
+        let line = format!("{} was refused: {reason}", caller.connection());
         if known.logged.len() < REFUSALS_MAX {
             known.logged.insert(refusal, 0);
             return Some(line);
@@ -76,12 +85,8 @@ impl Refusals {
             }
             is_other
         });
-        let Caller { address, node, .. } = caller;
-        (count > 0).then(|| {
-            format!(
-                "a connection of node {node} from {address} was accepted after {count} refusals"
-            )
-        })
+        let connection = caller.connection();
+        (count > 0).then(|| format!("{connection} was accepted after {count} refusals"))
     }
 }
 
@@ -121,6 +126,16 @@ mod tests {
         );
         assert_eq!(refusals.admitted(caller(2)), None);
         assert!(refused(2, "another token").is_some());
+    }
+
+    #[test]
+    fn server_without_an_id_is_not_named_by_the_placeholder() {
+        let line =
+            Refusals::default().refused(caller(NEWCOMER_ID), "another token", Instant::now());
+        assert_eq!(
+            line.unwrap(),
+            "a connection of a new server from 127.0.0.1 was refused: another token"
+        );
     }
 
     #[test]

@@ -6,6 +6,9 @@ use crate::socket::Socket;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The id that a server claims while it has none. No member can have it.
+pub const NEWCOMER_ID: u64 = u64::MAX;
+
 /// This member's identity and the limits of its links.
 #[derive(Clone, Debug)]
 pub struct Settings {
