@@ -239,12 +239,7 @@ impl Explainer<'_> {
     /// Describes a broker's failure domain; `None` if it is a domain of its own.
     fn place(&self, node: &Node) -> Option<String> {
         let spread = self.group.policy.spread;
-        let kind = match spread {
-            Domain::Host => "on host",
-            Domain::Rack => "in rack",
-            Domain::Zone => "in zone",
-        };
-        Some(format!("{kind} {}", node.domain(spread)?))
+        Some(format!("{} {}", spread.place(), node.domain(spread)?))
     }
 
     /// Describes a broker that could receive a replica.

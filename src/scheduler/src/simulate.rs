@@ -42,6 +42,11 @@ impl WhatIf {
     }
 }
 
+/// Refuses the loss of a failure domain that has no broker.
+pub(crate) fn unknown_domain(spread: Domain, label: &str) -> Rejection {
+    Rejection::Invalid(format!("no broker is {} {label:?}", spread.place()))
+}
+
 /// The broker that a simulation adds after `count` others.
 pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
     Node {
@@ -216,9 +221,7 @@ impl Simulator {
                     )]
                 }
                 WhatIf::LoseDomain(label) if !labels.contains(&Some(label)) => {
-                    return Err(Rejection::Invalid(format!(
-                        "no broker has the label {label:?}"
-                    )));
+                    return Err(unknown_domain(self.spread, label));
                 }
                 WhatIf::LoseDomain(label) => {
                     let lost = (0..).zip(&labels).filter(|(_, it)| **it == Some(label));

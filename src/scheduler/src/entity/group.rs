@@ -66,6 +66,17 @@ pub enum Domain {
     Zone,
 }
 
+impl Domain {
+    /// The words before a domain's name in a sentence, such as "in rack".
+    pub(crate) fn place(self) -> &'static str {
+        match self {
+            Domain::Host => "on host",
+            Domain::Rack => "in rack",
+            Domain::Zone => "in zone",
+        }
+    }
+}
+
 /// Whether the spread over failure domains is required or only preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

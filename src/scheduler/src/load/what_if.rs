@@ -9,7 +9,7 @@ use super::sizes::Space;
 use super::snapshot::{BrokerLoad, Snapshot};
 use crate::entity::*;
 use crate::reply::{Missing, Rejection};
-use crate::simulate::{WhatIf, added_broker};
+use crate::simulate::{WhatIf, added_broker, unknown_domain};
 
 impl Snapshot {
     /// Predicts the load after `events`, the repairs that they cause, and a rebalance. `spread` is the kind of failure
@@ -41,9 +41,7 @@ impl Snapshot {
         }
         match event {
             WhatIf::LoseNode(id) => Err(Rejection::Unknown(Missing::Node(*id))),
-            WhatIf::LoseDomain(label) => Err(Rejection::Invalid(format!(
-                "no broker has the label {label:?}"
-            ))),
+            WhatIf::LoseDomain(label) => Err(unknown_domain(spread, label)),
             WhatIf::AddNode { label, weight } => self.add_node(spread, label, *weight),
         }
     }

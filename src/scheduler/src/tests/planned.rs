@@ -168,9 +168,12 @@ fn simulate_predicts_events_and_rejects_invalid_ones() {
     };
     let grown = simulate(&[added("a", 100), added("b", 100), added("c", 100)]).unwrap();
     assert_eq!((grown.plan.copies(), grown.loads[8].replicas), (60, 20));
+    assert_eq!(
+        simulate(&[WhatIf::LoseDomain("z".to_owned())]).err(),
+        Some(Rejection::Invalid(r#"no broker is in rack "z""#.to_owned()))
+    );
     for invalid in [
         WhatIf::LoseNode(NodeId(9)),
-        WhatIf::LoseDomain("z".to_owned()),
         WhatIf::LoseDomain(String::new()),
         added("a", 0),
     ] {
