@@ -41,6 +41,7 @@ pub async fn create(
     };
     loop {
         match center.create_group(&cluster, group, policy, count).await {
+            Ok(_) if count == 1 => break println!("group {group}: 1 shard"),
             Ok(_) => break println!("group {group}: {count} shards"),
             Err(error) if error.code() == Some(Code::AlreadyExists) => {
                 break println!("group {group}: already exists");
