@@ -43,6 +43,8 @@ def in_child(action: Callable[[], object]) -> None:
 
 def patch() -> None:
     importlib.import_module("gevent.monkey").patch_all()
+    # gevent would do this only after its first fork, and never see a child that has exited by then.
+    importlib.import_module("gevent").get_hub().loop.install_sigchld()
 
 
 def terminating_worker(client: Client) -> None:
