@@ -103,6 +103,8 @@ class Rotation(unittest.TestCase):
         file = Path(self.enterContext(tempfile.TemporaryDirectory())) / "token"
         file.write_text("old-token-0123456789")
         center = Center(self, 3, f"--cluster-token-file={file}")
+        # Doctor reads a member's metrics at the address that it publishes through the leader.
+        until("the address of node-3", lambda: f":{center.http[2]}" in center.ctl("member list"))
         file.write_text("new-token-0123456789\nold-token-0123456789")
         restart(center, 2)
         until("the finding", lambda: "node-3 cannot call the leader" in printed(center, "doctor"))
