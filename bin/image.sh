@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 dist=${DIST:-${CARGO_TARGET_DIR:-target}/dist}
 version=$(sed -n 's/^version = //p' version.ini)
 name=placement-center-$version-linux-$(uname -m)
-# What Docker reads `placement-center` as. Podman would put the short name under localhost/, where Compose does not look.
+# The full name, because Podman would save the short one under localhost/, where Docker Compose does not look.
 tag=docker.io/library/placement-center:$version
 
 engine=${CONTAINER_ENGINE:-}
