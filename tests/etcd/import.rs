@@ -308,7 +308,7 @@ async fn import_does_not_overwrite_existing_keys() -> Result<()> {
     let refused = import(&etcd, &center, true)?.output()?;
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
-        refused.status.code() == Some(1) && stderr.contains("already has 1 keys"),
+        refused.status.code() == Some(1) && stderr.contains("already has 1 key in"),
         "{stderr}"
     );
     let itself = import(&center, &center, true)?

@@ -4,6 +4,7 @@ use protocol::etcdserverpb::RangeRequest;
 use rest::auth::{AccessView, RoleView, UserView};
 use rest::leases::LeaseView;
 use rest::members::{MemberView, MembersView};
+use scheduler::counted;
 
 use crate::api::Verb;
 use crate::arguments::{Command, MemberCommand, bytes};
@@ -37,12 +38,6 @@ pub async fn destruction(center: &Center, output: &Output, command: &Command) ->
     prompt::confirmed(output, &printable(&question))?
         .then_some(())
         .ok_or(Error::Declined("nothing was changed"))
-}
-
-/// A count with its noun, such as "1 key" or "2 keys".
-pub fn counted(count: impl ToString, noun: &str) -> String {
-    let count = count.to_string();
-    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
 async fn question(

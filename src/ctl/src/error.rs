@@ -9,6 +9,7 @@ use super::local::LocalError;
 use super::output::{printable, printable_lines};
 use placement_center::maintenance::backup::RestoreError;
 use placement_center::maintenance::backup::file::FileError;
+use scheduler::counted;
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -223,8 +224,9 @@ pub enum Error {
     Restore(#[from] RestoreError),
     /// The import's target range is not empty.
     #[error(
-        "the center already has {0} keys in that range, which an import would replace: import into an empty center, or \
-         use another --prefix"
+        "the center already has {} in that range, which an import would replace: import into an empty center, or \
+         use another --prefix",
+        counted(.0, "key")
     )]
     ImportOccupied(i64),
     /// The center holds the checkpoint of another import.

@@ -5,6 +5,7 @@ pub mod arguments;
 mod flags;
 mod member;
 
+use scheduler::counted;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Child;
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep};
 use super::Error;
 use super::arguments::MemberCommand;
 use super::center::Center;
-use super::confirm::counted;
 use super::output::{Output, notify};
 use crate::tables::{Column, cell, listed};
 use arguments::{LaunchOptions, LocalCommand, ProcessCommand, Selection, Start};

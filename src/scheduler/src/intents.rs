@@ -9,6 +9,7 @@ use crate::checkers::plans::first_obstacle;
 use crate::command::Session;
 use crate::constraints::Targets;
 use crate::constraints::{Candidate, Duty};
+use crate::counted;
 use crate::entity::*;
 use crate::load::Figures;
 use crate::mutation::mutant;
@@ -314,7 +315,10 @@ impl IntentContext<'_> {
         }
         groups.into_iter().filter_map(|(id, (remaining, shards))| {
             let Group { name, policy, .. } = self.state.group(id)?;
-            let title = format!("bring group {name} to {} replicas", policy.replicas);
+            let title = format!(
+                "bring group {name} to {}",
+                counted(policy.replicas, "replica")
+            );
             let running = self.operators().filter(|it| it.shard.group == id);
             let blocker = self.first_if_all_blocked(
                 running,

@@ -35,6 +35,7 @@ mod stability;
 mod state;
 #[cfg(test)]
 mod tests;
+mod words;
 
 pub use availability::{Availability, DownNodes, ShardCounts};
 pub use checkers::{Observations, checkers};
@@ -53,3 +54,4 @@ pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use simulate::{Simulator, WhatIf};
 pub use stability::LoadFingerprint;
 pub use state::{ConsumerGroup, NodeLoad, Reading, RestoreError, ShardLeader, State, StrayAction};
+pub use words::{counted, counted_as};

@@ -3,6 +3,7 @@
 use crate::command::Cursor;
 use crate::entity::*;
 use crate::record::Key;
+use crate::{counted, counted_as};
 use serde::{Deserialize, Serialize};
 
 /// The result of applying a command.
@@ -96,7 +97,10 @@ pub enum Rejection {
         liveness: Liveness,
     },
     /// The broker cannot serve until its failover is complete.
-    #[error("{shards} shards have not failed over from broker {node} yet")]
+    #[error(
+        "{} not failed over from broker {node} yet",
+        counted_as(shards, "shard has", "shards have")
+    )]
     ElectionsPending {
         /// The broker.
         node: NodeId,
@@ -143,7 +147,10 @@ pub enum Rejection {
         constraint: Constraint,
     },
     /// Too few brokers can take a replica.
-    #[error("not enough brokers for {wanted} replicas: {eligible} eligible")]
+    #[error(
+        "not enough brokers for {}: {eligible} eligible",
+        counted(wanted, "replica")
+    )]
     TooFewNodes {
         /// Replicas per shard.
         wanted: u32,
@@ -152,8 +159,9 @@ pub enum Rejection {
     },
     /// The policy is strict, and the racks, zones or hosts are too few or too small.
     #[error(
-        "cannot spread {wanted} replicas evenly over {domains} {}s: only {possible} fit",
-        variant_name(domain)
+        "cannot spread {wanted} replicas evenly over {}: only {}",
+        counted(domains, &variant_name(domain)),
+        counted_as(possible, "fits", "fit")
     )]
     TooFewDomains {
         /// Replicas per shard.
@@ -184,7 +192,7 @@ pub enum Rejection {
     #[error("broker {0} is under maintenance")]
     MaintenanceTaken(NodeId),
     /// The broker has replicas or a pending handover.
-    #[error("broker {node} has {replicas} replicas: drain it first")]
+    #[error("broker {node} has {}: drain it first", counted(replicas, "replica"))]
     NotEmpty {
         /// The broker.
         node: NodeId,

@@ -136,7 +136,7 @@ fn a_cluster_is_deleted_when_it_is_empty_or_by_force() -> Result<()> {
     }
     rig.ctl("cluster delete typo")?;
     rig.ctl("broadcast send reload")?;
-    rig.expect("cluster delete test", 1, &["3 brokers and 1 groups"])?;
+    rig.expect("cluster delete test", 1, &["3 brokers and 1 group"])?;
     rig.ctl("cluster delete test --force")?;
     ensure!(!rig.brokers.process(1)?.wait(DEADLINE)?.success());
     rig.ctl("cluster health --check")?;

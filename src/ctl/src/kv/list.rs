@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use protocol::placement::v1::{Consistency, Item, ListPrefixRequest, ListPrefixResponse};
+use scheduler::counted;
 use serde::Serialize;
 
 use super::arguments::List;
@@ -65,8 +66,8 @@ pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), E
         // Only a hint, so a write error is ignored.
         let _ = writeln!(
             io::stderr(),
-            "only the first {} keys; --limit 0 lists all",
-            found.items.len()
+            "only the first {}; --limit 0 lists all",
+            counted(found.items.len(), "key")
         );
     }
     Ok(())

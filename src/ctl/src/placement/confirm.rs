@@ -4,6 +4,7 @@ use rest::brokers::BrokerView;
 use rest::claims::ClaimView;
 use rest::clusters::ClusterView;
 use rest::groups::GroupView;
+use scheduler::counted;
 
 use super::arguments::{ClusterCommand, Group, GroupCommand, Node, NodeCommand, PlacementCommand};
 use super::arguments::{Shard, ShardCommand};
@@ -11,7 +12,6 @@ use super::coordination::arguments::{Claim, ClaimCommand, CoordinationCommand};
 use super::{ClusterApi, nodes, segment};
 use crate::Error;
 use crate::center::Center;
-use crate::confirm::counted;
 use crate::output::Output;
 use crate::tables::cell;
 

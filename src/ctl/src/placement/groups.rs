@@ -4,6 +4,7 @@ use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults,
 use rest::groups::{Creation, GroupView, Groups, Update};
 use scheduler::IntentKind;
 use scheduler::SHARDS_MAX;
+use scheduler::counted;
 use scheduler::entity::{GroupId, NodeId, is_default};
 use serde_json::json;
 
@@ -197,8 +198,8 @@ fn in_batches(
     {
         0 => Ok(()),
         failed => Err(Error::Unfinished(format!(
-            "cannot {verb} {failed} of {} groups",
-            all.results.len()
+            "cannot {verb} {failed} of {}",
+            counted(all.results.len(), "group")
         ))),
     }
 }

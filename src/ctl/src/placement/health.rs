@@ -1,6 +1,7 @@
 //! `placement-ctl cluster health`
 
 use rest::health::Report;
+use scheduler::counted;
 use scheduler::entity::NodeId;
 use serde_json::json;
 
@@ -8,7 +9,6 @@ use super::super::Error;
 use super::super::http::Client;
 use super::super::output::{Output, table};
 use super::{ClusterApi, intents};
-use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::status::all::Cluster;
 use crate::tables::{cell, facts};

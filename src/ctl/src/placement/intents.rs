@@ -2,6 +2,7 @@
 
 use indicatif::{HumanBytes, HumanDuration};
 use scheduler::CopyStatus;
+use scheduler::counted;
 use std::time::Duration;
 
 use clap::Args;
@@ -15,7 +16,6 @@ use super::super::Error;
 use super::super::output::printable;
 use super::super::progress::Progress;
 use super::ClusterApi;
-use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::tables::cell;
 

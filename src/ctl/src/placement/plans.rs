@@ -4,6 +4,7 @@ use clap::Args;
 use rest::moves::{Cancellation, OperatorView, Operators, PlanSummary, PlanView, Plans, Reverted};
 use rest::planning::{CreatedPlan, Outcome, PlanRequest};
 use scheduler::IntentKind;
+use scheduler::counted;
 use scheduler::entity::{PlanId, PlanState};
 
 use super::super::Error;
@@ -12,7 +13,6 @@ use super::super::output::Output;
 use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
 use super::intents::Wait;
 use super::{ClusterApi, load};
-use crate::confirm::counted;
 use crate::http::NO_BODY;
 use crate::http::response::Response;
 use crate::tables::{Column, cell, listed, listed_with};

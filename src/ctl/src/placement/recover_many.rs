@@ -1,6 +1,7 @@
 //! `placement-ctl shard recover --group`, `--all` and `--dry-run`.
 
 use rest::recovery::{Approval, Outcome, Preview, Previewed, Previews};
+use scheduler::{counted, counted_as};
 use serde_json::json;
 
 use super::super::Error;
@@ -8,7 +9,6 @@ use super::super::output::{notify, table};
 use super::super::progress::Progress;
 use super::recover::{Recover, confirm};
 use super::{ClusterApi, segment};
-use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::tables::{cell, listed};
 
@@ -127,9 +127,9 @@ fn text(preview: &Previews) -> String {
     ];
     let agreeing = shards.iter().filter(|shard| shard.replicas_agree).count();
     format!(
-        "{}\n{} shards have no leader; all replicas agree in {agreeing}. Records that a chosen replica lacks are lost \
+        "{}\n{} no leader; all replicas agree in {agreeing}. Records that a chosen replica lacks are lost \
          permanently, including acknowledged ones.",
         table(&header, rows),
-        shards.len(),
+        counted_as(shards.len(), "shard has", "shards have"),
     )
 }

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use rest::planning::{AddedBroker, BrokerLoad, Event, SimulationRequest, SimulationResult};
+use scheduler::counted;
 use scheduler::entity::NodeId;
 
 use super::super::Error;
@@ -12,7 +13,6 @@ use super::super::output::Output;
 use super::arguments::Spread;
 use super::plans::obstacles;
 use super::{ClusterApi, load};
-use crate::confirm::counted;
 use crate::http::response::Response;
 use crate::tables::{Column, cell, listed};
 

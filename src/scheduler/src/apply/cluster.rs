@@ -1,6 +1,7 @@
 //! Cluster commands: creation, deletion, limits and broker configuration.
 
 use super::{ApplyResult, Edit};
+use crate::counted;
 use crate::entity::*;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
@@ -57,7 +58,11 @@ impl Edit<'_> {
         let groups: Vec<_> = self.state.groups_by_name(id, "").map(|it| it.id).collect();
         let nodes: Vec<_> = self.state.nodes(id).map(|it| it.id).collect();
         if !force && groups.len() + nodes.len() > 0 {
-            let content = format!("{} brokers and {} groups", nodes.len(), groups.len());
+            let content = format!(
+                "{} and {}",
+                counted(nodes.len(), "broker"),
+                counted(groups.len(), "group")
+            );
             return Err(Rejection::ClusterNotEmpty(content));
         }
         // First, so that the groups leave no tombstones.

@@ -11,6 +11,7 @@ use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Constraint, Rejection, Reply};
 use crate::scaling::Scaling;
+use crate::{counted, counted_as};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -115,7 +116,8 @@ impl Edit<'_> {
             }
             None => {
                 return Err(Rejection::Invalid(format!(
-                    "the group has {has} shards and cannot shrink"
+                    "the group has {} and cannot shrink",
+                    counted(has, "shard")
                 )));
             }
         };
@@ -281,8 +283,8 @@ impl Edit<'_> {
         } = group;
         if assignment.len() != usize::try_from(shards).unwrap_or(usize::MAX) {
             return Err(Rejection::Invalid(format!(
-                "{} shards are assigned, not {shards}",
-                assignment.len()
+                "{} assigned, not {shards}",
+                counted_as(assignment.len(), "shard is", "shards are")
             )));
         }
         let limit = DomainLimit::of(self.state, group.cluster, policy, &options.rules);
@@ -290,8 +292,8 @@ impl Edit<'_> {
         for (number, nodes) in (0..).zip(assignment) {
             if nodes.len() != usize::from(policy.replicas) {
                 let message = format!(
-                    "shard {number} has {} replicas, not {}",
-                    nodes.len(),
+                    "shard {number} has {}, not {}",
+                    counted(nodes.len(), "replica"),
                     policy.replicas
                 );
                 return Err(Rejection::Invalid(message));

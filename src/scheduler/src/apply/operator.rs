@@ -4,6 +4,7 @@
 use super::{ApplyResult, Edit};
 use crate::command::MoveRequest;
 use crate::constraints::Usage;
+use crate::counted;
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
@@ -98,7 +99,8 @@ impl Edit<'_> {
         };
         if !sensible {
             return Err(Rejection::Invalid(format!(
-                "the shard has {replicas} replicas and should have {wanted}"
+                "the shard has {} and should have {wanted}",
+                counted(replicas, "replica")
             )));
         }
         if let Some(node) = to

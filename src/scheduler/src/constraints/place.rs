@@ -2,6 +2,7 @@
 
 use super::{Candidate, DomainLimit, Duty, FailureDomain};
 use crate::command::SHARDS_MAX;
+use crate::counted;
 use crate::entity::*;
 use crate::load::{Freshness, NodeUsage, Summary};
 use crate::planner::{self, GroupToPlace};
@@ -198,7 +199,8 @@ fn place_among(
         let (eligible, node) = (targets.len(), entry.node.id);
         let why = options.rules.describe(why, &entry.node.labels);
         return Err(Rejection::Waiting(format!(
-            "not enough brokers for {wanted} replicas: {eligible} eligible; broker {node} {why}"
+            "not enough brokers for {}: {eligible} eligible; broker {node} {why}",
+            counted(wanted, "replica")
         )));
     }
     let is_preferred = |entry: &&NodeEntry| options.rules.prefers(&entry.node.labels);

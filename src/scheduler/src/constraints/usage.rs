@@ -2,6 +2,7 @@
 //! same counts.
 
 use super::{Candidate, Duty};
+use crate::counted;
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::state::State;
@@ -101,7 +102,10 @@ impl Usage {
             .get(&to)
             .is_some_and(|count| *count >= limits.node_in)
         {
-            return Some(format!("{} moves to broker {to}", limits.node_in));
+            return Some(format!(
+                "{} to broker {to}",
+                counted(limits.node_in, "move")
+            ));
         }
         let rack = rack(state, cluster, to);
         if let Some(rack) = rack.filter(|rack| {
@@ -109,7 +113,10 @@ impl Usage {
                 .get(*rack)
                 .is_some_and(|count| *count >= limits.rack_in)
         }) {
-            return Some(format!("{} moves into rack {rack:?}", limits.rack_in));
+            return Some(format!(
+                "{} into rack {rack:?}",
+                counted(limits.rack_in, "move")
+            ));
         }
         self.spent(state, cluster, from)
     }
@@ -123,7 +130,10 @@ impl Usage {
     ) -> Option<String> {
         let limits = &state.cluster(cluster)?.limits;
         if self.total >= limits.cluster {
-            return Some(format!("{} moves in the cluster", limits.cluster));
+            return Some(format!(
+                "{} in the cluster",
+                counted(limits.cluster, "move")
+            ));
         }
         // A replica on a dead broker is copied from other brokers.
         let alive = |node: &NodeId| {
@@ -135,8 +145,12 @@ impl Usage {
         };
         let from = from.filter(alive)?;
         let away = self.away.get(&from).copied().unwrap_or_default();
-        (away >= limits.node_out)
-            .then(|| format!("{} moves away from broker {from}", limits.node_out))
+        (away >= limits.node_out).then(|| {
+            format!(
+                "{} away from broker {from}",
+                counted(limits.node_out, "move")
+            )
+        })
     }
 
     /// Whether any broker can receive one more replica.

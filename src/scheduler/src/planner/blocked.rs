@@ -8,6 +8,7 @@ use super::assignment::NONE;
 use super::eligibility::{RejectReason, TargetQuery};
 use super::problem::Hold;
 use super::run::Planning;
+use crate::{counted, counted_as};
 
 /// A constraint and the shards that it blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +53,9 @@ impl fmt::Display for Shortage {
             Shortage::Nodes { wanted, nodes } => {
                 write!(
                     f,
-                    "{wanted} replicas are required, but only {nodes} brokers can hold one"
+                    "{} required, but only {} can hold one",
+                    counted_as(wanted, "replica is", "replicas are"),
+                    counted(nodes, "broker")
                 )
             }
             Shortage::Full => {

@@ -8,6 +8,7 @@ use super::initial_leaders::choose_leaders;
 use super::problem::{Invalid, NodeInput, Racks, check_nodes, check_replicas};
 use super::racks::RackLimits;
 use super::targets::{NodeCapacity, Target, limit, water_fill_racks};
+use crate::{counted, counted_as};
 
 /// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +42,13 @@ pub enum Unplaceable {
     Invalid(#[from] Invalid),
     /// Fewer nodes than replicas.
     #[error(
-        "not enough brokers for {replicas} replicas: {nodes} are serving, uncordoned and have room"
+        "not enough brokers for {}: {} room",
+        counted(replicas, "replica"),
+        counted_as(
+            nodes,
+            "is serving, uncordoned and has",
+            "are serving, uncordoned and have"
+        )
     )]
     Nodes {
         /// Replicas per shard.

@@ -5,6 +5,7 @@ mod settings;
 pub(crate) use settings::Scaling;
 pub use settings::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE, check_names};
 
+use crate::counted;
 use crate::entity::*;
 use crate::{Command, State};
 use std::cmp::Reverse;
@@ -331,7 +332,7 @@ impl Round<'_> {
                 _ if self.count > max_shards => self.begin(
                     index..=index + 1,
                     1,
-                    format!("the group had more than {max_shards} shards"),
+                    format!("the group had more than {}", counted(max_shards, "shard")),
                 ),
                 Some(sum) if sum < MERGE_PERCENT => {
                     let due = one.cool.get_or_insert((next.number, self.now)).1 + delay;

@@ -91,6 +91,6 @@ fn explanation_names_the_blocking_limit() {
     let waits = waits.expect("one goes after the other");
     assert_eq!(
         words(&cluster, group, waits)[3],
-        "eligible target once there are fewer than 1 moves to broker 4"
+        "eligible target once there are fewer than 1 move to broker 4"
     );
 }

@@ -140,7 +140,7 @@ fn a_deleted_cluster_leaves_no_record() {
     center.done(Command::SetBalance { cluster, balance });
     let delete = |force| Command::DeleteCluster { cluster, force };
     let rejection = center.refused(delete(false)).to_string();
-    assert!(rejection.ends_with("3 brokers and 1 groups"), "{rejection}");
+    assert!(rejection.ends_with("3 brokers and 1 group"), "{rejection}");
     let stored: Vec<Key> = center.state.records().map(|it| it.key()).collect();
     let changes = center.apply(delete(true)).changes;
     assert!(

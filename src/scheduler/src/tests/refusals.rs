@@ -242,6 +242,20 @@ fn strict_group_needs_enough_racks() {
 }
 
 #[test]
+fn noun_and_verb_agree_with_a_count() {
+    let node = NodeId(3);
+    let pending = |shards| Rejection::ElectionsPending { node, shards }.to_string();
+    assert_eq!(pending(1), "1 shard has not failed over from broker 3 yet");
+    assert_eq!(
+        pending(2),
+        "2 shards have not failed over from broker 3 yet"
+    );
+    let occupied = |replicas| Rejection::NotEmpty { node, replicas }.to_string();
+    assert_eq!(occupied(1), "broker 3 has 1 replica: drain it first");
+    assert_eq!(occupied(2), "broker 3 has 2 replicas: drain it first");
+}
+
+#[test]
 fn exhausted_caps_are_reported() {
     let mut cluster = Fixture::new(3);
     for node in 1..=3 {

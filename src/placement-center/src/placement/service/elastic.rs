@@ -7,6 +7,7 @@ use super::{Result, Versioned};
 use crate::audit::audit_change;
 use crate::placement::controller::BrokerRequest;
 use rest::elastic::Resharding;
+use scheduler::counted;
 use scheduler::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
 use scheduler::{Command, Rejection, SealReport, Session, State};
 use std::time::Duration;
@@ -36,8 +37,8 @@ impl Elastic<'_> {
         Resharding { parents, children }: Resharding,
     ) -> Result<Versioned<Vec<u32>>> {
         let what = format!(
-            "turn {} shards of group {name:?} of {cluster}, from {:?}, into {children}",
-            parents.len(),
+            "turn {} of group {name:?} of {cluster}, from {:?}, into {children}",
+            counted(parents.len(), "shard"),
             parents.first().unwrap_or(&0)
         );
         let resharding = async {

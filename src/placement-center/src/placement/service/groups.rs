@@ -12,6 +12,7 @@ use crate::error::ServiceError;
 use crate::members::features::Feature;
 use crate::raft::reply::FromReply;
 use rest::groups::{Creation, PolicyPatch, Update};
+use scheduler::counted;
 use scheduler::entity::*;
 use scheduler::scaling::check_names;
 use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, ShardCounts, State};
@@ -43,8 +44,9 @@ impl Groups<'_> {
             .map(|it| format!(" from the data of broker {it}"))
             .unwrap_or_default();
         let what = format!(
-            "create group {:?} of {} shards in {cluster}{source}",
-            new.name, new.shards
+            "create group {:?} of {} in {cluster}{source}",
+            new.name,
+            counted(new.shards, "shard")
         );
         let options = GroupOptions {
             mode: new.mode.unwrap_or_default(),

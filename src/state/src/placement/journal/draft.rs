@@ -3,7 +3,7 @@
 
 use super::Entry;
 use scheduler::entity::*;
-use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Origin, Outcome, Reply, State};
+use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Origin, Outcome, Reply, State, counted};
 
 /// An entry whose command has not been applied yet.
 #[derive(Debug)]
@@ -371,17 +371,11 @@ fn of_plan(state: &State, id: PlanId, text: &str) -> Option<Draft> {
 }
 
 fn shards(count: u32) -> String {
-    match count {
-        1 => "1 shard".to_owned(),
-        count => format!("{count} shards"),
-    }
+    counted(count, "shard")
 }
 
 fn moves(plan: &NewPlan) -> String {
-    match plan.moves.len() {
-        1 => "1 move".to_owned(),
-        count => format!("{count} moves"),
-    }
+    counted(plan.moves.len(), "move")
 }
 
 fn describe_move(from: Option<NodeId>, to: Option<NodeId>) -> String {

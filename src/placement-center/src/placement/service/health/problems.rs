@@ -4,6 +4,7 @@ use super::Outages;
 use crate::placement::service::names::shard_name;
 use rest::health::{Problem, Severity};
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
+use scheduler::counted;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Resource, ShardId};
 use scheduler::load::{Freshness, Summary};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
@@ -152,9 +153,10 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
             } else {
                 "because no serving worker may take them"
             };
+            let verb = if shards.len() == 1 { "waits" } else { "wait" };
             Some(format!(
-                "{} shards of group {} wait {cause}",
-                shards.len(),
+                "{} of group {} {verb} {cause}",
+                counted(shards.len(), "shard"),
                 group.name
             ))
         });
@@ -360,8 +362,10 @@ pub(super) fn address_clashes(state: &State, cluster: ClusterId) -> Option<Probl
 pub(super) fn of_spread(state: &State, broken: &BTreeMap<GroupId, u64>) -> Option<Problem> {
     let groups = broken.iter().filter_map(|(id, count)| {
         let name = &state.group(*id)?.name;
+        let verb = if *count == 1 { "breaks" } else { "break" };
         Some(format!(
-            "{count} shards of group {name} break its strict spread"
+            "{} of group {name} {verb} its strict spread",
+            counted(count, "shard")
         ))
     });
     let remedy = "correct `placement-ctl broker labels`, add brokers in other failure domains and rebalance, or \
