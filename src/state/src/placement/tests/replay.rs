@@ -2,6 +2,7 @@
 //! format are in tests/release/2cd13bd/README.md.
 
 use super::*;
+use scheduler::{Rejection, Reply};
 use std::collections::BTreeSet;
 use std::io::Read as _;
 use xxhash_rust::xxh3::Xxh3;
@@ -38,6 +39,21 @@ fn rows_hash(rig: &Rig) -> u64 {
     hasher.digest()
 }
 
+/// Version 0.3.0 writes a plural after a count of one. Replies are not stored, so their wording may differ.
+fn with_singulars(reply: Reply) -> Reply {
+    let Reply::Refused(rejection) = reply else {
+        return reply;
+    };
+    Reply::Refused(match rejection {
+        Rejection::Limit(text) => Rejection::Limit(text.replace("1 moves", "1 move")),
+        Rejection::Invalid(text) => Rejection::Invalid(text.replace("1 replicas", "1 replica")),
+        Rejection::ClusterNotEmpty(text) => {
+            Rejection::ClusterNotEmpty(text.replace("1 groups", "1 group"))
+        }
+        other => other,
+    })
+}
+
 fn replay(log: &Log<'_>) {
     let mut rig = Rig::new();
     let mut context = ApplyContext {
@@ -62,7 +78,7 @@ fn replay(log: &Log<'_>) {
             .reply;
         assert_eq!(
             Some(reply),
-            decode_peer_message(entry.reply),
+            decode_peer_message(entry.reply).map(with_singulars),
             "{command:?} at {context:?}"
         );
     }
