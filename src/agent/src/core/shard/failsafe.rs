@@ -52,10 +52,10 @@ impl Promise {
         let Some((node, leader)) = &self.to else {
             return assignment.peers.values().any(Peer::is_fenced);
         };
-        assignment.peers.get(node).is_none_or(|peer| {
-            // An agent stops its program before it registers again.
-            peer.address != leader.address || peer.epoch == leader.epoch && peer.is_fenced()
-        })
+        // The program reconnects to the address by itself, so it also supports a later registration there.
+        let has_address = |peer: &Peer| peer.address == leader.address;
+        let mut fenced = assignment.peers.values().filter(|peer| peer.is_fenced());
+        !assignment.peers.get(node).is_some_and(has_address) || fenced.any(has_address)
     }
 }
 
