@@ -154,7 +154,7 @@ test-tools: needs-test $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server) python-stubs
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
 
 test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
-	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet $(ARGS)) \
+	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet $(filter-out -%,$(ARGS))) \
 	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not $(STRESS_TESTS)')) \
 	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
 
