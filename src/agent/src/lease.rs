@@ -26,6 +26,8 @@ pub struct Lease {
     granted: LeadershipLease,
     /// The end at the last reading.
     end: Cell<Instant>,
+    /// When a reading last found a later end.
+    renewed: Cell<Time>,
     /// The length of a lease. Falls gradually: a short one may be a late response, or a new setting of the center.
     length: Cell<Duration>,
     /// The end of the lease from the followers, while the center is late.
@@ -51,6 +53,7 @@ impl Lease {
         Lease {
             granted,
             end: Cell::new(now),
+            renewed: Cell::default(),
             length: Cell::default(),
             failsafe: Cell::default(),
             guards: Arc::new(Mutex::new(Guards {
@@ -127,6 +130,7 @@ impl Lease {
         let left = end.map_or(Duration::ZERO, |end| end - Instant::now());
         if let Some(end) = end.filter(|end| *end > self.end.get()) {
             self.end.set(end);
+            self.renewed.set(clock::now());
             self.length.set(left.max(self.length.get() * 3 / 4));
         }
         left.saturating_sub(self.length.get() / PARTS)
@@ -138,6 +142,7 @@ impl Lease {
             allows_leading: is_granted || self.is_failsafe(),
             is_exclusive: is_granted && self.granted.is_exclusive(),
             length: self.length.get(),
+            renewed: self.renewed.get(),
         }
     }
 

@@ -16,6 +16,8 @@ pub struct LeaseState {
     /// The center stands behind it, which is not so while roles are only kept.
     pub is_exclusive: bool,
     pub length: Duration,
+    /// When the center last extended it.
+    pub renewed: Time,
 }
 
 #[derive(Debug)]

@@ -388,7 +388,13 @@ impl Core {
         if !self.all_replicas(|assignment| !assignment.shard.isr.contains(&self.me.node)) {
             wait += self.settings.timing.lag * SUCCESSOR_LAGS;
         }
-        self.since(since) >= wait
+        // The center must hear of the kill at once, or it may fence the leader and be left with an ISR of empty
+        // replicas. A lease outlasts the connection, so only a renewal shows that the center is within reach.
+        let confirmed = match is_exiting {
+            true => self.now,
+            false => self.lease.renewed,
+        };
+        confirmed >= since + wait
     }
 
     fn end(&mut self, fate: Fate, reason: String) {

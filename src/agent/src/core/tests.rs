@@ -297,3 +297,29 @@ fn a_successor_waits_for_a_failsafe_leader_that_has_registered_again() {
     }
     assert!(is_reached, "no leader has gone on after a restart");
 }
+
+/// A leader without a status keeps two frozen replicas in the ISR. If the center missed that they are killed, it would
+/// fence the leader first, and the only copy would no longer be eligible.
+#[test]
+fn frozen_replicas_are_not_killed_while_the_center_cannot_hear_of_it() {
+    let mut kills = std::collections::BTreeSet::new();
+    for seed in seeds(40) {
+        let mut world = World::new(seed, 3);
+        world.center.transfer(2);
+        for (at, successor) in [(1, 3), (2, 1)] {
+            world.run(4);
+            world.strike(at, Fault::StopFails, 100);
+            world.center.transfer(successor);
+        }
+        world.run(4);
+        world.strike(0, Fault::StatusFails, 100);
+        world.run(20 + seed as u32 % 10);
+        (0..3).for_each(|at| world.strike(at, Fault::LosesCenter, 20));
+        kills.insert(world.hosts.iter().filter(|host| host.position == 0).count());
+        world.settle();
+    }
+    assert!(
+        kills.contains(&0) && kills.contains(&2),
+        "the center is not lost both before and after the kills"
+    );
+}

@@ -86,7 +86,7 @@ impl Center {
         }
     }
 
-    fn fence(&mut self, node: u32) {
+    pub(super) fn fence(&mut self, node: u32) {
         self.set_isr(
             self.shard
                 .isr

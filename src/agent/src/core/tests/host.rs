@@ -228,7 +228,7 @@ impl Host {
         self.guard_deadline = self.guard_deadline.max(end);
         let allows_leading = now + LEASE / 5 < end;
         for event in std::mem::take(&mut self.events) {
-            let Some(core) = &mut self.core else { return };
+            let Some(core) = &mut self.core else { break };
             core.handle(
                 event,
                 now,
@@ -236,11 +236,16 @@ impl Host {
                     allows_leading,
                     is_exclusive: now + LEASE / 5 < self.lease_end,
                     length: LEASE,
+                    renewed: self.lease_end.saturating_sub(LEASE),
                 },
             );
             core.take_actions()
                 .into_iter()
                 .for_each(|action| self.act(action, now));
+        }
+        // An agent that ends its registration hands its shards over.
+        if self.core.is_none() && has_center {
+            center.fence(self.node);
         }
     }
 
