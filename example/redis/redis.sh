@@ -89,10 +89,17 @@ drop() {
     send "REPLICAOF NO ONE" "CLIENT KILL TYPE replica" "FLUSHALL ASYNC" "REPLICAOF 127.0.0.1 0"
 }
 
+ask() {
+    printf '%s\n' "INFO "{replication,persistence,keyspace} "HGET placement epoch" | redis-cli -s redis.sock 2>&1 || true
+}
+
 status() {
-    printf '%s\n' "INFO "{replication,persistence,keyspace} "HGET placement epoch" |
-        { redis-cli -s redis.sock 2>&1 || true; } | awk -F '[:,=\r]' '
-        /max number of clients|Broken pipe|Connection reset|Server closed/ { is_full = 1 }
+    local reply closed='max number of clients|Broken pipe|Connection reset|Server closed'
+    reply=$(ask)
+    # The CLIENT KILL of another hook may have closed the connection.
+    [[ ! $reply =~ $closed ]] || reply=$(ask)
+    awk -F '[:,=\r]' -v closed="$closed" <<<"$reply" '
+        $0 ~ closed { is_full = 1 }
         /^slave[0-9]+:/ && $7 == "online" { followers = followers separator "\"" $3 ":" $5 "\": " $9; separator = ", " }
         /^db[0-9]+:|^loading:1/ { has_data = 1 }
         /^[0-9]+$/ { epoch = $1 }

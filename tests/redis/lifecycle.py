@@ -2,7 +2,9 @@
 
 import os
 import signal
+import socket
 import sys
+import threading
 import time
 from collections.abc import Callable
 from functools import partial
@@ -24,6 +26,8 @@ from rig import (
     until,
     write_snapshot,
 )
+
+REQUEST_BYTES_MAX = 1024
 
 
 def followers(rig: AgentRig) -> list[int]:
@@ -292,6 +296,26 @@ def too_many_clients_cost_no_server(rig: AgentRig, _: Writer) -> None:
     connection.config_set("maxclients", 100)
 
 
+def status_whose_connection_is_killed_reports_no_problem(rig: AgentRig, _: Writer) -> None:
+    """The first connection is closed, as by the `CLIENT KILL` of another hook. Later ones reach the primary."""
+    path = rig.directory / "redis.sock"
+    target = rig.directory / f"host{rig.primary()}/redis.sock"
+    listener = socket.create_server(str(path), family=socket.AF_UNIX)
+
+    def close_first() -> None:
+        with listener, listener.accept()[0] as connection:
+            # redis-cli begins with requests of its own.
+            while (request := connection.recv(REQUEST_BYTES_MAX)) and b"replication" not in request:
+                connection.sendall(b"-ERR unknown\r\n")
+            path.unlink()
+            path.symlink_to(target)
+
+    threading.Thread(target=close_first, daemon=True).start()
+    variables = [f"PLACEMENT_DATA={rig.directory}", "PLACEMENT_SHARDS=cache/0"]
+    status = run("env", f"--chdir={rig.example}", *variables, "./redis.sh", "status")
+    assert '"leading": true' in status, status
+
+
 def transfer_closes_the_connections_of_the_old_primary(rig: AgentRig, _: Writer) -> None:
     connection = rig.local(rig.primary())
     before = connection.client_id()
@@ -379,6 +403,7 @@ TESTS: dict[str, Callable[[AgentRig, Writer], None]] = {
         full_memory_costs_no_server,
         old_primary_takes_no_write_after_its_successor,
         too_many_clients_cost_no_server,
+        status_whose_connection_is_killed_reports_no_problem,
         transfer_closes_the_connections_of_the_old_primary,
         snapshot_is_adopted_with_an_append_only_file,
         protected_mode_is_named_and_a_password_works,
