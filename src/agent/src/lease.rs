@@ -26,7 +26,9 @@ pub struct Lease {
     granted: LeadershipLease,
     /// The end at the last reading.
     end: Cell<Instant>,
-    /// When a reading last found a later end.
+    /// The end of the center's own grant at the last reading. Kept roles move only `end`.
+    exclusive_end: Cell<Option<std::time::Instant>>,
+    /// When a reading last found a later `exclusive_end`.
     renewed: Cell<Time>,
     /// The length of a lease. Falls gradually: a short one may be a late response, or a new setting of the center.
     length: Cell<Duration>,
@@ -53,6 +55,7 @@ impl Lease {
         Lease {
             granted,
             end: Cell::new(now),
+            exclusive_end: Cell::default(),
             renewed: Cell::default(),
             length: Cell::default(),
             failsafe: Cell::default(),
@@ -130,7 +133,6 @@ impl Lease {
         let left = end.map_or(Duration::ZERO, |end| end - Instant::now());
         if let Some(end) = end.filter(|end| *end > self.end.get()) {
             self.end.set(end);
-            self.renewed.set(clock::now());
             self.length.set(left.max(self.length.get() * 3 / 4));
         }
         left.saturating_sub(self.length.get() / PARTS)
@@ -138,6 +140,10 @@ impl Lease {
 
     pub fn state(&self) -> LeaseState {
         let is_granted = !self.remaining().is_zero();
+        let exclusive_end = self.granted.exclusive_until();
+        if self.exclusive_end.replace(exclusive_end) < exclusive_end {
+            self.renewed.set(clock::now());
+        }
         LeaseState {
             allows_leading: is_granted || self.is_failsafe(),
             is_exclusive: is_granted && self.granted.is_exclusive(),

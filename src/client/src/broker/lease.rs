@@ -108,8 +108,14 @@ impl LeadershipLease {
     /// Whether the center's own grant is valid at this moment, so that no other broker leads the same shards. Differs
     /// from [`holds`](LeadershipLease::holds) only with [`keep_roles`](super::Registration::keep_roles).
     pub fn is_exclusive(&self) -> bool {
-        self.ends()
-            .is_some_and(|it| tokio::time::Instant::now().into_std() < it.granted)
+        self.exclusive_until()
+            .is_some_and(|end| tokio::time::Instant::now().into_std() < end)
+    }
+
+    /// When the center's own grant ends or ended; `None` as for [`expires`](LeadershipLease::expires). Only an
+    /// acknowledged heartbeat makes it later.
+    pub fn exclusive_until(&self) -> Option<Instant> {
+        self.ends().map(|ends| ends.granted)
     }
 
     /// When the lease ends or ended, unless it is renewed; `None` if it was never granted or was ended early.
@@ -206,8 +212,10 @@ mod tests {
     fn kept_lease_is_not_exclusive_and_does_not_outlive_a_revocation() {
         let (lease, hour) = (LeadershipLease::default(), Duration::from_secs(3600));
         lease.renew(tokio::time::Instant::now().into_std(), Duration::ZERO);
+        let granted = lease.expires();
         lease.keep(hour);
         assert!(lease.holds() && !lease.is_exclusive());
+        assert_eq!(lease.exclusive_until(), granted);
         lease.end();
         lease.keep(hour);
         assert!(!lease.holds());
