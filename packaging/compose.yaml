@@ -2,7 +2,7 @@
 name: placement-center
 
 x-member: &member
-  image: placement-center:0.5.0
+  image: placement-center:0.6.0
   pull_policy: never
   command: [placement-member, run]
   environment:
