@@ -54,6 +54,7 @@ pub struct ShardReporter {
     restarts: Vec<wire::ShardRestarts>,
     /// When the center last confirmed that it has `shards`.
     confirmed: Option<Instant>,
+    center_time_ms: Option<u64>,
 }
 
 impl Broker {
@@ -68,6 +69,7 @@ impl Broker {
             restarts: Vec::new(),
             shards: Vec::new(),
             confirmed: None,
+            center_time_ms: None,
         }
     }
 }
@@ -108,6 +110,12 @@ impl ShardReporter {
         }
     }
 
+    /// The center's wall clock during the last [`send`](ShardReporter::send), in Unix milliseconds. `None` if that
+    /// call got no response or had nothing to send, or if the center is older than version 0.6.0.
+    pub fn center_time_ms(&self) -> Option<u64> {
+        self.center_time_ms
+    }
+
     /// Reports all shards, as of the layout's `revision`. Call it about ten times a second: it sends only what is due.
     /// Long details are cut. Cancel-safe.
     ///
@@ -116,6 +124,7 @@ impl ShardReporter {
     /// # Errors
     /// As for any request; a center of version 0.2.0 refuses it. Idempotent.
     pub async fn send(&mut self, revision: u64, mut shards: Vec<ShardStatus>) -> Result<(), Error> {
+        self.center_time_ms = None;
         let mut left = DETAILS_BYTES_MAX;
         for ShardStatus { detail, .. } in &mut shards {
             detail.truncate(detail.floor_char_boundary(left.min(DETAIL_BYTES_MAX)));
@@ -136,7 +145,7 @@ impl ShardReporter {
     }
 
     /// Returns whether the center needs a full report.
-    async fn call(&self, revision: u64, unchanged: bool) -> Result<bool, Error> {
+    async fn call(&mut self, revision: u64, unchanged: bool) -> Result<bool, Error> {
         let request = ReportShardsRequest {
             session: Some(self.session.clone()),
             sequence: self.sequence,
@@ -165,6 +174,8 @@ impl ShardReporter {
                     .await
             },
         );
-        Ok(pending.await?.needs_full)
+        let response = pending.await?;
+        self.center_time_ms = (response.time_ms > 0).then_some(response.time_ms);
+        Ok(response.needs_full)
     }
 }

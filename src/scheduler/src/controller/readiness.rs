@@ -20,6 +20,8 @@ const CATCH_UP_MS: Millis = 600_000;
 const REFUSAL_MS: Millis = 600_000;
 /// Replicas of each state whose detail a [`Readiness`] includes, which bounds its size.
 const DETAILS_MAX: usize = 1_000;
+/// Begins the detail of a ready replica that carries a warning about its broker.
+const WARNING_PREFIX: &str = "warning: ";
 
 /// Whether a shard works on a broker. Later variants are worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -85,7 +87,7 @@ pub struct Unready {
     pub node: NodeId,
     /// Whether the broker is the shard's leader.
     pub leads: bool,
-    /// Starting or failing.
+    /// Starting or failing. A ready replica is listed only for its [warning](Readiness::warnings), and not as leading.
     pub state: ShardState,
     /// See [`ShardStatus::detail`].
     pub detail: String,
@@ -96,7 +98,16 @@ impl Readiness {
     pub fn worst(&self, id: ShardId) -> Option<&Unready> {
         let rest = &self.unready[self.unready.partition_point(|it| it.shard < id)..];
         let own = rest.iter().take_while(|it| it.shard == id);
-        own.max_by_key(|it| (it.state, it.leads))
+        own.filter(|report| report.state != ShardState::Ready)
+            .max_by_key(|report| (report.state, report.leads))
+    }
+
+    /// What brokers find wrong with themselves although their replicas work, such as their clock.
+    pub fn warnings(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        self.unready
+            .iter()
+            .filter(|report| report.state == ShardState::Ready)
+            .filter_map(|report| Some((report.node, report.detail.strip_prefix(WARNING_PREFIX)?)))
     }
 
     /// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits
@@ -410,7 +421,11 @@ impl ShardReports {
                 ShardState::Failing,
                 format!("no report for {} s", silent / 1_000),
             ),
-            (ShardState::Ready, _) => return None,
+            (ShardState::Ready, _) => {
+                let detail = &reported.shards.get(&id)?.detail;
+                let warning = detail.starts_with(WARNING_PREFIX).then(|| detail.clone())?;
+                (ShardState::Ready, warning)
+            }
             (state, Some(handover)) if leads => (
                 state,
                 format!("waits for broker {} to stop", handover.from.node),
@@ -428,7 +443,7 @@ impl ShardReports {
         Some(Unready {
             shard: id,
             node,
-            leads,
+            leads: leads && state != ShardState::Ready,
             state,
             detail,
         })

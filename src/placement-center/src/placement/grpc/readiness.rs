@@ -57,7 +57,10 @@ pub(super) async fn report_shards(
     if request.asynchronous {
         services.readiness().declare_asynchronous(&session).await?;
     }
-    Ok(wire::ReportShardsResponse { needs_full })
+    Ok(wire::ReportShardsResponse {
+        needs_full,
+        time_ms: services.store().raft.handle.wall_ms(),
+    })
 }
 
 /// Takes the address out of a status. A bad one fails only its shard: the others depend on the same report.

@@ -265,7 +265,14 @@ pub(super) fn of_readiness(
         }
         Some(problem)
     });
-    problems.collect()
+    let warnings = readiness.warnings().take(NAMED_MAX).map(|(broker, text)| {
+        let (finding, remedy) = text
+            .split_once("; remedy: ")
+            .unwrap_or((text, "see the broker's log"));
+        let message = format!("broker {broker} reports that {finding}");
+        warning("broker_warning", message, remedy)
+    });
+    problems.chain(warnings).collect()
 }
 
 /// Shards that keep failing although they work in between, and brokers that are left empty after failures.
