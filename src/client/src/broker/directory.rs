@@ -131,6 +131,30 @@ impl DataDirectory {
             last_epoch,
         } = stored;
         let text = format!("directory={id}\ncluster={cluster_uuid}\nepoch={last_epoch}\n");
+        match self.replace(&text) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+                ) =>
+            {
+                self.overwrite(&text).map_err(|_| error)
+            }
+            result => result,
+        }
+    }
+
+    /// Needs no free block, so that a broker can start on a full disk and make room. The text fits into one sector,
+    /// which a disk writes whole.
+    fn overwrite(&self, text: &str) -> io::Result<()> {
+        let mut file = File::options().write(true).open(self.0.path.join(FILE))?;
+        let length = file.metadata()?.len() as usize;
+        let padding = "\n".repeat(length.saturating_sub(text.len()));
+        file.write_all([text, &padding].concat().as_bytes())?;
+        file.sync_all()
+    }
+
+    fn replace(&self, text: &str) -> io::Result<()> {
         let temporary = self.0.path.join(format!("{FILE}.new"));
         let mut file = File::create(&temporary)?;
         file.write_all(text.as_bytes())?;
