@@ -42,8 +42,9 @@ impl Replica {
             .filter(|_| shared.now_ms >= leader.expiry_ms)?;
         match self.limit? {
             _ if self.start >= end => Some(Subject::Expired(0)),
-            Limit::Bytes(bytes) if lineage.parents.is_empty() => Some(Subject::Expired(bytes)),
-            _ => None,
+            // An ancestor may stay for good, because it also has the keys of a quiet range.
+            Limit::Bytes(bytes) => Some(Subject::Expired(bytes)),
+            Limit::AgeMs(_) => None,
         }
     }
 }
