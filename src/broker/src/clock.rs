@@ -1,7 +1,164 @@
-//! The wall clock, which stamps records for their retention. Timeouts use tokio's monotonic clock.
+//! The time by which records are stamped and expire. Timeouts use tokio's monotonic clock.
+//!
+//! Either this machine's wall clock or the center's may be wrong. A record is stamped with the later of the two and
+//! expires by the earlier, so one wrong clock deletes nothing early.
 
-use std::time::UNIX_EPOCH;
+use std::ops::RangeInclusive;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Clocks agree if they are at most this far apart.
+pub(crate) const TOLERANCE_MS: u64 = 10_000;
+/// A jump of the reference counts only after this time, because the center may share this machine's clock.
+const SETTLE_MS: u64 = 60_000;
+/// A difference is still reported this long after it was seen, so that monitoring catches a brief one.
+const WARNING_MS: u64 = 30_000;
+/// One tick counts at most this much, because a virtual machine's monotonic clock can jump too.
+const TICK_MS_MAX: u64 = 1_000;
 
 pub(crate) fn unix_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+/// A second opinion on the wall clock. It reads no clock itself.
+#[derive(Default)]
+pub(crate) struct Reference {
+    source: Source,
+    /// The source's last accepted reading, plus the ticks since.
+    time_ms: u64,
+    ticked_ms: u64,
+    /// For how long the readings have differed from `time_ms`.
+    jump_age_ms: Option<u64>,
+    warning: Option<Warning>,
+}
+
+/// Later variants are better.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    /// The center has not responded yet.
+    #[default]
+    None,
+    /// The center is too old to tell its time, so only jumps of this machine's clock can be found.
+    Own,
+    Center,
+}
+
+struct Warning {
+    text: String,
+    until_ms: u64,
+}
+
+impl Reference {
+    /// Takes the monotonic time.
+    pub(crate) fn tick(&mut self, now_ms: u64) {
+        let elapsed_ms = (now_ms - self.ticked_ms).min(TICK_MS_MAX);
+        self.ticked_ms = now_ms;
+        self.time_ms = self.time_ms.saturating_add(elapsed_ms);
+        self.jump_age_ms = self.jump_age_ms.map(|age_ms| age_ms + elapsed_ms);
+        self.warning.take_if(|warning| warning.until_ms <= now_ms);
+    }
+
+    /// Takes the center's time, if its response had one, and this machine's before and after the request.
+    pub(crate) fn compare(&mut self, own: RangeInclusive<u64>, center_ms: Option<u64>) {
+        let Some(center_ms) = center_ms else {
+            return self.follow(Source::Own, *own.end());
+        };
+        self.follow(Source::Center, center_ms);
+        let (difference_ms, direction) = if *own.start() > center_ms {
+            (own.start() - center_ms, "ahead of")
+        } else {
+            (center_ms.saturating_sub(*own.end()), "behind")
+        };
+        if difference_ms <= TOLERANCE_MS {
+            return;
+        }
+        // The text stays the same, because each change sends the states of all shards again.
+        let warning = self.warning.get_or_insert_with(|| {
+            let seconds = Duration::from_millis(difference_ms).as_secs_f64().round();
+            let difference = humantime::format_duration(Duration::from_secs(seconds as u64));
+            let finding = format!("clock was found {difference} {direction} the center's");
+            log::warn!("this machine's {finding}");
+            Warning {
+                text: format!("its {finding}; remedy: synchronize the clocks of both machines"),
+                until_ms: 0,
+            }
+        });
+        warning.until_ms = self.ticked_ms + WARNING_MS;
+    }
+
+    fn follow(&mut self, source: Source, reading_ms: u64) {
+        if source < self.source {
+            return;
+        }
+        let has_jumped = source == self.source && reading_ms.abs_diff(self.time_ms) > TOLERANCE_MS;
+        if has_jumped && *self.jump_age_ms.get_or_insert(0) < SETTLE_MS {
+            return;
+        }
+        self.source = source;
+        self.time_ms = reading_ms;
+        self.jump_age_ms = None;
+    }
+
+    /// The time for a new record.
+    pub(crate) fn latest(&self, own_ms: u64) -> u64 {
+        own_ms.max(self.time_ms)
+    }
+
+    /// The time by which records expire. It lies in 1970 until the center has responded.
+    pub(crate) fn earliest(&self, own_ms: u64) -> u64 {
+        own_ms.min(self.time_ms)
+    }
+
+    pub(crate) fn warning(&self) -> Option<&str> {
+        self.warning.as_ref().map(|warning| warning.text.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1 << 40;
+    const DAY_MS: u64 = 86_400_000;
+
+    #[test]
+    fn one_wrong_clock_is_reported_and_ages_no_record() {
+        for (own_ms, center_ms, finding) in [
+            (NOW_MS + DAY_MS, NOW_MS, "1day ahead of"),
+            (NOW_MS - DAY_MS, NOW_MS, "1day behind"),
+            (NOW_MS, NOW_MS + DAY_MS, "1day behind"),
+            (NOW_MS, NOW_MS - DAY_MS, "1day ahead of"),
+        ] {
+            let mut reference = Reference::default();
+            assert!(reference.earliest(own_ms) <= NOW_MS);
+            reference.compare(own_ms..=own_ms, Some(center_ms));
+            assert!(reference.earliest(own_ms) <= NOW_MS && reference.latest(own_ms) >= NOW_MS);
+            assert!(reference.warning().unwrap().contains(finding));
+            reference.tick(WARNING_MS);
+            assert_eq!(reference.warning(), None);
+        }
+    }
+
+    #[test]
+    fn slow_response_is_no_difference() {
+        let mut reference = Reference::default();
+        reference.compare(NOW_MS - DAY_MS..=NOW_MS + DAY_MS, Some(NOW_MS));
+        assert_eq!(reference.warning(), None);
+    }
+
+    #[test]
+    fn jump_of_the_only_clock_counts_once_it_has_lasted() {
+        for center_tells_time in [true, false] {
+            let mut reference = Reference::default();
+            reference.compare(NOW_MS..=NOW_MS, center_tells_time.then_some(NOW_MS));
+            for elapsed_ms in (0..=SETTLE_MS).step_by(1_000) {
+                let own_ms = NOW_MS + DAY_MS + elapsed_ms;
+                reference.tick(elapsed_ms);
+                reference.compare(own_ms..=own_ms, center_tells_time.then_some(own_ms));
+                assert_eq!(
+                    reference.earliest(own_ms) == own_ms,
+                    elapsed_ms == SETTLE_MS
+                );
+            }
+        }
+    }
 }

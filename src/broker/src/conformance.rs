@@ -61,6 +61,7 @@ pub fn check<L: Log>(
         id,
         states: vec![Content::default()],
         committed: 0,
+        committed_max: 0,
     });
     for step in 0..STEPS {
         let draw = |salt: u64, bound: u64| {
@@ -166,6 +167,8 @@ struct Model {
     /// Every state since the last sync, to any of which a restart may lead.
     states: Vec<Content>,
     committed: u64,
+    /// The highest commit offset before any reset since the last sync.
+    committed_max: u64,
 }
 
 fn ensure(holds: bool, otherwise: impl std::fmt::Display) -> io::Result<()> {
@@ -207,6 +210,7 @@ impl Model {
             start,
             records: Vec::new(),
         });
+        self.committed_max = self.committed_max.max(self.committed);
         self.committed = start;
         log.reset(self.id, start)?;
         ensure(
@@ -216,14 +220,7 @@ impl Model {
     }
 
     fn expire(&mut self, log: &mut impl Log, oldest_ms: u64) -> io::Result<()> {
-        log.expire(
-            self.id,
-            Retention {
-                keep_from: self.committed,
-                oldest_ms,
-                bytes_max: u64::MAX,
-            },
-        )?;
+        log.expire(self.id, Retention::older_than(oldest_ms, self.committed))?;
         let start = log.extent(self.id).offsets.start;
         ensure(
             (self.content().start..=self.committed).contains(&start),
@@ -246,6 +243,7 @@ impl Model {
     }
 
     fn sync(&mut self) {
+        self.committed_max = 0;
         self.states.drain(..self.states.len() - 1);
     }
 
@@ -260,7 +258,11 @@ impl Model {
                 found.end()
             ),
         )?;
-        self.committed = self.committed.clamp(found.start, found.end());
+        // The restart may have undone a reset.
+        let committed = self
+            .committed
+            .max(log.stored_commit(self.id).min(self.committed_max));
+        self.committed = committed.clamp(found.start, found.end());
         self.states = vec![found];
         Ok(())
     }
@@ -281,6 +283,10 @@ impl Model {
         ensure(
             expected.end() == 0 || log.shards().contains(&id),
             format_args!("{id:?} is not listed"),
+        )?;
+        ensure(
+            log.stored_commit(id) <= self.committed,
+            format_args!("{id:?} stores a commit offset beyond its committed records"),
         )?;
         let found = Content::read(log, id, bytes)?;
         found

@@ -1,7 +1,7 @@
 //! What a broker needs from its storage.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +14,7 @@ use crate::ShardId;
 pub(crate) const HEADER_BYTES: usize = 24;
 /// Holds the broker epoch of the last run, if that run closed its log.
 const CLEAN_SHUTDOWN_FILE: &str = "stopped";
+const EPOCH_DIGITS_MAX: usize = 20;
 
 /// An entry of a shard's log. A [`Log`] must return it exactly as it got it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +80,23 @@ pub struct Retention {
     pub oldest_ms: u64,
     /// Older records have expired if the newer ones take this much. `u64::MAX` if there is no such limit.
     pub bytes_max: u64,
+    /// A later time lies in the future, and so is wrong. Such a record has expired if one after it has.
+    pub newest_ms: u64,
+}
+
+impl Retention {
+    /// After every real time, and still positive for a log that stores times with a sign.
+    pub(crate) const END_OF_TIME_MS: u64 = i64::MAX as u64;
+
+    /// The records before `keep_from` that are older than `oldest_ms`.
+    pub(crate) fn older_than(oldest_ms: u64, keep_from: u64) -> Retention {
+        Retention {
+            keep_from,
+            oldest_ms,
+            bytes_max: u64::MAX,
+            newest_ms: Retention::END_OF_TIME_MS,
+        }
+    }
 }
 
 /// The part of a sync that runs on another thread.
@@ -91,7 +109,8 @@ pub type SyncJob = Box<dyn FnOnce() -> io::Result<()> + Send>;
 /// * A change is visible at once, and durable after the next sync. A crash may undo each shard's latest unsynced
 ///   changes, but not an earlier one alone.
 /// * A change that fails has no effect. Its replica is reported as failing until an `append` without records succeeds.
-/// * A read of corrupt data fails with [`ErrorKind::InvalidData`]. The replica is then copied anew from another broker.
+/// * A read of corrupt data fails with [`ErrorKind::InvalidData`]. The replica is then [repaired](Log::repair), or
+///   else copied anew from another broker.
 pub trait Log: Send + 'static {
     /// The shards that it has.
     fn shards(&self) -> Vec<ShardId>;
@@ -137,8 +156,26 @@ pub trait Log: Send + 'static {
     /// takes such records back.
     fn commit(&mut self, _shard: ShardId, _end: u64) {}
 
+    /// The `end` of a recent [`Log::commit`], if the log stores that with its syncs. A `truncate` or `reset` must lower
+    /// it. After a restart, the records below it can be read and expired even while too few replicas are in sync.
+    fn stored_commit(&self, _shard: ShardId) -> u64 {
+        0
+    }
+
+    /// The ranges of a shard that are known to be unreadable, in order, if the log can [repair](Log::repair) them.
+    /// [`Log::epoch_at`] must still work there. It is called often, so answer from memory.
+    fn damaged_ranges(&self, _shard: ShardId) -> Vec<Range<u64>> {
+        Vec::new()
+    }
+
+    /// Replaces the first records of the [damaged range](Log::damaged_ranges) that begins at `offset` with another
+    /// replica's, durably. If it fails for another reason than a full disk, the replica is copied anew.
+    fn repair(&mut self, _shard: ShardId, _offset: u64, _records: &[Record]) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     /// May delete the first records of a shard, as far as they have expired. Called every second if its group has a
-    /// retention.
+    /// retention. To match the leader's first offset, it is also called with an `oldest_ms` in the far future.
     fn expire(&mut self, _shard: ShardId, _retention: Retention) -> io::Result<()> {
         Ok(())
     }
@@ -146,6 +183,13 @@ pub trait Log: Send + 'static {
 
 pub(crate) fn corrupt(cause: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, cause.into())
+}
+
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
 }
 
 /// A broker's data directory, locked against other processes. The names `placement-identity*` and `stopped` are taken.
@@ -193,14 +237,24 @@ impl Directory {
             .unwrap_or(0)
     }
 
+    /// Overwrites the file in place, which works on a full disk.
     pub(crate) fn set_clean_shutdown(&self, epoch: u64) -> io::Result<()> {
-        if self.clean_shutdown() == epoch {
-            return Ok(());
+        let write = || {
+            let mut file = File::options()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(self.path.join(CLEAN_SHUTDOWN_FILE))?;
+            file.write_all(format!("{epoch:<EPOCH_DIGITS_MAX$}").as_bytes())?;
+            file.sync_all()?;
+            sync_path(&self.path)
+        };
+        let was_unmarked = self.clean_shutdown() == 0;
+        match write() {
+            // Without the mark, the last run counts as crashed, which is always safe.
+            Err(error) if is_full(&error) && was_unmarked => Ok(()),
+            result => result,
         }
-        let path = self.path.join(CLEAN_SHUTDOWN_FILE);
-        fs::write(&path, epoch.to_string())?;
-        sync_path(&path)?;
-        sync_path(&self.path)
     }
 }
 

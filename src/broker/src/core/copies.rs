@@ -9,7 +9,7 @@ use placement_client::broker::CopyProgress;
 use placement_client::cluster::Layout;
 
 use super::leader::Progress;
-use super::message::Update;
+use super::message::{Update, entry_bytes};
 use super::replica::Replica;
 use super::{Core, Key, MESSAGE_BYTES, Shared};
 
@@ -108,7 +108,7 @@ impl Intake {
             shared
                 .copies
                 .incoming
-                .settle(&mut self.credit, update.bytes());
+                .settle(&mut self.credit, entry_bytes(&update.records));
         }
         self.leader_bytes = update.log_bytes;
         self.latest = Totals {

@@ -4,7 +4,7 @@ use placement_client::cluster::IsrMember;
 
 use super::copies::Intake;
 use super::message::{Kind, Position, Update};
-use super::replica::Replica;
+use super::replica::{Replica, Tip};
 use super::{Link, RETRY_MS, Shared};
 use crate::Record;
 
@@ -16,6 +16,19 @@ pub(super) struct Follower {
     /// The positions up to this sequence are about a log that has been cut since.
     outdated: u64,
     pub(super) intake: Intake,
+    pub(super) leader_start: LeaderStart,
+    /// A leader of version 0.5.0 knows no patches, but sends damaged records again if the next position ends here.
+    pub(super) refetch_from: Option<u64>,
+}
+
+/// The first offset of the leader's log.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LeaderStart {
+    #[default]
+    Unknown,
+    /// The leader is of version 0.5.0, in which each replica expires its own records.
+    NotSent,
+    At(u64),
 }
 
 impl Replica {
@@ -37,28 +50,37 @@ impl Replica {
 
     pub(super) fn tick_follower(&mut self, shared: &mut Shared) {
         if let Some(follower) = &self.follower
-            && (!follower.is_answered || self.damage.is_some())
+            && (!follower.is_answered || self.needs_copy())
             && shared.now_ms >= follower.asked_ms + RETRY_MS
         {
             self.ask_leader(shared);
         }
     }
 
-    pub(super) fn next_position(&self, leader: u32, shared: &mut Shared) -> Option<Position> {
+    pub(super) fn next_position(&mut self, leader: u32, shared: &mut Shared) -> Option<Position> {
+        let is_damaged = self.needs_copy();
         let follower = self
             .follower
-            .as_ref()
+            .as_mut()
             .filter(|_| leader == self.shard.leader)?;
-        let synced = self.synced?;
+        let mut synced = self.synced?;
+        // The leader takes such a position unchecked, so it must have checked the real one.
+        let refetch_from = follower
+            .refetch_from
+            .take()
+            .filter(|end| follower.is_answered && *end < synced.end);
+        if let Some(end) = refetch_from {
+            synced = Tip { end, epoch: 0 };
+        }
         Some(Position {
             shard: self.id,
             leader_epoch: self.shard.leader_epoch,
             sequence: shared.next_sequence(),
             end: synced.end,
             last_epoch: synced.epoch,
-            needs_answer: !follower.is_answered,
+            needs_answer: !follower.is_answered || refetch_from.is_some(),
             is_failing: self.failure.is_some(),
-            is_damaged: self.damage.is_some(),
+            is_damaged,
             credit: shared.copies.is_limited().then_some(follower.intake.credit),
         })
     }
@@ -73,13 +95,22 @@ impl Replica {
         let Some(follower) = self.follower.as_mut().filter(|_| is_from_leader) else {
             return;
         };
+        let leader_start = update.start.map_or(LeaderStart::NotSent, LeaderStart::At);
+        let has_start_moved = leader_start > follower.leader_start;
+        follower.leader_start = follower.leader_start.max(leader_start);
+        let is_refetched = leader_start == LeaderStart::NotSent
+            && self.damage.is_some()
+            && update.begin < self.tip.end;
         match Kind::try_from(update.kind) {
             Ok(kind @ (Kind::Records | Kind::Probe)) => {
                 follower.is_answered = true;
                 if self.shard.learners.contains(&shared.me.node) {
                     follower.intake.record(&update, shared);
                 }
-                if kind == Kind::Probe {
+                if is_refetched {
+                    self.apply_patch(update.begin, &update.records, shared);
+                }
+                if kind == Kind::Probe || is_refetched {
                     self.tell_leader(shared);
                 }
                 self.extend(update, shared);
@@ -107,7 +138,15 @@ impl Replica {
                 }
             }
             Ok(Kind::Ask) => self.ask_leader(shared),
+            // The damaged records have expired on the leader.
+            Ok(Kind::Restart) if is_refetched => {
+                self.delete_before(update.offset, shared);
+                self.ask_leader(shared);
+            }
             Ok(Kind::Truncate | Kind::Restart) | Err(_) => {}
+        }
+        if has_start_moved {
+            self.follow_start(shared);
         }
     }
 
@@ -116,9 +155,7 @@ impl Replica {
             return self.ask_leader(shared);
         };
         let new = update.records.into_iter().skip(known as usize);
-        let records: Vec<Record> = new
-            .map(|entry| Record::new(entry.epoch, entry.time_ms, entry.value))
-            .collect();
+        let records: Vec<Record> = new.map(Record::from).collect();
         if records.is_empty() || self.write(&records, shared).is_ok() {
             self.commit(update.committed.min(self.tip.end), shared);
         }

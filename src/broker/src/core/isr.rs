@@ -121,11 +121,14 @@ impl Progress {
         self.matched.is_some() && (self.goal.is_none() || was_quick)
     }
 
-    fn may_join(&self, shared: &Shared) -> bool {
+    fn is_live(&self, shared: &Shared) -> bool {
         let peer = shared.peer(self.member.node);
-        peer.is_live
-            && !peer.is_stopping
-            && peer.epoch == self.member.epoch
+        peer.is_live && peer.epoch == self.member.epoch
+    }
+
+    fn may_join(&self, shared: &Shared) -> bool {
+        self.is_live(shared)
+            && !shared.peer(self.member.node).is_stopping
             && !self.position.is_failing
     }
 }
@@ -140,9 +143,28 @@ impl Replica {
             })
     }
 
-    /// Whether a follower may discard its log. Below `min_isr`, the center also counts on replicas outside the ISR.
-    pub(super) fn can_do_without(&self, node: u32) -> bool {
-        !self.counts_on(node) && self.shard.isr.len() >= self.min_isr && self.damage.is_none()
+    /// Below `min_isr`, the center can elect only the in-sync and the eligible replicas, so what all of them have is
+    /// committed. A new leader thus serves reads even if its followers' disks are too full to rejoin the ISR.
+    fn commit_with_eligible(&mut self, shared: &mut Shared) -> Option<()> {
+        let mut end = self.synced.map(|tip| tip.end);
+        let leader = self.leader.as_ref()?;
+        let mut earlier_commit_max = leader.earlier_commit_max;
+        for progress in &leader.followers {
+            let node = progress.member.node;
+            if self.shard.elr.contains(&node) {
+                // A broker that has lost data is no longer eligible by the time that it is live again.
+                let matched = progress.matched.filter(|_| progress.is_live(shared));
+                earlier_commit_max = earlier_commit_max.min(matched.unwrap_or(u64::MAX));
+                end = end.min(matched);
+            } else if self.counts_on(node) {
+                end = end.min(progress.matched);
+            }
+        }
+        self.leader.as_mut()?.earlier_commit_max = earlier_commit_max;
+        if self.shard.isr.len() + self.shard.elr.len() >= self.min_isr {
+            self.commit(end?, shared);
+        }
+        Some(())
     }
 
     pub(super) fn advance_commit(&mut self, shared: &mut Shared) {
@@ -154,6 +176,9 @@ impl Replica {
             return;
         };
         if self.shard.isr.len() < self.min_isr && !mistake!(CommitsBelowMinIsr) {
+            if !mistake!(ForgetsCommit) {
+                self.commit_with_eligible(shared);
+            }
             return;
         }
         let is_joining = |progress: &Progress| {
@@ -173,20 +198,32 @@ impl Replica {
 
     fn is_in_sync(&self, leader: &Leader, progress: &Progress, shared: &Shared) -> bool {
         let node = progress.member.node;
+        let lags = progress
+            .goal
+            .is_some_and(|(_, since_ms)| shared.now_ms > since_ms + shared.lag_ms);
         if self.shard.isr.contains(&node) {
-            let lags = progress
-                .goal
-                .is_some_and(|(_, since_ms)| shared.now_ms > since_ms + shared.lag_ms);
-            return !lags && !progress.position.is_failing;
+            return (!lags || self.keeps_silent_followers()) && !progress.position.is_failing;
         }
         let needed = if mistake!(AdmitsIncomplete) {
             0
         } else {
             self.committed.max(leader.inherited)
         };
-        self.shard.replicas.contains(&node) && progress.matched >= Some(needed) && progress.may_join(shared)
-  // Below `min_isr` nothing commits, so a follower that has hung would have every committed record.
-  && progress.goal.is_none_or(|(_, since_ms)| shared.now_ms <= since_ms + shared.lag_ms)
+        // Below `min_isr` nothing is appended, so a follower that has hung would have every committed record.
+        !lags
+            && self.shard.replicas.contains(&node)
+            && progress.matched >= Some(needed)
+            && progress.may_join(shared)
+    }
+
+    /// With a `min_isr` of 1, a follower that leaves the ISR can no longer be elected, although the fault may be this
+    /// leader's. So it stays until a commit or a seal waits for it.
+    pub(super) fn keeps_silent_followers(&self) -> bool {
+        let is_sealing = !self.is_open() && self.sealed_end().is_none();
+        self.min_isr <= 1
+            && self.shard.isr.len() > 1
+            && self.committed == self.tip.end
+            && !is_sealing
     }
 
     fn due_subject(&self, leader: &Leader, shared: &Shared) -> Option<Subject> {
@@ -271,6 +308,8 @@ impl Replica {
             (Verdict::Accepted(shard_epoch), Subject::Isr(_)) => {
                 proposals.settle();
                 self.shard.isr = proposed;
+                // Unknown until the layout shows this shard epoch.
+                self.shard.elr.clear();
                 self.shard.shard_epoch = shard_epoch;
             }
             (Verdict::Unknown, Subject::Isr(_)) if !mistake!(ForgetsUnansweredProposal) => {

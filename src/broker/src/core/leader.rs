@@ -20,6 +20,10 @@ const COMMIT_GRACE_MS: u64 = 5_000;
 pub(super) struct Leader {
     /// The end of the log when the epoch began. An earlier leader may have committed all of that.
     pub(super) inherited: u64,
+    /// No earlier leader has committed more. Below `inherited` if an eligible replica has less.
+    pub(super) earlier_commit_max: u64,
+    /// What it has yet to read before a damaged follower may discard its log.
+    pub(super) unverified: Option<Range<u64>>,
     pub(super) followers: Vec<Progress>,
     pub(super) proposals: Proposals,
     appended_bytes: u64,
@@ -44,6 +48,7 @@ pub(super) struct Progress {
     pub(super) sent: u64,
     sent_ms: u64,
     sent_commit: u64,
+    sent_start: u64,
     /// It is far behind, and gets one batch at a time.
     awaits_ack: bool,
     /// It may discard its log at any moment.
@@ -73,6 +78,7 @@ impl Leader {
     pub(super) fn new(inherited: u64) -> Leader {
         Leader {
             inherited,
+            earlier_commit_max: inherited,
             ..Leader::default()
         }
     }
@@ -145,11 +151,13 @@ impl Replica {
         let Some(leader) = &mut self.leader else {
             return;
         };
-        for progress in leader
-            .followers
-            .iter_mut()
-            .filter(|progress| progress.answer.is_none())
-        {
+        for progress in &mut leader.followers {
+            if progress.goal.is_none() && shared.contacts.take_probe(progress.member.node) {
+                progress.goal = Some((self.tip.end, shared.now_ms));
+            }
+            if progress.answer.is_some() {
+                continue;
+            }
             let is_overdue =
                 progress.goal.is_some() && shared.now_ms >= progress.sent_ms + RETRY_MS;
             let kind = match progress.matched {
@@ -158,6 +166,7 @@ impl Replica {
                 Some(_) if progress.sent_commit < self.committed.min(progress.sent) => {
                     Kind::Records
                 }
+                Some(_) if progress.sent_start < self.start => Kind::Records,
                 _ => continue,
             };
             progress.answer = Some(Answer::of(kind));
@@ -212,7 +221,9 @@ impl Replica {
 
     pub(super) fn committed_offsets(&self) -> Result<Range<u64>, Error> {
         match &self.leader {
-            Some(leader) if self.committed >= leader.inherited => Ok(self.start..self.committed),
+            Some(leader) if self.committed >= leader.earlier_commit_max => {
+                Ok(self.start..self.committed)
+            }
             _ => Err(Error::unavailable(
                 "the new leader has yet to learn from enough in-sync replicas what is committed",
             )),
@@ -256,7 +267,7 @@ impl Replica {
         // Nothing is sent to a registration that the layout does not show yet.
         let is_current = position.leader_epoch == self.shard.leader_epoch
             && from.epoch == shared.peer(from.node).epoch;
-        let may_restart = position.is_damaged && self.can_do_without(from.node);
+        let may_restart = position.is_damaged && self.may_discard_log(from.node);
         let offsets = self.start..=self.tip.end;
         let progress = self.progress(from.node).filter(|known| {
             is_current
@@ -349,6 +360,7 @@ impl Replica {
             shard: self.id,
             leader_epoch: self.shard.leader_epoch,
             committed: self.committed,
+            start: Some(self.start),
             ..Update::default()
         };
         if is_learner {
@@ -398,6 +410,7 @@ impl Replica {
         progress.sent += records.len() as u64;
         progress.sent_ms = shared.now_ms;
         progress.sent_commit = update.committed.min(progress.sent);
+        progress.sent_start = offsets.start;
         if !records.is_empty() {
             progress.awaits_ack = allowance.is_some() || !is_counted && progress.sent < end;
             if is_learner {
@@ -414,20 +427,7 @@ impl Replica {
                 );
             }
         }
-        update.records = records
-            .into_iter()
-            .map(
-                |Record {
-                     epoch,
-                     time_ms,
-                     value,
-                 }| Entry {
-                    epoch,
-                    time_ms,
-                    value,
-                },
-            )
-            .collect();
+        update.records = records.into_iter().map(Entry::from).collect();
         Some(update)
     }
 }

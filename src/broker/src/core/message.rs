@@ -5,7 +5,7 @@ use placement_client::cluster::IsrMember;
 use prost::Message as _;
 
 use crate::storage::HEADER_BYTES;
-use crate::{Error, ShardId};
+use crate::{Error, Record, ShardId};
 
 /// What one broker tells another about any number of shards.
 #[derive(Clone, Debug)]
@@ -35,6 +35,23 @@ pub(crate) struct Envelope {
     pub(super) positions: Vec<Position>,
     #[prost(message, repeated, tag = "3")]
     pub(super) updates: Vec<Update>,
+    /// A broker of version 0.5.0 ignores them.
+    #[prost(message, repeated, tag = "4")]
+    pub(super) patches: Vec<Patch>,
+}
+
+/// Asks for records that the sender cannot read, or supplies the first of them.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Patch {
+    #[prost(message, required, tag = "1")]
+    pub(super) shard: ShardId,
+    #[prost(uint64, tag = "2")]
+    pub(super) begin: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) end: u64,
+    /// Empty in a request.
+    #[prost(message, repeated, tag = "4")]
+    pub(super) records: Vec<Entry>,
 }
 
 /// Where a follower's synced log ends.
@@ -58,7 +75,7 @@ pub(crate) struct Position {
     /// It cannot write now.
     #[prost(bool, tag = "7")]
     pub(super) is_failing: bool,
-    /// It cannot read some of its records, and wants to start over.
+    /// It can neither read nor repair some of its records, and wants to start over.
     #[prost(bool, tag = "8")]
     pub(super) is_damaged: bool,
     /// The bytes that a learner with a copy rate takes next.
@@ -95,6 +112,9 @@ pub(crate) struct Update {
     /// For a learner: what the leader has appended in this epoch.
     #[prost(uint64, tag = "11")]
     pub(super) appended_bytes: u64,
+    /// The leader's first offset. A leader of version 0.5.0 leaves it out.
+    #[prost(uint64, optional, tag = "12")]
+    pub(super) start: Option<u64>,
 }
 
 /// A record.
@@ -122,11 +142,25 @@ pub(super) enum Kind {
     Restart = 4,
 }
 
-impl Update {
-    pub(super) fn bytes(&self) -> u64 {
-        self.records
-            .iter()
-            .map(|entry| (HEADER_BYTES + entry.value.len()) as u64)
-            .sum()
+impl From<Record> for Entry {
+    fn from(record: Record) -> Entry {
+        Entry {
+            epoch: record.epoch,
+            time_ms: record.time_ms,
+            value: record.value,
+        }
     }
+}
+
+impl From<Entry> for Record {
+    fn from(entry: Entry) -> Record {
+        Record::new(entry.epoch, entry.time_ms, entry.value)
+    }
+}
+
+pub(super) fn entry_bytes(entries: &[Entry]) -> u64 {
+    entries
+        .iter()
+        .map(|entry| (HEADER_BYTES + entry.value.len()) as u64)
+        .sum()
 }

@@ -6,14 +6,17 @@
 //! Messages may be lost, late or duplicated. The driver must make sure of their sender.
 //!
 //! A follower tells its leader where its synced log ends. The leader has it truncate until that log is a prefix of its
-//! own, and from then on pushes new records. A shard without new records causes no messages.
+//! own, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
 
+mod contacts;
 mod copies;
 mod follower;
 mod isr;
 mod leader;
 mod message;
+mod repair;
 mod replica;
+mod retention;
 mod sealing;
 mod status;
 #[cfg(test)]
@@ -32,7 +35,10 @@ pub use message::Message;
 pub use status::Status;
 
 use crate::{Error, Log, Record, ShardId, SyncJob};
+use contacts::Contacts;
 use copies::Copies;
+use message::entry_bytes;
+use repair::{PATCH_BYTES, PatchTask, VERIFY_BYTES};
 use replica::Replica;
 
 /// A message is full at this size, so that a copy delays the records behind it only briefly.
@@ -122,6 +128,9 @@ struct Shared {
     outboxes: BTreeMap<Link, Outbox>,
     events: Vec<Event>,
     copies: Copies,
+    contacts: Contacts,
+    /// What is left of [`VERIFY_BYTES`] in this scan.
+    verify_bytes: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -138,9 +147,14 @@ struct Outbox {
     urgent: BTreeSet<Key>,
     last: Key,
     catching_up: BTreeSet<Key>,
+    patches: BTreeSet<(Key, PatchTask)>,
 }
 
 impl Outbox {
+    fn is_empty(&self) -> bool {
+        self.urgent.is_empty() && self.catching_up.is_empty() && self.patches.is_empty()
+    }
+
     fn pop(&mut self) -> Option<Key> {
         let later = self
             .urgent
@@ -190,6 +204,8 @@ impl Core {
             outboxes: BTreeMap::new(),
             events: Vec::new(),
             copies: Copies::default(),
+            contacts: Contacts::default(),
+            verify_bytes: 0,
         };
         let replicas = stored
             .into_iter()
@@ -244,6 +260,12 @@ impl Core {
                 None => replica.set_aside(shared),
             }
         }
+        let leaders = self.replicas.values().flat_map(|replica| &replica.leader);
+        let followers = leaders
+            .flat_map(|leader| &leader.followers)
+            .map(|progress| progress.member.node)
+            .filter(|node| shared.peer(*node).is_live);
+        shared.contacts.set_followers(followers.collect());
         self.configure_copies(layout);
     }
 
@@ -254,6 +276,8 @@ impl Core {
             .refill(now_ms.saturating_sub(self.shared.now_ms));
         self.shared.now_ms = now_ms;
         if now_ms >= self.scanned_ms + SCAN_MS {
+            self.shared.contacts.tick(now_ms - self.scanned_ms);
+            self.shared.verify_bytes = VERIFY_BYTES;
             self.scanned_ms = now_ms;
             if let Some((keys, _)) = self
                 .syncing
@@ -273,7 +297,9 @@ impl Core {
         self.shared.copies.tick_ms().unwrap_or(SCAN_MS)
     }
 
-    /// Deletes the records that have expired at this Unix time. Call it every second.
+    /// Deletes the records that have expired at this Unix time. Call it every second. A leader's decision holds for all
+    /// replicas, so pass the earlier of your own time and
+    /// [the center's](placement_client::broker::ShardReporter::center_time_ms), and the later one to [`Core::append`].
     pub fn expire(&mut self, time_ms: u64) {
         for replica in self.replicas.values_mut() {
             replica.expire(time_ms, &mut self.shared);
@@ -321,9 +347,18 @@ impl Core {
             to,
             positions,
             updates,
+            patches,
         } = message.0;
         if to != self.shared.me {
             return;
+        }
+        if !positions.is_empty() {
+            self.shared.contacts.heard_from(from.node);
+        }
+        for patch in patches {
+            if let Some(replica) = self.replicas.get_mut(&key(patch.shard)) {
+                replica.receive_patch(from.node, patch, &mut self.shared);
+            }
         }
         for position in positions {
             if let Some(replica) = self.replicas.get_mut(&key(position.shard)) {
@@ -344,7 +379,7 @@ impl Core {
             .shared
             .outboxes
             .iter()
-            .filter(|(_, outbox)| !outbox.urgent.is_empty() || !outbox.catching_up.is_empty());
+            .filter(|(_, outbox)| !outbox.is_empty());
         ready.map(|(link, _)| *link)
     }
 
@@ -360,6 +395,17 @@ impl Core {
             ..Envelope::default()
         };
         let mut bytes = 0;
+        while bytes < PATCH_BYTES
+            && let Some((key, task)) = shared.outboxes.get_mut(&link)?.patches.pop_first()
+        {
+            let Some(replica) = self.replicas.get_mut(&key) else {
+                continue;
+            };
+            for patch in replica.build_patches(task, shared) {
+                bytes += entry_bytes(&patch.records);
+                envelope.patches.push(patch);
+            }
+        }
         while bytes < MESSAGE_BYTES
             && let Some(key) = shared.outboxes.get_mut(&link)?.pop()
         {
@@ -371,11 +417,12 @@ impl Core {
                     .positions
                     .extend(replica.next_position(node, shared));
             } else if let Some(update) = replica.next_update(envelope.to, shared) {
-                bytes += update.bytes();
+                bytes += entry_bytes(&update.records);
                 envelope.updates.push(update);
             }
         }
-        (envelope.positions.len() + envelope.updates.len() > 0).then_some(Message(envelope))
+        (envelope.positions.len() + envelope.updates.len() + envelope.patches.len() > 0)
+            .then_some(Message(envelope))
     }
 
     /// Says that messages to or from a leader may have been lost, which spares the wait for a retry.

@@ -9,12 +9,17 @@ use placement_client::cluster::{GroupSettings, Shard};
 
 use super::follower::Follower;
 use super::leader::Leader;
+use super::repair::Damage;
+use super::retention::Sighting;
 use super::status::Traffic;
 use super::{Event, RETRY_MS, Shared, key, mistake};
 use crate::storage::{bytes_of, corrupt};
-use crate::{Error, Log, Record, Retention, ShardId};
+use crate::{Error, Log, Record, ShardId};
 
 const RETENTION: &str = "retention";
+
+/// A commit offset waits this long for a sync of later records, before it gets one of its own.
+const COMMIT_SYNC_MS: u64 = 500;
 
 #[derive(Default)]
 pub(super) struct Replica {
@@ -32,15 +37,17 @@ pub(super) struct Replica {
     pub(super) synced: Option<Tip>,
     syncing: Option<Tip>,
     pub(super) committed: u64,
+    /// When `committed` needs a sync, unless one begins sooner.
+    commit_sync_ms: Option<u64>,
     /// They outlast the leadership, because the successor usually commits them.
     pub(super) appends: VecDeque<PendingAppend>,
     /// Why it cannot write, and when it tries again.
     pub(super) failure: Option<(String, u64)>,
-    /// Why it cannot read some of its records.
-    pub(super) damage: Option<String>,
+    pub(super) damage: Option<Damage>,
     pub(super) traffic: Traffic,
     settings_version: u64,
     pub(super) limit: Option<Limit>,
+    pub(super) sightings: Vec<Sighting>,
 }
 
 /// The end of a log.
@@ -86,6 +93,9 @@ impl Replica {
             ..Replica::default()
         };
         replica.reload(shared);
+        if !mistake!(ForgetsCommit) {
+            replica.commit(shared.log.stored_commit(id).min(replica.tip.end), shared);
+        }
         if let Some(cause) = shared.log.extent(id).damage {
             replica.note_error(&corrupt(cause), shared);
         }
@@ -106,6 +116,8 @@ impl Replica {
             epoch,
         };
         self.committed = self.committed.clamp(offsets.start, offsets.end);
+        self.sightings
+            .retain(|sighting| sighting.end <= self.committed);
         self.await_sync(shared);
     }
 
@@ -137,6 +149,9 @@ impl Replica {
         self.min_isr = min_isr;
         // The response to a proposal may arrive before the watch delivers the same change.
         if self.is_assigned && shard.shard_epoch <= self.shard.shard_epoch {
+            if shard.shard_epoch == self.shard.shard_epoch {
+                self.shard.elr.clone_from(&shard.elr);
+            }
             return;
         }
         let is_new_epoch = !self.is_assigned || shard.leader_epoch != self.shard.leader_epoch;
@@ -197,31 +212,15 @@ impl Replica {
             }
             self.ask_leader(shared);
         }
-        self.tick_follower(shared);
-        self.tick_leader(shared);
-    }
-
-    pub(super) fn expire(&mut self, time_ms: u64, shared: &mut Shared) {
-        let Some(limit) = self
-            .limit
-            .filter(|_| self.is_assigned && self.start < self.committed)
-        else {
-            return;
-        };
-        let mut retention = Retention {
-            keep_from: self.committed,
-            oldest_ms: 0,
-            bytes_max: u64::MAX,
-        };
-        match limit {
-            Limit::AgeMs(age_ms) => retention.oldest_ms = time_ms.saturating_sub(age_ms),
-            Limit::Bytes(bytes) => retention.bytes_max = bytes,
-        }
-        let _ = self.access(shared, |log, id| log.expire(id, retention));
-        let start = shared.log.extent(self.id).offsets.start;
-        if std::mem::replace(&mut self.start, start) != start {
+        let due = self
+            .commit_sync_ms
+            .take_if(|due_ms| *due_ms <= shared.now_ms);
+        if due.is_some() && shared.log.stored_commit(self.id) > 0 {
             shared.unsynced.insert(key(self.id));
         }
+        self.tick_repair(shared);
+        self.tick_follower(shared);
+        self.tick_leader(shared);
     }
 
     /// Calls the log. An error fails only this replica.
@@ -240,10 +239,7 @@ impl Replica {
         if error.kind() != ErrorKind::InvalidData {
             return self.fail(error.to_string(), shared);
         }
-        let cause = format!("the replica is corrupt: {error}");
-        if self.damage.replace(cause.clone()).is_none() {
-            shared.events.push(Event::Warning(self.id, cause));
-        }
+        self.note_damage(format!("the replica is corrupt: {error}"), shared);
     }
 
     pub(super) fn fail(&mut self, cause: String, shared: &mut Shared) {
@@ -341,6 +337,7 @@ impl Replica {
 
     pub(super) fn begin_sync(&mut self) {
         self.syncing = Some(self.tip);
+        self.commit_sync_ms = None;
     }
 
     pub(super) fn finish_sync(&mut self, shared: &mut Shared) {
@@ -363,6 +360,8 @@ impl Replica {
             return;
         }
         self.committed = end;
+        self.commit_sync_ms
+            .get_or_insert(shared.now_ms + COMMIT_SYNC_MS);
         shared.log.commit(self.id, end);
         while let Some(append) = self
             .appends

@@ -25,41 +25,68 @@ pub struct Status {
     pub copies: Vec<CopyProgress>,
 }
 
+fn broken_link(follower: u32) -> String {
+    format!(
+        "it hears nothing from its follower, broker {follower}; remedy: check that broker's disk, and \
+         that it can reach the leader's replication address"
+    )
+}
+
 impl Replica {
-    /// A record that could still be lost must not decide an election.
-    fn log_end(&self) -> Option<ShardLogEnd> {
-        (self.synced == Some(self.tip)).then_some(ShardLogEnd {
+    fn log_end(&self) -> ShardLogEnd {
+        ShardLogEnd {
             shard: Some(self.id),
             leader_epoch: self.shard.leader_epoch,
             last_epoch: self.tip.epoch,
             end: self.tip.end,
-        })
+        }
+    }
+
+    /// A record that could still be lost must not decide an election.
+    fn is_synced(&self) -> bool {
+        self.synced == Some(self.tip)
     }
 }
 
 impl Core {
     /// Which replicas work.
     pub fn status(&self) -> Status {
+        self.status_with(None)
+    }
+
+    /// The first replica that works carries the `warning` about the whole broker.
+    pub(crate) fn status_with(&self, warning: Option<String>) -> Status {
+        let contacts = &self.shared.contacts;
+        let is_isolated = contacts.is_isolated();
+        let mut warning = contacts.lost().next().map(broken_link).or(warning);
         let mut status = Status::default();
         for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
             let copy = replica.copy_progress(&self.shared);
-            let (state, detail) = match replica
+            // The center finds other isolated leaders by their shrinking ISRs.
+            let needs_successor =
+                is_isolated && replica.leader.is_some() && replica.keeps_silent_followers();
+            let cause = replica
                 .failure
                 .as_ref()
-                .map(|(cause, _)| cause)
-                .or(replica.damage.as_ref())
-            {
-                Some(cause) => (ShardState::Failing, cause.as_str()),
-                None if copy.is_some() => (ShardState::Starting, "copying"),
-                None if replica.leader.is_some() => (ShardState::Ready, ""),
-                None => continue,
+                .map(|(cause, _)| cause.as_str())
+                .or(replica.lasting_damage(self.shared.now_ms))
+                .or(needs_successor.then_some("no follower reaches this broker"));
+            let (state, detail) = match cause {
+                Some(cause) => (ShardState::Failing, cause.to_owned()),
+                None if copy.is_some() => (ShardState::Starting, "copying".to_owned()),
+                None if !replica.shard.isr.contains(&self.shared.me.node) => continue,
+                None => match warning.take() {
+                    Some(text) => (ShardState::Ready, format!("warning: {text}")),
+                    None if replica.leader.is_some() => (ShardState::Ready, String::new()),
+                    None => continue,
+                },
             };
             status.copies.extend(copy);
             status.shards.push(ShardStatus {
                 shard: Some(replica.id),
                 leader_epoch: replica.shard.leader_epoch,
                 state: state.into(),
-                detail: detail.to_owned(),
+                detail,
                 ..ShardStatus::default()
             });
         }
@@ -82,7 +109,8 @@ impl Core {
         self.replicas
             .values()
             .filter(|replica| replica.is_assigned && replica.shard.leader == 0)
-            .filter_map(Replica::log_end)
+            .filter(|replica| replica.is_synced())
+            .map(Replica::log_end)
             .collect()
     }
 
@@ -93,7 +121,9 @@ impl Core {
         self.replicas
             .values()
             .filter(|replica| has_layout && !replica.is_assigned)
-            .filter_map(Replica::log_end)
+            // On a full disk, the sync may need the room that only the deletion makes.
+            .filter(|replica| replica.is_synced() || self.shared.sync_failure.is_some())
+            .map(Replica::log_end)
             .collect()
     }
 

@@ -1,7 +1,7 @@
 //! Writes records to their segments, and then replaces the manifest, which frees a generation of the write-ahead log.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
@@ -9,15 +9,20 @@ use std::thread::{Builder, JoinHandle};
 use crc32c::crc32c;
 use prost::Message;
 
+use super::Shards;
+use super::sectors::salvage;
 use super::segment::{self, Chunk};
-use super::shard::StoredShard;
-use super::wal::Wal;
+use super::shard::{ShardLog, StoredShard};
 use crate::storage::{corrupt, sync_path};
 
-const FILE: &str = "manifest";
+pub(super) const FILE: &str = "manifest";
 const FORMAT: u32 = 1;
 /// Every shard depends on the manifest, so the file has it twice, each followed by its checksum.
 const COPIES: usize = 2;
+/// The copies share no block of this size, because a disk loses whole ones.
+const BLOCK_BYTES: usize = 4_096;
+/// From this size on, and for more than a block, the length of the padding is encoded in two bytes.
+const PADDING_BYTES_MIN: usize = 128;
 /// This many segments are written before the first is synced, so that they share a commit of the file system's journal.
 const OPEN_FILES_MAX: usize = 64;
 
@@ -35,6 +40,8 @@ pub(crate) struct Manifest {
     pub(super) last_segment: u64,
     #[prost(message, repeated, tag = "5")]
     pub(super) shards: Vec<StoredShard>,
+    #[prost(bytes = "vec", tag = "6")]
+    padding: Vec<u8>,
 }
 
 impl Manifest {
@@ -45,28 +52,13 @@ impl Manifest {
         })
     }
 
-    pub(super) fn of(wal: &Wal, last_segment: u64, shards: Vec<StoredShard>) -> Manifest {
-        Manifest {
-            format: FORMAT,
-            salt: wal.salt,
-            generation: wal.generation,
-            last_segment,
-            shards,
-        }
-    }
-
     /// `None` for a new log.
     pub(super) fn read(directory: &Path) -> io::Result<Option<Manifest>> {
         let path = directory.join(FILE);
-        let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                if !directory.exists() || segment::list(directory)?.is_empty() {
-                    return Ok(None);
-                }
-                Vec::new()
-            }
-            read => read?,
-        };
+        if !path.try_exists()? && (!directory.exists() || segment::list(directory)?.is_empty()) {
+            return Ok(None);
+        }
+        let bytes = salvage(&path, 0)?.bytes;
         let intact = bytes
             .chunks((bytes.len() / COPIES).max(1))
             .find_map(|copy| {
@@ -96,6 +88,38 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
+    /// Assigns the records in memory to segments. Later changes belong to this `generation` of the write-ahead log.
+    pub(super) fn plan(
+        path: &Path,
+        shards: &mut Shards,
+        last_segment: &mut u64,
+        salt: u64,
+        generation: u64,
+    ) -> Checkpoint {
+        let chunks = shards
+            .values_mut()
+            .flat_map(|shard| shard.plan(last_segment))
+            .collect();
+        let mut manifest = Manifest {
+            format: FORMAT,
+            salt,
+            generation,
+            last_segment: *last_segment,
+            shards: shards.values().map(ShardLog::stored).collect(),
+            padding: vec![0; PADDING_BYTES_MIN],
+        };
+        let copy_bytes = manifest.encoded_len() + size_of::<u32>();
+        let missing_bytes = copy_bytes.next_multiple_of(BLOCK_BYTES) - copy_bytes;
+        manifest
+            .padding
+            .resize(PADDING_BYTES_MIN + missing_bytes, 0);
+        Checkpoint {
+            path: path.to_owned(),
+            chunks,
+            manifest,
+        }
+    }
+
     /// Can be repeated after a failure, because it writes everything again.
     pub(super) fn write(&self) -> io::Result<()> {
         for chunks in self.chunks.chunks(OPEN_FILES_MAX) {

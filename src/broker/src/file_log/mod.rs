@@ -9,10 +9,13 @@
 //!   GROUP-SHARD-N.log    a segment
 //! ```
 //!
-//! New records stay in memory until a checkpoint has appended them to their segments, in the background. Bytes that the
-//! manifest covers never change, so recovery needs only the manifest and the write-ahead log. No segment stays open.
+//! New records stay in memory until a checkpoint has appended them to their segments, in the background. Only a repair
+//! writes bytes that the manifest covers, so recovery needs only the manifest and the write-ahead log. No segment stays
+//! open.
 
 mod checkpoint;
+mod recovery;
+mod sectors;
 mod segment;
 mod shard;
 #[cfg(test)]
@@ -20,13 +23,13 @@ mod tests;
 mod wal;
 
 use std::collections::{HashMap, HashSet};
-use std::fs;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::path::PathBuf;
 
-use crate::storage::{bytes_of, corrupt, sync_path};
+use crate::storage::bytes_of;
 use crate::{Directory, Extent, Log, Record, Retention, ShardId, SyncJob};
-use checkpoint::{Checkpoint, Manifest, Running};
+use checkpoint::{Checkpoint, Running};
 use segment::{Reader, Segment};
 use shard::ShardLog;
 use wal::{Change, Wal};
@@ -40,12 +43,16 @@ const RESERVED_BYTES: u64 = 8 << 20;
 /// The free space is checked again after this many appended bytes.
 const SPACE_CHECK_BYTES: u64 = 1 << 20;
 
+type Shards = HashMap<ShardId, ShardLog>;
+
 /// A [`Log`] in files, with checksums. It survives a torn write, deletes expired segments, and refuses appends shortly
 /// before the disk is full.
 pub struct FileLog {
     path: PathBuf,
-    shards: HashMap<ShardId, ShardLog>,
+    shards: Shards,
     wal: Wal,
+    /// The shards whose commit offset has changed since the last sync began.
+    unstored_commits: HashSet<ShardId>,
     reader: Reader,
     checkpoint: Option<Running>,
     /// Why the last attempt at the checkpoint failed.
@@ -61,82 +68,48 @@ pub struct FileLog {
 impl FileLog {
     /// Opens or creates the log in the subdirectory `logs`.
     pub fn open(directory: &Directory) -> io::Result<FileLog> {
-        let path = directory.path().join(SUBDIRECTORY);
-        let stored = Manifest::read(&path)?;
-        let is_new = stored.is_none();
-        if is_new {
-            directory.report_loss()?;
-        }
-        let manifest = stored.map_or_else(Manifest::create, Ok)?;
-        let mut shards: HashMap<ShardId, ShardLog> = manifest
-            .shards
-            .into_iter()
-            .map(|stored| (stored.id, stored.into()))
-            .collect();
-        if !is_new
-            && !wal::replay(&path, manifest.salt, manifest.generation, |id, change| {
-                drop(apply(&mut shards, id, change))
-            })?
-        {
-            log::error!(
-                "{}: the write-ahead log is corrupt, so the replicas must catch up before they lead",
-                path.display()
-            );
-            directory.report_loss()?;
-        }
-        fs::create_dir_all(&path)?;
-        sync_path(directory.path())?;
-        let mut unlisted: HashSet<PathBuf> = segment::list(&path)?.into_iter().collect();
-        for shard in shards.values_mut() {
-            shard.check_segments(&path);
-            for segment in &shard.segments {
-                unlisted.remove(&segment.path(&path, shard.id));
-            }
-        }
-        let mut log = FileLog {
-            wal: Wal::open(&path, manifest.salt, manifest.generation + 1)?,
+        recovery::open(directory)
+    }
+
+    fn new(path: PathBuf, shards: Shards, wal: Wal, last_segment: u64) -> FileLog {
+        FileLog {
             path,
             shards,
+            wal,
+            unstored_commits: HashSet::new(),
             reader: Reader::default(),
             checkpoint: None,
             checkpoint_failure: None,
             checkpoint_bytes: CHECKPOINT_BYTES,
-            last_segment: manifest.last_segment,
+            last_segment,
             unchecked_bytes: 0,
             refused_bytes: 0,
-        };
-        unlisted.iter().try_for_each(fs::remove_file)?;
-        // A generation that neither file has seen, so that nothing behind a torn write can count later.
-        log.wal.next_generation();
-        log.plan_checkpoint().write()?;
-        log.shards.values_mut().for_each(ShardLog::release_memory);
-        Ok(log)
+        }
     }
 
     fn change(&mut self, id: ShardId, change: Change) {
         self.wal.push(id, &change);
+        let garbage = match change {
+            Change::Append(_) | Change::Truncate(_) => &mut self.wal.garbage.truncated,
+            Change::Trim(_) | Change::Reset(_) => &mut self.wal.garbage.obsolete,
+        };
         let dropped = apply(&mut self.shards, id, change);
-        self.wal
-            .garbage
-            .extend(dropped.iter().map(|segment| segment.path(&self.path, id)));
+        garbage.extend(dropped.iter().map(|segment| segment.path(&self.path, id)));
     }
 
     fn plan_checkpoint(&mut self) -> Checkpoint {
-        let chunks: Vec<_> = self
-            .shards
-            .values_mut()
-            .flat_map(|shard| shard.plan(&mut self.last_segment))
-            .collect();
-        for chunk in &chunks {
+        let checkpoint = Checkpoint::plan(
+            &self.path,
+            &mut self.shards,
+            &mut self.last_segment,
+            self.wal.salt,
+            self.wal.generation,
+        );
+        for chunk in &checkpoint.chunks {
             self.reader
                 .remember(chunk.segment.number, chunk.segment.end, chunk.segment.bytes);
         }
-        let shards = self.shards.values().map(ShardLog::stored).collect();
-        Checkpoint {
-            path: self.path.clone(),
-            chunks,
-            manifest: Manifest::of(&self.wal, self.last_segment, shards),
-        }
+        checkpoint
     }
 
     /// Takes the result of a checkpoint that has ended, and repeats one that has failed.
@@ -168,6 +141,7 @@ impl FileLog {
             if !self.shards.get(&chunk.shard).is_some_and(is_listed) {
                 self.wal
                     .garbage
+                    .truncated
                     .push(chunk.segment.path(&self.path, chunk.shard));
             }
         }
@@ -215,7 +189,7 @@ impl FileLog {
 }
 
 /// Changes a shard in memory, and returns the segments that it has lost.
-fn apply(shards: &mut HashMap<ShardId, ShardLog>, id: ShardId, change: Change) -> Vec<Segment> {
+fn apply(shards: &mut Shards, id: ShardId, change: Change) -> Vec<Segment> {
     let shard = shards.entry(id).or_insert_with(|| ShardLog::empty(id, 0));
     let dropped = match change {
         Change::Append(record) => {
@@ -245,24 +219,52 @@ impl Log for FileLog {
     }
 
     fn read(&mut self, shard: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>> {
-        let log = holding(&self.shards, shard, offset)?;
-        let memory_start = log.memory_start();
-        if offset >= memory_start {
+        let log = holding(&mut self.shards, shard, offset)?;
+        if offset >= log.memory_start() {
             return Ok(log.read_memory(offset, bytes as u64));
         }
-        let segment = log
-            .segments
-            .get(
-                log.segments
-                    .partition_point(|segment| segment.end <= offset),
-            )
-            .ok_or_else(|| corrupt("a segment is not listed"))?;
-        self.reader.read(
-            &segment.path(&self.path, shard),
-            segment,
-            offset..segment.end.min(memory_start),
-            bytes as u64,
-        )
+        let segment = log.segment_of(offset)?;
+        let path = segment.path(&self.path, shard);
+        let result = self
+            .reader
+            .read(&path, &segment, offset..segment.end, bytes as u64);
+        if result
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::InvalidData)
+            && !log.damaged_ranges().any(|range| range.contains(&offset))
+        {
+            self.reader.forget(segment.number);
+            log.examine(&self.path, segment.start, 0)?;
+            // The error may have been a passing one.
+            return self
+                .reader
+                .read(&path, &segment, offset..segment.end, bytes as u64);
+        }
+        result
+    }
+
+    fn damaged_ranges(&self, shard: ShardId) -> Vec<Range<u64>> {
+        let log = self.shards.get(&shard);
+        log.into_iter().flat_map(ShardLog::damaged_ranges).collect()
+    }
+
+    fn repair(&mut self, shard: ShardId, offset: u64, records: &[Record]) -> io::Result<()> {
+        holding(&mut self.shards, shard, offset)?.repair(&self.path, offset, records)
+    }
+
+    fn commit(&mut self, shard: ShardId, end: u64) {
+        if let Some(log) = self
+            .shards
+            .get_mut(&shard)
+            .filter(|log| log.committed < end)
+        {
+            log.committed = end.min(log.end);
+            self.unstored_commits.insert(shard);
+        }
+    }
+
+    fn stored_commit(&self, shard: ShardId) -> u64 {
+        self.shards.get(&shard).map_or(0, |log| log.committed)
     }
 
     fn append(&mut self, shard: ShardId, records: &[Record]) -> io::Result<()> {
@@ -283,7 +285,7 @@ impl Log for FileLog {
 
     fn truncate(&mut self, shard: ShardId, end: u64) -> io::Result<()> {
         if end != self.extent(shard).offsets.end {
-            holding(&self.shards, shard, end)?;
+            holding(&mut self.shards, shard, end)?;
             self.change(shard, Change::Truncate(end));
         }
         Ok(())
@@ -304,6 +306,9 @@ impl Log for FileLog {
         let begins_checkpoint = self.checkpoint.is_none()
             && self.wal.bytes() >= self.checkpoint_size()
             && self.wal.is_written();
+        let changed = self.unstored_commits.drain();
+        self.wal
+            .push_commits(changed.filter_map(|id| Some((id, self.shards.get(&id)?.committed))));
         let job = self.wal.seal_batch(begins_checkpoint);
         if begins_checkpoint {
             self.checkpoint = Some(Running::start(self.plan_checkpoint().into()));
@@ -312,7 +317,7 @@ impl Log for FileLog {
     }
 
     fn epoch_at(&mut self, shard: ShardId, offset: u64) -> io::Result<u64> {
-        Ok(holding(&self.shards, shard, offset)?.epoch_at(offset))
+        Ok(holding(&mut self.shards, shard, offset)?.epoch_at(offset))
     }
 
     fn expire(&mut self, shard: ShardId, retention: Retention) -> io::Result<()> {
@@ -327,9 +332,9 @@ impl Log for FileLog {
     }
 }
 
-fn holding(shards: &HashMap<ShardId, ShardLog>, id: ShardId, offset: u64) -> io::Result<&ShardLog> {
+fn holding(shards: &mut Shards, id: ShardId, offset: u64) -> io::Result<&mut ShardLog> {
     let found = shards
-        .get(&id)
+        .get_mut(&id)
         .filter(|shard| (shard.start..shard.end).contains(&offset));
     found.ok_or_else(|| {
         io::Error::new(

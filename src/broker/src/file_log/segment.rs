@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, BufMut};
 use crc32c::crc32c_append;
 
+use super::sectors::{is_corruption, salvage};
 use crate::storage::{HEADER_BYTES, bytes_of, corrupt};
 use crate::{Record, ShardId};
 
@@ -64,7 +65,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Records that a checkpoint appends to a segment.
+/// Records that a checkpoint appends to a segment, or with which a repair overwrites a part of it.
 pub(super) struct Chunk {
     pub(super) shard: ShardId,
     /// As it is without them.
@@ -96,6 +97,49 @@ impl Chunk {
     }
 }
 
+/// Records of one segment that cannot be read.
+#[derive(Clone)]
+pub(super) struct Flaw {
+    pub(super) offsets: Range<u64>,
+    /// Where the first one belongs in the file.
+    pub(super) position: u64,
+}
+
+/// The flaws among these records of a segment, of which the first is at `position`. A wrong length hides all later
+/// records until it is repaired.
+pub(super) fn find_flaws(
+    path: &Path,
+    offsets: Range<u64>,
+    mut position: u64,
+) -> io::Result<Vec<Flaw>> {
+    let bytes = salvage(path, position)?.bytes;
+    let mut rest = &bytes[..];
+    let mut flaws: Vec<Flaw> = Vec::new();
+    for offset in offsets {
+        let length = rest
+            .get(CHECKSUM_BYTES..)
+            .and_then(|mut fields| fields.try_get_u32().ok());
+        let split = length.and_then(|length| rest.split_at_checked(HEADER_BYTES + length as usize));
+        let (record, after) = split.unwrap_or_default();
+        let is_intact = record
+            .split_first_chunk()
+            .is_some_and(|(checksum, covered)| {
+                crc32c_append(offset as u32, covered) == u32::from_be_bytes(*checksum)
+            });
+        match flaws.last_mut() {
+            _ if is_intact => {}
+            Some(last) if last.offsets.end == offset => last.offsets.end += 1,
+            _ => flaws.push(Flaw {
+                offsets: offset..offset + 1,
+                position,
+            }),
+        }
+        position += record.len() as u64;
+        rest = after;
+    }
+    Ok(flaws)
+}
+
 /// Reads segments. It remembers where it has seen records, by segment and offset, in place of an index on disk.
 #[derive(Default)]
 pub(super) struct Reader(BTreeMap<(u64, u64), u64>);
@@ -106,6 +150,11 @@ impl Reader {
             self.0.clear();
         }
         self.0.insert((segment, offset), position);
+    }
+
+    /// Positions that were derived from a corrupt length are wrong.
+    pub(super) fn forget(&mut self, segment: u64) {
+        self.0.retain(|(number, _), _| *number != segment);
     }
 
     pub(super) fn read(
@@ -120,7 +169,7 @@ impl Reader {
             Err(error) if records.is_empty() => {
                 let is_lost =
                     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
-                        || rustix::io::Errno::from_io_error(&error) == Some(rustix::io::Errno::IO);
+                        || is_corruption(&error);
                 Err(io::Error::new(
                     if is_lost {
                         ErrorKind::InvalidData

@@ -1,9 +1,12 @@
 //! One shard of the file log in memory: its segments, its epochs and its newest records.
 
 use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
 use std::path::Path;
 
-use super::segment::{Chunk, Segment};
+use super::segment::{Chunk, Flaw, Segment, find_flaws};
+use crate::storage::{corrupt, sync_path};
 use crate::{Extent, Record, Retention, ShardId};
 
 const SEGMENT_BYTES: u64 = 16 << 20;
@@ -23,6 +26,9 @@ pub(crate) struct StoredShard {
     pub(super) segments: Vec<Segment>,
     #[prost(message, repeated, tag = "5")]
     pub(super) epochs: Vec<EpochStart>,
+    /// Version 0.5.0 ignores and drops it.
+    #[prost(uint64, tag = "6")]
+    pub(super) committed: u64,
 }
 
 /// The first record of a leader epoch.
@@ -45,7 +51,9 @@ pub(super) struct ShardLog {
     /// The last records: those that no finished checkpoint has written.
     memory: VecDeque<Record>,
     bytes: u64,
-    damage: Option<String>,
+    pub(super) committed: u64,
+    /// In order.
+    flaws: Vec<Flaw>,
 }
 
 impl From<StoredShard> for ShardLog {
@@ -56,6 +64,7 @@ impl From<StoredShard> for ShardLog {
             end,
             segments,
             epochs,
+            committed,
         }: StoredShard,
     ) -> ShardLog {
         let mut log = ShardLog {
@@ -64,6 +73,7 @@ impl From<StoredShard> for ShardLog {
             end,
             segments,
             epochs,
+            committed,
             ..ShardLog::default()
         };
         log.recount();
@@ -88,6 +98,7 @@ impl ShardLog {
             end: self.end,
             segments: self.segments.clone(),
             epochs: self.epochs.clone(),
+            committed: self.committed,
         }
     }
 
@@ -95,7 +106,10 @@ impl ShardLog {
         Extent {
             offsets: self.start..self.end,
             bytes: self.bytes,
-            damage: self.damage.clone(),
+            damage: self
+                .damaged_ranges()
+                .next()
+                .map(|offsets| format!("a segment lacks the records {offsets:?}")),
         }
     }
 
@@ -120,17 +134,100 @@ impl ShardLog {
             .sum();
     }
 
-    pub(super) fn check_segments(&mut self, directory: &Path) {
-        for segment in &mut self.segments {
-            let path = segment.path(directory, self.id);
-            if !path
-                .metadata()
-                .is_ok_and(|file| file.len() >= segment.bytes)
-            {
-                segment.is_closed = true;
-                self.damage = Some(format!("{} is missing or too short", path.display()));
+    pub(super) fn damaged_ranges(&self) -> impl Iterator<Item = Range<u64>> {
+        self.flaws
+            .iter()
+            .map(|flaw| flaw.offsets.start.max(self.start)..flaw.offsets.end)
+    }
+
+    /// The segment of a record that is not in memory, up to the first one that is.
+    pub(super) fn segment_of(&self, offset: u64) -> io::Result<Segment> {
+        let index = self
+            .segments
+            .partition_point(|segment| segment.end <= offset);
+        let segment = self
+            .segments
+            .get(index)
+            .ok_or_else(|| corrupt("a segment is not listed"))?;
+        Ok(Segment {
+            end: segment.end.min(self.memory_start()),
+            ..segment.clone()
+        })
+    }
+
+    /// Finds the flaws of the segments that are missing or too short.
+    pub(super) fn check_segments(&mut self, directory: &Path) -> io::Result<()> {
+        for segment in self.segments.clone() {
+            let metadata = segment.path(directory, self.id).metadata();
+            if !metadata.is_ok_and(|file| file.len() >= segment.bytes) {
+                self.examine(directory, segment.start, 0)?;
             }
         }
+        Ok(())
+    }
+
+    /// Finds the flaws anew, from the record at `offset` and `position` to the end of its segment.
+    pub(super) fn examine(
+        &mut self,
+        directory: &Path,
+        offset: u64,
+        position: u64,
+    ) -> io::Result<()> {
+        let segment = self.segment_of(offset)?;
+        let offsets = offset..segment.end;
+        let found = find_flaws(&segment.path(directory, self.id), offsets.clone(), position)?;
+        self.flaws
+            .retain(|flaw| !offsets.contains(&flaw.offsets.start));
+        self.flaws.extend(found);
+        self.flaws.sort_by_key(|flaw| flaw.offsets.start);
+        self.clip_flaws();
+        self.close_segment();
+        Ok(())
+    }
+
+    /// Forgets the flaws of records that are gone.
+    fn clip_flaws(&mut self) {
+        self.flaws.retain_mut(|flaw| {
+            flaw.offsets.end = flaw.offsets.end.min(self.end);
+            flaw.offsets.end > flaw.offsets.start.max(self.start)
+        });
+    }
+
+    /// Sends later records to a new file.
+    pub(super) fn close_segment(&mut self) {
+        if let Some(last) = self.segments.last_mut() {
+            last.is_closed = true;
+        }
+    }
+
+    /// Writes the bytes that belong there, so a crash meanwhile damages nothing more.
+    pub(super) fn repair(
+        &mut self,
+        directory: &Path,
+        offset: u64,
+        records: &[Record],
+    ) -> io::Result<()> {
+        let Flaw { position, .. } = *self
+            .flaws
+            .iter()
+            .find(|flaw| flaw.offsets.start == offset)
+            .ok_or_else(|| corrupt("the damage begins in records that have expired"))?;
+        let chunk = Chunk {
+            shard: self.id,
+            segment: Segment {
+                end: offset,
+                bytes: position,
+                ..self.segment_of(offset)?
+            },
+            records: records.to_vec(),
+        };
+        chunk.write(directory)?.sync_data()?;
+        sync_path(directory)?;
+        self.examine(directory, offset, position)?;
+        if self.damaged_ranges().any(|range| range.contains(&offset)) {
+            return Err(corrupt("the rewritten records are unreadable too"));
+        }
+        Ok(())
     }
 
     pub(super) fn read_memory(&self, offset: u64, mut bytes: u64) -> Vec<Record> {
@@ -172,6 +269,8 @@ impl ShardLog {
         self.memory
             .truncate(end.saturating_sub(self.memory_start()) as usize);
         self.end = end;
+        self.committed = self.committed.min(end);
+        self.clip_flaws();
         self.epochs.retain(|start| start.offset < end);
         let dropped = self
             .segments
@@ -188,6 +287,11 @@ impl ShardLog {
         self.memory
             .drain(..start.saturating_sub(self.memory_start()) as usize);
         self.start = start;
+        self.clip_flaws();
+        // Otherwise its expired records would take their space for as long as it grows.
+        if self.segments.last().is_some_and(|last| last.start < start) {
+            self.close_segment();
+        }
         self.epochs.drain(
             ..self
                 .epochs
@@ -206,8 +310,11 @@ impl ShardLog {
         dropped
     }
 
-    /// The offset of the first record that stays, if any go. Segments go as a whole.
+    /// The offset of the first record that stays, if any go. The limits apply to whole segments.
     pub(super) fn expired_until(&mut self, retention: Retention) -> Option<u64> {
+        if retention.oldest_ms == Retention::END_OF_TIME_MS {
+            return Some(retention.keep_from.min(self.end)).filter(|start| *start > self.start);
+        }
         let newest_ms = self.memory.back().map_or(0, |record| record.time_ms);
         if let Some(last) = self.segments.last_mut() {
             let newest_ms = newest_ms.max(last.last_ms);
@@ -223,12 +330,19 @@ impl ShardLog {
             .zip(self.memory_from(self.segments_end()))
             .map(|(end, record)| (end, record.time_ms, record.bytes()));
         let mut newer_bytes = self.bytes;
-        let expired = segments.chain(records).take_while(|(end, time_ms, bytes)| {
+        let mut start = None;
+        for (end, time_ms, bytes) in segments
+            .chain(records)
+            .take_while(|(end, ..)| *end <= retention.keep_from)
+        {
             newer_bytes -= bytes;
-            *end <= retention.keep_from
-                && (*time_ms < retention.oldest_ms || newer_bytes >= retention.bytes_max)
-        });
-        expired.last().map(|(end, ..)| end)
+            if time_ms < retention.oldest_ms || newer_bytes >= retention.bytes_max {
+                start = Some(end);
+            } else if time_ms <= retention.newest_ms {
+                break;
+            }
+        }
+        start
     }
 
     /// Adds the records that no segment has to the last one, or to a new one. Returns what has to be written for that.

@@ -1,3 +1,4 @@
+use std::fs;
 use std::path::Path;
 
 use tempfile::TempDir;
@@ -144,15 +145,8 @@ fn expired_segment_is_deleted_once_it_is_committed() {
     let (_kept, directory) = written(&["first", "second"]);
     let mut log = FileLog::open(&directory).unwrap();
     for (keep_from, oldest_ms, files) in [(1, 9, 2), (2, 1, 2), (2, 2, 1)] {
-        log.expire(
-            ONE,
-            Retention {
-                keep_from,
-                oldest_ms,
-                bytes_max: u64::MAX,
-            },
-        )
-        .unwrap();
+        log.expire(ONE, Retention::older_than(oldest_ms, keep_from))
+            .unwrap();
         log.sync().unwrap();
         assert_eq!(segment::list(&log.path).unwrap().len(), files);
     }
@@ -161,4 +155,111 @@ fn expired_segment_is_deleted_once_it_is_committed() {
         FileLog::open(&directory).unwrap().extent(ONE),
         Extent::new(2..2, 0)
     );
+}
+
+fn values(log: &mut FileLog, offset: u64) -> Vec<crate::Bytes> {
+    let records = log.read(ONE, offset, 1_000).unwrap();
+    records.into_iter().map(|record| record.value).collect()
+}
+
+#[test]
+fn any_flipped_byte_and_any_cut_of_a_segment_is_repaired() {
+    let (_kept, directory) = written(&["first", "", "third"]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let path = log.shards[&ONE].segments[0].path(&log.path, ONE);
+    let records = log.read(ONE, 0, 1_000).unwrap();
+    let intact = fs::read(&path).unwrap();
+    for index in 0..intact.len() {
+        let mut flipped = intact.clone();
+        flipped[index] ^= 1;
+        for damaged in [&flipped, &intact[..index]] {
+            fs::write(&path, damaged).unwrap();
+            assert!((0..3).rev().any(|offset| log.read(ONE, offset, 1).is_err()));
+            let range = log.damaged_ranges(ONE).remove(0);
+            log.repair(
+                ONE,
+                range.start,
+                &records[range.start as usize..range.end as usize],
+            )
+            .unwrap();
+            assert_eq!(log.extent(ONE).damage, None);
+            assert_eq!(log.read(ONE, 0, 1_000).unwrap(), records);
+        }
+    }
+}
+
+#[test]
+fn commit_offset_survives_restarts_but_not_a_truncation() {
+    let (_kept, directory) = written(&["first", "second"]);
+    let mut log = FileLog::open(&directory).unwrap();
+    log.commit(ONE, 2);
+    log.sync().unwrap();
+    // From the write-ahead log, and then from the manifest.
+    for _ in 0..2 {
+        log = FileLog::open(&directory).unwrap();
+        assert_eq!([ONE, OTHER].map(|shard| log.stored_commit(shard)), [2, 0]);
+        assert_eq!(log.shards().len(), 2);
+    }
+    log.truncate(ONE, 1).unwrap();
+    log.append(ONE, &[Record::new(6, 0, "uncommitted")])
+        .unwrap();
+    log.sync().unwrap();
+    assert_eq!(FileLog::open(&directory).unwrap().stored_commit(ONE), 1);
+}
+
+#[test]
+fn record_from_the_future_expires_with_a_later_one() {
+    let (_kept, directory) = written(&[]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let records = [1, 9_000, 2, 9_000, 50].map(|time_ms| Record::new(5, time_ms, ""));
+    log.append(ONE, &records).unwrap();
+    let retention = Retention {
+        newest_ms: 100,
+        ..Retention::older_than(10, 5)
+    };
+    log.expire(ONE, retention).unwrap();
+    assert_eq!(log.extent(ONE).offsets, 3..5);
+}
+
+#[test]
+fn first_offset_of_a_leader_may_lie_within_a_segment() {
+    let (_kept, directory) = written(&["first", "second"]);
+    let mut log = FileLog::open(&directory).unwrap();
+    log.expire(ONE, Retention::older_than(Retention::END_OF_TIME_MS, 1))
+        .unwrap();
+    log.append(ONE, &[Record::new(5, 9, "third")]).unwrap();
+    log.sync().unwrap();
+    let mut log = FileLog::open(&directory).unwrap();
+    assert_eq!(log.extent(ONE).offsets, 1..3);
+    assert_eq!(
+        [1, 2].map(|offset| values(&mut log, offset)),
+        [["second"], ["third"]]
+    );
+}
+
+#[test]
+fn records_behind_a_corrupt_batch_stay_on_disk() {
+    let (_kept, directory) = written(&["first", "second", "third"]);
+    let logs = directory.path().join(SUBDIRECTORY);
+    edit(&logs.join("wal-0"), "second", |rest| rest[0] ^= 1);
+    let damaged = fs::read(logs.join("wal-0")).unwrap();
+    let mut log = FileLog::open(&directory).unwrap();
+    log.append(ONE, &[Record::new(6, 0, "later")]).unwrap();
+    log.sync().unwrap();
+    assert!(fs::read(logs.join("wal-0.damaged")).unwrap() == damaged);
+}
+
+#[test]
+fn manifest_survives_the_loss_of_any_block() {
+    let (_kept, directory) = written(&["first"]);
+    let path = directory.path().join("logs/manifest");
+    for block in 0..2 {
+        edit(&path, "", |all| {
+            all.chunks_mut(4_096).nth(block).unwrap().fill(0)
+        });
+        assert_eq!(
+            values(&mut FileLog::open(&directory).unwrap(), 0),
+            ["first"]
+        );
+    }
 }

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c;
 use parking_lot::Mutex;
 
-use crate::storage::corrupt;
+use super::sectors::salvage;
+use crate::storage::{corrupt, is_full, sync_path};
 use crate::{Record, ShardId, SyncJob};
 
 const MARK_BYTES: usize = size_of::<u64>();
@@ -25,8 +26,18 @@ const UNCOVERED_BYTES: usize = MARK_BYTES + size_of::<u32>();
 const HEADER_BYTES: usize = UNCOVERED_BYTES + size_of::<u32>();
 /// A file grows by this many zeros at a time.
 const GROWTH_BYTES: usize = 256 << 10;
+/// It grows when less than this is left, so that deletions and commit offsets still fit once the disk is full.
+const SPARE_BYTES: u64 = 64 << 10;
 
 const SYNCED_FILE: &str = "synced";
+pub(super) const FILES: [&str; 3] = ["wal-0", "wal-1", SYNCED_FILE];
+
+/// Commit offsets are stored as a record of this shard, `(group: u32, number: u32, end: u64)*`, which the same batch
+/// deletes again. Version 0.5.0 replays that without effect, while it would refuse a new kind of change.
+const COMMITS: ShardId = ShardId {
+    group: u32::MAX,
+    number: u32::MAX,
+};
 
 const APPEND: u8 = 1;
 const TRUNCATE: u8 = 2;
@@ -45,8 +56,7 @@ pub(super) enum Change {
 pub(super) struct Wal {
     pub(super) salt: u64,
     pub(super) generation: u64,
-    /// Segments to delete once the changes so far are synced.
-    pub(super) garbage: Vec<PathBuf>,
+    pub(super) garbage: Garbage,
     /// The next batch, with room for its header.
     batch: Vec<u8>,
     position: u64,
@@ -65,11 +75,27 @@ struct Batch {
     generation: u64,
     position: u64,
     bytes: Vec<u8>,
-    garbage: Vec<PathBuf>,
+    garbage: Garbage,
+}
+
+/// Segments to delete once a batch is synced.
+#[derive(Default)]
+pub(super) struct Garbage {
+    /// A crash before the sync makes these a part of the log again.
+    pub(super) truncated: Vec<PathBuf>,
+    /// Their records have expired, or their shard was removed. If the batch does not fit, they go first to make room.
+    pub(super) obsolete: Vec<PathBuf>,
+}
+
+/// The next start deletes any that are left.
+pub(super) fn delete(segments: impl IntoIterator<Item = PathBuf>) {
+    for segment in segments {
+        let _ = fs::remove_file(segment);
+    }
 }
 
 fn path(directory: &Path, generation: u64) -> PathBuf {
-    directory.join(format!("wal-{}", generation % 2))
+    directory.join(FILES[generation as usize % 2])
 }
 
 fn fill_header(batch: &mut [u8], mark: u64) {
@@ -98,14 +124,30 @@ impl Wal {
             synced: open(directory.join(SYNCED_FILE))?.0,
             pending: VecDeque::new(),
         };
+        sync_path(directory)?;
         Ok(Wal {
             salt,
             generation,
-            garbage: Vec::new(),
+            garbage: Garbage::default(),
             batch: vec![0; HEADER_BYTES],
             position: 0,
             writer: Arc::new(Mutex::new(writer)),
         })
+    }
+
+    /// Goes on behind a replayed batch. It is written again, because its sync may have failed.
+    pub(super) fn resume_after(&mut self, batch: &Replayed) {
+        self.generation = batch.generation;
+        self.position = batch.position + batch.bytes.len() as u64;
+        self.writer.lock().pending.push_back(Batch {
+            generation: batch.generation,
+            position: batch.position,
+            bytes: batch.bytes.to_vec(),
+            garbage: Garbage::default(),
+        });
+        if batch.ends_generation {
+            self.next_generation();
+        }
     }
 
     /// The size of this generation.
@@ -117,7 +159,7 @@ impl Wal {
         self.writer.lock().pending.is_empty()
     }
 
-    pub(super) fn next_generation(&mut self) {
+    fn next_generation(&mut self) {
         self.generation += 1;
         self.position = 0;
     }
@@ -137,6 +179,20 @@ impl Wal {
             self.batch.put_u64(record.time_ms);
             self.batch.put_u32(record.value.len() as u32);
             self.batch.put_slice(&record.value);
+        }
+    }
+
+    /// Must follow all other changes of its batch.
+    pub(super) fn push_commits(&mut self, commits: impl Iterator<Item = (ShardId, u64)>) {
+        let mut value = Vec::new();
+        for (shard, end) in commits {
+            value.put_u32(shard.group);
+            value.put_u32(shard.number);
+            value.put_u64(end);
+        }
+        if !value.is_empty() {
+            self.push(COMMITS, &Change::Append(Record::new(0, 0, value)));
+            self.push(COMMITS, &Change::Reset(0));
         }
     }
 
@@ -167,15 +223,30 @@ impl Wal {
 
 impl Writer {
     fn write(&mut self, salt: u64) -> io::Result<()> {
+        match self.write_pending(salt) {
+            Err(error) if is_full(&error) => {
+                for batch in &mut self.pending {
+                    delete(batch.garbage.obsolete.drain(..));
+                }
+                self.write_pending(salt)
+            }
+            result => result,
+        }
+    }
+
+    fn write_pending(&mut self, salt: u64) -> io::Result<()> {
         while let Some(batch) = self.pending.front_mut() {
             let (file, length) = &mut self.files[batch.generation as usize % 2];
             let mark = salt ^ batch.generation;
             let end = batch.position + batch.bytes.len() as u64;
             fill_header(&mut batch.bytes, mark);
             file.write_all_at(&batch.bytes, batch.position)?;
-            if end > *length {
-                file.write_all_at(&vec![0; GROWTH_BYTES], end)?;
-                *length = end + GROWTH_BYTES as u64;
+            if end + SPARE_BYTES > *length {
+                match file.write_all_at(&vec![0; GROWTH_BYTES], end) {
+                    Ok(()) => *length = end + GROWTH_BYTES as u64,
+                    Err(error) if is_full(&error) => {}
+                    Err(error) => return Err(error),
+                }
             }
             file.sync_data()?;
             let mut stamp = vec![0; HEADER_BYTES];
@@ -183,56 +254,86 @@ impl Writer {
             stamp.put_u64(end);
             fill_header(&mut stamp, salt);
             self.synced.write_all_at(&stamp, 0)?;
-            // The next start deletes any that are left.
-            for segment in &batch.garbage {
-                let _ = fs::remove_file(segment);
-            }
+            delete(batch.garbage.truncated.drain(..));
+            delete(batch.garbage.obsolete.drain(..));
             self.pending.pop_front();
         }
         Ok(())
     }
 }
 
-/// Replays the generation of the manifest, and the next one if a checkpoint was cut short. Returns false if synced
-/// changes are missing.
-pub(super) fn replay(
-    directory: &Path,
-    salt: u64,
-    first: u64,
-    mut apply: impl FnMut(ShardId, Change),
-) -> io::Result<bool> {
+/// What the files hold.
+#[derive(Default)]
+pub(super) struct Replay {
+    pub(super) batches: Vec<Replayed>,
+    /// No synced change is missing.
+    pub(super) is_complete: bool,
+    pub(super) has_bad_sectors: bool,
+}
+
+/// An intact batch.
+#[derive(Default)]
+pub(super) struct Replayed {
+    generation: u64,
+    position: u64,
+    bytes: Bytes,
+    pub(super) changes: Vec<(ShardId, Change)>,
+    pub(super) commits: Vec<(ShardId, u64)>,
+    pub(super) ends_generation: bool,
+}
+
+/// Reads the generation of the manifest, and the next one if a checkpoint was cut short.
+pub(super) fn replay(directory: &Path, salt: u64, first: u64) -> io::Result<Replay> {
+    let mut replay = Replay::default();
     let mut is_reached = true;
-    let mut replayed = (first, 0);
+    let mut end = (first, 0);
     for generation in [first, first + 1] {
-        let mut rest = match fs::read(path(directory, generation)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
-            read => Bytes::from(read?),
-        };
+        // Segments are deleted on the strength of what is read here. A damaged file is read all the same.
+        let _ = sync_path(&path(directory, generation));
+        let file = salvage(&path(directory, generation), 0)?;
+        replay.has_bad_sectors |= file.has_bad_sectors;
+        let mut rest = Bytes::from(file.bytes);
         if rest.is_empty() {
-            return Ok(false);
+            return Ok(replay);
         }
         let mark = salt ^ generation;
         let mut has_ended = false;
-        let length = rest.len();
+        let mut position = 0;
         while is_reached && let Some(changes) = batch_at(rest.clone(), mark) {
-            rest.advance(HEADER_BYTES + changes.len());
-            replayed = (generation, (length - rest.len()) as u64);
-            has_ended |= decode(changes, &mut apply)
+            let bytes = rest.split_to(HEADER_BYTES + changes.len());
+            let content = decode(changes)
                 .ok_or_else(|| corrupt("the write-ahead log has an unknown change"))?;
+            let batch = Replayed {
+                generation,
+                position,
+                bytes,
+                ..content
+            };
+            position += batch.bytes.len() as u64;
+            end = (generation, position);
+            has_ended |= batch.ends_generation;
+            replay.batches.push(batch);
         }
         if memchr::memmem::find_iter(&rest, &mark.to_be_bytes())
             .any(|start| batch_at(rest.slice(start..), mark).is_some())
         {
-            return Ok(false);
+            return Ok(replay);
         }
         is_reached = has_ended;
     }
-    Ok(Some(replayed) >= synced_end(directory, salt))
+    let stamp = salvage(&directory.join(SYNCED_FILE), 0)?;
+    replay.is_complete = match synced_end(stamp.bytes.into(), salt) {
+        Some(synced) => end >= synced,
+        // Nothing tells whether a bad sector has held the last batches.
+        None => !replay.has_bad_sectors,
+    };
+    replay.has_bad_sectors |= stamp.has_bad_sectors;
+    Ok(replay)
 }
 
 /// A generation, and a position in it up to which it was certainly synced.
-fn synced_end(directory: &Path, salt: u64) -> Option<(u64, u64)> {
-    let mut stamp = batch_at(fs::read(directory.join(SYNCED_FILE)).ok()?.into(), salt)?;
+fn synced_end(file: Bytes, salt: u64) -> Option<(u64, u64)> {
+    let mut stamp = batch_at(file, salt)?;
     stamp.try_get_u64().ok().zip(stamp.try_get_u64().ok())
 }
 
@@ -244,16 +345,21 @@ fn batch_at(mut bytes: Bytes, mark: u64) -> Option<Bytes> {
     (crc32c(bytes.get(..end)?) == checksum).then(|| bytes.slice(size_of::<u32>()..end))
 }
 
-/// Returns whether the batch ends its generation.
-fn decode(mut bytes: Bytes, apply: &mut impl FnMut(ShardId, Change)) -> Option<bool> {
+fn decode_shard(bytes: &mut Bytes) -> Option<ShardId> {
+    Some(ShardId {
+        group: bytes.try_get_u32().ok()?,
+        number: bytes.try_get_u32().ok()?,
+    })
+}
+
+fn decode(mut bytes: Bytes) -> Option<Replayed> {
+    let mut batch = Replayed::default();
     while let Ok(kind) = bytes.try_get_u8() {
         if kind == LAST {
-            return Some(true);
+            batch.ends_generation = true;
+            break;
         }
-        let shard = ShardId {
-            group: bytes.try_get_u32().ok()?,
-            number: bytes.try_get_u32().ok()?,
-        };
+        let shard = decode_shard(&mut bytes)?;
         let number = bytes.try_get_u64().ok()?;
         let change = match kind {
             APPEND => {
@@ -270,7 +376,13 @@ fn decode(mut bytes: Bytes, apply: &mut impl FnMut(ShardId, Change)) -> Option<b
             RESET => Change::Reset(number),
             _ => return None,
         };
-        apply(shard, change);
+        if shard != COMMITS {
+            batch.changes.push((shard, change));
+        } else if let Change::Append(Record { mut value, .. }) = change {
+            while let Some(shard) = decode_shard(&mut value) {
+                batch.commits.push((shard, value.try_get_u64().ok()?));
+            }
+        }
     }
-    Some(false)
+    Some(batch)
 }

@@ -68,6 +68,7 @@ impl Calls {
 pub(super) struct State {
     pub(super) core: Core,
     pub(super) lease: LeadershipLease,
+    pub(super) reference: Arc<Mutex<clock::Reference>>,
     /// Of the last layout that was applied.
     pub(super) revision: u64,
     /// By ticket.
@@ -109,10 +110,12 @@ impl Driver {
         view: ClusterView,
         identity: Option<Identity>,
         calls: Calls,
+        reference: Arc<Mutex<clock::Reference>>,
     ) -> Driver {
         let state = State {
             core,
             lease: session.lease(),
+            reference,
             revision: 0,
             appends: HashMap::new(),
             readers: HashMap::new(),
@@ -143,18 +146,20 @@ impl Driver {
             .build()
             .map_err(Error::cannot("start a runtime"))?;
         runtime.block_on(async {
-  let mut tasks = JoinSet::new();
-  tasks.spawn(Arc::clone(&driver).serve_calls(inputs.calls));
-  tasks.spawn(Arc::clone(&driver).apply_layouts());
-  tasks.spawn(Arc::clone(&driver).sync());
-  tasks.spawn(Arc::clone(&driver).tick());
-  tasks.spawn(peers::serve(Arc::clone(&driver), inputs.connections));
-  tokio::select! {
+            let mut tasks = JoinSet::new();
+            tasks.spawn(Arc::clone(&driver).serve_calls(inputs.calls));
+            tasks.spawn(Arc::clone(&driver).apply_layouts());
+            tasks.spawn(Arc::clone(&driver).sync());
+            tasks.spawn(Arc::clone(&driver).tick());
+            tasks.spawn(peers::serve(Arc::clone(&driver), inputs.connections));
+            tokio::select! {
                 biased;
                 _ = inputs.stop => Ok(()),
-                ended = tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
+                ended = tasks.join_next() => {
+                    Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}")))
+                }
             }
- })?;
+        })?;
         // Waits for the running sync.
         drop(runtime);
         let driver = Arc::into_inner(driver)
@@ -285,15 +290,22 @@ impl Driver {
         loop {
             let pause_ms = self.with(|state| {
                 while state.reports.try_join_next().is_some() {}
+                let now_ms = origin.elapsed().as_millis() as u64;
+                state.reference.lock().tick(now_ms);
+                let pause_ms = state.core.tick(now_ms);
                 if !state.lease.holds() {
                     state.readers.clear();
                 }
                 if Instant::now() >= next_second {
                     next_second = Instant::now() + SECOND;
                     state.warnings = 0;
-                    state.core.expire(clock::unix_ms());
+                    // A broker that is cut off may have missed that the retention was extended.
+                    if state.lease.holds() {
+                        let time_ms = state.reference.lock().earliest(clock::unix_ms());
+                        state.core.expire(time_ms);
+                    }
                 }
-                state.core.tick(origin.elapsed().as_millis() as u64)
+                pause_ms
             });
             sleep(Duration::from_millis(pause_ms)).await;
         }

@@ -118,12 +118,14 @@ impl Broker {
         let (connections, connections_rx) = mpsc::channel(ACCEPT_BACKLOG);
         let (stop, stop_rx) = oneshot::channel();
         let (closed_tx, closed) = oneshot::channel();
+        let reference = Arc::default();
         let driver = Driver::new(
             core,
             Arc::clone(&session),
             view.clone(),
             identity,
             calls.clone(),
+            Arc::clone(&reference),
         );
         let inputs = Inputs {
             calls: calls_rx,
@@ -147,7 +149,11 @@ impl Broker {
 
         let restart = Arc::new(Notify::new());
         let mut tasks = JoinSet::new();
-        tasks.spawn(reports::states(Arc::clone(&session), calls.clone()));
+        tasks.spawn(reports::states(
+            Arc::clone(&session),
+            calls.clone(),
+            reference,
+        ));
         tasks.spawn(reports::extents(Arc::clone(&session), calls.clone()));
         tasks.spawn(reports::logs(Arc::clone(&session), calls.clone()));
         tasks.spawn(reports::load(

@@ -91,10 +91,10 @@ impl Broker {
     /// calls share messages and syncs. Dropping the future abandons the reply, not the records.
     pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
         let (reply, result) = oneshot::channel();
-        let time_ms = clock::unix_ms();
         self.0
             .calls
             .send(move |state| {
+                let time_ms = state.reference.lock().latest(clock::unix_ms());
                 match state
                     .core
                     .append(shard, values, time_ms, state.lease.holds())

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use placement_client::broker::{Broker as Session, LoadReport};
 use placement_client::cluster::Resources;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::driver::Calls;
-use crate::Error;
+use crate::{Error, clock};
 
 const STATES_INTERVAL: Duration = Duration::from_millis(100);
 const LOGS_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,13 +36,18 @@ impl Refusals {
     }
 }
 
-pub(super) async fn states(session: Arc<Session>, calls: Calls) -> Result<Infallible, Error> {
+pub(super) async fn states(
+    session: Arc<Session>,
+    calls: Calls,
+    reference: Arc<Mutex<clock::Reference>>,
+) -> Result<Infallible, Error> {
     let mut reporter = session.shard_reporter();
     let mut refusals = Refusals::default();
     loop {
+        let warning = reference.lock().warning().map(str::to_owned);
         let answer = timeout(
             STUCK_TIME,
-            calls.ask(|state| (state.revision, state.core.status())),
+            calls.ask(|state| (state.revision, state.core.status_with(warning))),
         )
         .await;
         session.suspend_heartbeats(answer.is_err());
@@ -51,7 +57,13 @@ pub(super) async fn states(session: Arc<Session>, calls: Calls) -> Result<Infall
         };
         let (revision, status) = answer?;
         reporter.set_copies(status.copies);
-        refusals.check("the shards", reporter.send(revision, status.shards).await);
+        let sent_ms = clock::unix_ms();
+        let result = reporter.send(revision, status.shards).await;
+        if refusals.check("the shards", result).is_some() {
+            reference
+                .lock()
+                .compare(sent_ms..=clock::unix_ms(), reporter.center_time_ms());
+        }
         sleep(STATES_INTERVAL).await;
     }
 }

@@ -302,6 +302,7 @@ impl Center {
                     replicas: ids(&mut shard.replicas()),
                     learners: ids(&mut shard.learners()),
                     isr: ids(&mut shard.isr()),
+                    elr: ids(&mut shard.elr()),
                     leader,
                     leader_node_epoch,
                     leader_epoch: shard.leader_epoch,

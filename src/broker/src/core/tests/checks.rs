@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 
 use super::Checked;
-use super::center::{GROUP, node_key};
+use super::center::{GROUP, node_key, shard_id};
 use super::world::World;
 
 #[derive(Default)]
@@ -16,6 +16,8 @@ pub(super) struct History {
     pub(super) refused: HashSet<Bytes>,
     /// Retention deletes records.
     pub(super) expires: bool,
+    /// The records that were corrupted on one of their replicas.
+    pub(super) flipped: Vec<super::elastic::Place>,
 }
 
 impl History {
@@ -54,6 +56,70 @@ impl History {
 }
 
 impl World {
+    /// No broker has discarded the last readable copy of a record.
+    pub(super) fn check_last_copies(&self) -> Checked {
+        for &(number, offset) in &self.history.flipped {
+            let is_kept = self.machines.values().any(|machine| {
+                let platter = machine.disk.0.lock();
+                platter
+                    .visible
+                    .get(&(GROUP.0, number))
+                    .is_some_and(|stored| {
+                        stored.get(offset).is_some() && !stored.flipped.contains(&offset)
+                    })
+            });
+            if !is_kept
+                && !self.history.expires
+                && self.center.state().shard(shard_id(number)).is_some()
+            {
+                return Err(format!(
+                    "the last good copy of offset {offset} of shard {number} is gone"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a shard's leader knows its end, and returns every record that has not expired.
+    pub(super) fn serves_all(&mut self, number: u32) -> bool {
+        let id = crate::ShardId {
+            group: GROUP.0,
+            number,
+        };
+        let mut processes = self
+            .machines
+            .values_mut()
+            .flat_map(|machine| &mut machine.process);
+        processes.any(|process| {
+            let Ok(mut rest) = process.core.committed(id, true) else {
+                return false;
+            };
+            while !rest.is_empty()
+                && let Ok(batch) = process.core.read(id, rest.start, 10_000, true)
+            {
+                rest.start += batch.records.len() as u64;
+            }
+            rest.start >= self.history.end(number)
+        })
+    }
+
+    /// Whether no running replica of a shard still stores a record below `end`.
+    pub(super) fn has_freed(&self, number: u32, end: u64) -> bool {
+        let shard = self
+            .center
+            .state()
+            .shard(shard_id(number))
+            .expect("a shard");
+        let machines = shard.replicas().map(|node| &self.machines[&node.0]);
+        machines
+            .filter(|machine| machine.process.is_some())
+            .all(|machine| {
+                let platter = machine.disk.0.lock();
+                let stored = platter.durable.get(&(GROUP.0, number));
+                stored.is_none_or(|stored| stored.start >= end)
+            })
+    }
+
     /// Every replica that the center could elect has synced the last record that a client has seen.
     pub(super) fn check_electable(&self) -> Checked {
         self.check_last(1)

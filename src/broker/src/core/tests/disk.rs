@@ -1,7 +1,8 @@
 //! A log in memory that loses unsynced changes in a crash, fills up, and corrupts records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -15,6 +16,11 @@ pub(super) struct Stored {
     pub(super) start: u64,
     pub(super) records: Vec<Record>,
     bytes: u64,
+    committed: u64,
+    /// The offsets of the records that cannot be read.
+    pub(super) flipped: BTreeSet<u64>,
+    /// Those that a read has found.
+    noticed: BTreeSet<u64>,
 }
 
 impl Stored {
@@ -35,8 +41,8 @@ pub(super) struct Platter {
     pub(super) durable: BTreeMap<Key, Stored>,
     unsynced: Vec<(Key, Change)>,
     pub(super) is_full: bool,
-    /// The first record of this shard cannot be read.
-    pub(super) corrupt: Option<Key>,
+    /// It neither stores commit offsets nor repairs, like a log that was written for version 0.5.0.
+    pub(super) is_basic: bool,
 }
 
 impl Platter {
@@ -44,6 +50,12 @@ impl Platter {
         for (key, change) in self.unsynced.drain(..count) {
             change(self.durable.entry(key).or_default());
         }
+    }
+
+    /// Changes the stored bytes of a shard at once.
+    pub(super) fn overwrite(&mut self, key: Key, change: impl Fn(&mut Stored)) {
+        self.visible.entry(key).and_modify(&change);
+        self.durable.entry(key).and_modify(&change);
     }
 
     pub(super) fn crash(&mut self, draw: u64) {
@@ -85,15 +97,21 @@ impl Log for Disk {
     }
 
     fn read(&mut self, id: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>> {
-        let platter = self.0.lock();
-        let stored = &platter.visible[&key(id)];
-        if platter.corrupt == Some(key(id)) && offset == stored.start {
+        let mut platter = self.0.lock();
+        let stored = platter.visible.get_mut(&key(id)).expect("a shard");
+        let readable = stored.flipped.range(offset..).next().unwrap_or(&u64::MAX) - offset;
+        if readable == 0 {
+            stored.noticed.insert(offset);
             return Err(corrupt("a wrong checksum"));
         }
         let records = &stored.records[(offset - stored.start) as usize..];
         Ok(records
             .iter()
-            .take(bytes.div_ceil(records[0].bytes() as usize).min(30))
+            .take(
+                bytes
+                    .div_ceil(records[0].bytes() as usize)
+                    .min(readable.min(30) as usize),
+            )
             .cloned()
             .collect())
     }
@@ -119,12 +137,13 @@ impl Log for Disk {
 
     fn truncate(&mut self, id: ShardId, end: u64) -> io::Result<()> {
         self.change(id, move |stored| {
+            stored.committed = stored.committed.min(end);
+            stored.flipped.retain(|offset| *offset < end);
             stored.bytes -= bytes_of(&stored.records.split_off((end - stored.start) as usize))
         })
     }
 
     fn reset(&mut self, id: ShardId, start: u64) -> io::Result<()> {
-        self.0.lock().corrupt.take_if(|shard| *shard == key(id));
         self.change(id, move |stored| {
             *stored = Stored {
                 start,
@@ -146,12 +165,48 @@ impl Log for Disk {
         })
     }
 
+    fn commit(&mut self, id: ShardId, end: u64) {
+        if !self.0.lock().is_basic {
+            self.change(id, move |stored| stored.committed = end)
+                .unwrap();
+        }
+    }
+
+    fn stored_commit(&self, id: ShardId) -> u64 {
+        self.0
+            .lock()
+            .visible
+            .get(&key(id))
+            .map_or(0, |stored| stored.committed)
+    }
+
+    fn damaged_ranges(&self, id: ShardId) -> Vec<Range<u64>> {
+        let platter = self.0.lock();
+        let Some(stored) = platter.visible.get(&key(id)).filter(|_| !platter.is_basic) else {
+            return Vec::new();
+        };
+        let known = stored.noticed.intersection(&stored.flipped);
+        known
+            .filter(|offset| **offset >= stored.start)
+            .map(|offset| *offset..offset + 1)
+            .collect()
+    }
+
+    fn repair(&mut self, id: ShardId, offset: u64, records: &[Record]) -> io::Result<()> {
+        let mut platter = self.0.lock();
+        assert_eq!(platter.visible[&key(id)].get(offset), records.first());
+        platter.overwrite(key(id), |stored| _ = stored.flipped.remove(&offset));
+        Ok(())
+    }
+
     fn expire(&mut self, id: ShardId, retention: Retention) -> io::Result<()> {
         self.change(id, move |stored| {
             let count = stored
                 .records
-                .partition_point(|record| record.time_ms < retention.oldest_ms)
-                .min((retention.keep_from - stored.start) as usize);
+                .iter()
+                .take_while(|record| record.time_ms < retention.oldest_ms)
+                .count()
+                .min(retention.keep_from.saturating_sub(stored.start) as usize);
             stored.start += count as u64;
             stored.bytes -= bytes_of(stored.records.drain(..count).as_slice());
         })

@@ -6,16 +6,30 @@ use scheduler::{Command, ConfigChange, GroupChange, MoveRequest};
 use super::Checked;
 use super::center::{CLUSTER, GROUP, shard_id};
 use super::disk::Disk;
-use super::world::{BROKERS, CENTER, World};
+use super::world::{BROKERS, CENTER, LOAD, World, WrongClock};
 
 const FAULTS: usize = 25;
 const RECOVERY_SECONDS: usize = 120;
+const DAY_MS: i64 = 86_400_000;
 
 impl World {
     pub(super) fn play(&mut self) -> Checked {
         let min_isr = *self.random.pick(&[1, 2, 2, 2]);
         self.history.expires = self.random.one_in(3);
-        self.begin(min_isr, self.history.expires.then_some("5s"))?;
+        let is_basic = self.random.one_in(4);
+        for machine in self.machines.values() {
+            machine.disk.0.lock().is_basic = is_basic;
+        }
+        self.begin(
+            min_isr,
+            Some(if self.history.expires { "5s" } else { "7d" }),
+        )?;
+        match self.random.below(10) {
+            _ if self.is_elastic => {}
+            0 => self.firewall_idle_leader()?,
+            1 => self.fill_disks_and_restart()?,
+            _ => {}
+        }
         self.noise = *self.random.pick(&[0, 10, 100]);
         // Each record has two copies, so one may be destroyed.
         let mut may_destroy = min_isr > 1;
@@ -53,7 +67,7 @@ impl World {
         let node = self.random.pick(shard.slots()).node.0;
         let other = 1 + self.random.below(BROKERS.into()) as u32;
         let until_ms = self.now() + self.random.below(8_000);
-        let name = match self.random.below(24) {
+        let name = match self.random.below(28) {
             0..=1 => {
                 self.crash(node, until_ms);
                 "crash"
@@ -114,7 +128,7 @@ impl World {
                 "new disk"
             }
             19 if std::mem::take(may_destroy) => {
-                self.machine(node).disk.0.lock().corrupt = Some((GROUP.0, id.number));
+                self.flip_bits(id.number);
                 "corruption"
             }
             20 => {
@@ -134,6 +148,14 @@ impl World {
                 }));
                 "policy"
             }
+            22..=23 => {
+                self.set_wrong_clock(node, until_ms);
+                "wrong clock"
+            }
+            24..=25 => {
+                self.load = if self.load == 0 || other > 2 { LOAD } else { 0 };
+                "load"
+            }
             _ => {
                 self.center.apply(Command::TransferLeader {
                     shard: id,
@@ -150,8 +172,56 @@ impl World {
         ));
     }
 
+    /// In one run, either the center's clock goes wrong, or any of the brokers'.
+    fn set_wrong_clock(&mut self, broker: u32, until_ms: u64) {
+        let is_center = self.wrong_clocks.contains_key(&CENTER)
+            || self.wrong_clocks.is_empty() && self.random.one_in(4);
+        let clock = WrongClock {
+            offset_ms: self.random.pick(&[-8, 1, 8]) * DAY_MS,
+            until_ms: *self.random.pick(&[until_ms, until_ms, u64::MAX]),
+        };
+        self.wrong_clocks
+            .insert(if is_center { CENTER } else { broker }, clock);
+    }
+
+    /// Corrupts committed records on the in-sync replicas, and leaves one good copy of each. A log that cannot repair
+    /// needs one replica without any damage.
+    fn flip_bits(&mut self, number: u32) {
+        let shard = self
+            .center
+            .state()
+            .shard(shard_id(number))
+            .expect("a shard");
+        let mut nodes = Vec::from_iter(shard.isr().map(|node| node.0));
+        let end = self.history.end(number);
+        if nodes.len() < 2 || end == 0 {
+            return;
+        }
+        let is_basic = self.machine(nodes[0]).disk.0.lock().is_basic;
+        for _ in 0..if is_basic { 1 } else { 4 } {
+            let offset = self.random.below(end);
+            if self.history.flipped.contains(&(number, offset)) {
+                continue;
+            }
+            self.history.flipped.push((number, offset));
+            self.random.shuffle(&mut nodes);
+            let victims = if is_basic {
+                1
+            } else {
+                1 + self.random.index(nodes.len() - 1)
+            };
+            for node in &nodes[..victims] {
+                let mut platter = self.machines[node].disk.0.lock();
+                platter.overwrite((GROUP.0, number), |stored| {
+                    _ = stored.flipped.insert(offset)
+                });
+            }
+        }
+    }
+
     fn recover(&mut self) -> Checked {
         self.noise = 0;
+        self.load = LOAD;
         self.cuts.clear();
         for machine in self.machines.values_mut() {
             machine.resumes_ms = 0;
@@ -175,6 +245,11 @@ impl World {
                         && (!self.is_elastic || self.elastic.consumers.delivered(number) >= end)
                 })
             {
+                self.await_shards("serve all records", World::serves_all)?;
+                self.await_shards("expire", |world, number| {
+                    let end = ends.get(number as usize).copied().unwrap_or(0);
+                    !world.history.expires || world.has_freed(number, end)
+                })?;
                 return self.check_last(usize::MAX);
             }
         }

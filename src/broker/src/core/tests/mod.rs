@@ -7,6 +7,7 @@ mod consumers;
 mod copies;
 mod disk;
 mod elastic;
+mod episodes;
 mod faults;
 mod world;
 
@@ -26,6 +27,11 @@ pub(super) enum Mistake {
     IgnoresLease,
     SealsEarly,
     AppendsWhileSealing,
+    TrustsOwnClock,
+    TrustsRecordTimes,
+    ForgetsCommit,
+    IgnoresSilence,
+    DiscardsDamagedLog,
 }
 
 thread_local! {
@@ -115,6 +121,11 @@ fn every_mistake_is_found() {
         IgnoresLease,
         SealsEarly,
         AppendsWhileSealing,
+        TrustsOwnClock,
+        TrustsRecordTimes,
+        ForgetsCommit,
+        IgnoresSilence,
+        DiscardsDamagedLog,
     ] {
         let simulate = |seed| play(seed, matches!(mistake, SealsEarly | AppendsWhileSealing));
         MISTAKE.set(Some(mistake));

@@ -12,18 +12,22 @@ use super::Checked;
 use super::center::{CLUSTER, Center, GROUP, node_key, session, shard_id};
 use super::checks::History;
 use super::disk::Disk;
-use crate::core::{Core, Event, Link, Message, Report, Verdict};
+use crate::clock::Reference;
+use crate::core::{Core, Event, Link, Message, Report, Verdict, mistake};
 use crate::{ShardId, SyncJob};
 
 pub(super) const BROKERS: u32 = 5;
 pub(super) const SHARDS: u32 = 3;
 /// Stands for the center among the ends of a link.
 pub(super) const CENTER: u32 = 0;
+pub(super) const LOAD: u64 = 200;
 const STEP_MS: u64 = 20;
 const PASS_MS: u64 = 100;
 const STATUS_MS: u64 = 500;
 const LAG_MS: u64 = 2_000;
 const CALL_TIMEOUT_MS: u64 = 1_000;
+/// The Unix time at which a run begins.
+const ORIGIN_MS: u64 = 1 << 40;
 
 #[derive(Default)]
 pub(super) struct Machine {
@@ -36,12 +40,18 @@ pub(super) struct Machine {
     pub(super) sync_ms: u64,
 }
 
+pub(super) struct WrongClock {
+    pub(super) offset_ms: i64,
+    pub(super) until_ms: u64,
+}
+
 pub(super) struct Process {
     pub(super) member: IsrMember,
     pub(super) core: Core,
     /// Since when it is shutting down.
     pub(super) stopping_ms: Option<u64>,
     started_ms: u64,
+    reference: Reference,
     pub(super) lease_end_ms: u64,
     sent_revision: u64,
     revision: u64,
@@ -65,6 +75,10 @@ pub(super) struct World {
     pub(super) trace: Vec<String>,
     /// Until when messages from one end to another are lost.
     pub(super) cuts: BTreeMap<(u32, u32), u64>,
+    /// This broker accepts no connections, but its own work.
+    pub(super) firewalled: Option<u32>,
+    /// Of the brokers and the center.
+    pub(super) wrong_clocks: BTreeMap<u32, WrongClock>,
     /// How many of a thousand messages are lost, how many are late, and how many are repeated.
     pub(super) noise: u64,
     /// The chance in a thousand that a broker gets an append in a step.
@@ -88,8 +102,10 @@ impl World {
             random: Random::scrambled(seed),
             trace: Vec::new(),
             cuts: BTreeMap::new(),
+            firewalled: None,
+            wrong_clocks: BTreeMap::new(),
             noise: 0,
-            load: 200,
+            load: LOAD,
             value_bytes: 0,
             is_elastic: false,
             elastic: Default::default(),
@@ -135,6 +151,14 @@ impl World {
         self.center.0.host.now_ms
     }
 
+    fn wall_ms(&self, node: u32) -> u64 {
+        let wrong = self
+            .wrong_clocks
+            .get(&node)
+            .filter(|clock| self.now() < clock.until_ms);
+        (ORIGIN_MS + self.now()).saturating_add_signed(wrong.map_or(0, |clock| clock.offset_ms))
+    }
+
     pub(super) fn machine(&mut self, node: u32) -> &mut Machine {
         self.machines.get_mut(&node).expect("a broker")
     }
@@ -175,6 +199,7 @@ impl World {
                 self.center.pass();
             }
             self.check_electable()?;
+            self.check_last_copies()?;
             if self.is_elastic && self.center.state().group(GROUP).is_some() {
                 self.step_elastic()?;
             }
@@ -194,6 +219,7 @@ impl World {
             core: Core::new(member, Box::new(self.machine(node).disk.clone()), LAG_MS),
             stopping_ms: None,
             started_ms: self.now(),
+            reference: Reference::default(),
             lease_end_ms: 0,
             sent_revision: 0,
             revision: 0,
@@ -219,6 +245,7 @@ impl World {
         // First, so that a process that resumes serves a client before it learns what it has missed.
         self.serve_clients(process)?;
         process.core.tick(now - process.started_ms);
+        process.reference.tick(now - process.started_ms);
         if !self.is_cut(node, CENTER) {
             self.talk_to_center(process);
         }
@@ -276,7 +303,15 @@ impl World {
 
     fn send(&mut self, from: IsrMember, link: Link, message: Message) {
         let (Link::ToLeader(to) | Link::ToFollower(to)) = link;
-        if self.is_cut(from.node, to) || self.random.chance(self.noise) {
+        let leader = if link == Link::ToLeader(to) {
+            to
+        } else {
+            from.node
+        };
+        if self.firewalled == Some(leader)
+            || self.is_cut(from.node, to)
+            || self.random.chance(self.noise)
+        {
             return;
         }
         for message in std::iter::repeat_n(message, 1 + usize::from(self.random.chance(self.noise)))
@@ -309,6 +344,7 @@ impl World {
     fn talk_to_center(&mut self, process: &mut Process) {
         let now = self.now();
         let node = process.member.node;
+        let own_ms = self.wall_ms(node);
         if process.sent_revision < self.center.state().revision() {
             process.sent_revision = self.center.state().revision();
             process.inbox.insert(
@@ -318,13 +354,24 @@ impl World {
         }
         if now.is_multiple_of(PASS_MS) {
             process.lease_end_ms = now + self.center.heartbeat(process.member, process.revision);
+            process
+                .reference
+                .compare(own_ms..=own_ms, Some(self.wall_ms(CENTER)));
         }
         if !now.is_multiple_of(STATUS_MS) {
             return;
         }
-        process.core.expire(now);
-        self.center
-            .report_status(process.member, process.revision, process.core.status());
+        process.core.expire(if mistake!(TrustsOwnClock) {
+            own_ms
+        } else {
+            process.reference.earliest(own_ms)
+        });
+        let warning = process.reference.warning().map(str::to_owned);
+        self.center.report_status(
+            process.member,
+            process.revision,
+            process.core.status_with(warning),
+        );
         for stray in process.core.strays() {
             let id = stray.shard.unwrap();
             if self.center.state().classify_stray(
@@ -353,10 +400,8 @@ impl World {
                 })
                 .collect();
             self.give_keys(number, &values);
-            match process
-                .core
-                .append(id, values.clone(), self.now(), has_lease)
-            {
+            let time_ms = process.reference.latest(self.wall_ms(process.member.node));
+            match process.core.append(id, values.clone(), time_ms, has_lease) {
                 Ok(ticket) => drop(process.appends.insert(ticket, (number, values))),
                 Err(_) => self.history.refused.extend(values),
             }
@@ -371,7 +416,7 @@ impl World {
             ));
         }
         let offset = if self.random.one_in(20) {
-            committed.start
+            committed.start + self.random.below(committed.end - committed.start + 1)
         } else {
             self.history.end(number).max(committed.start)
         };

@@ -1,0 +1,70 @@
+//! Whether a leader still hears from its followers. An idle shard causes no messages, so one shard probes each silent
+//! broker on behalf of all.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{RETRY_MS, mistake};
+
+/// After this silence, one shard probes a broker.
+const PROBE_ONE_MS: u64 = 1_000;
+/// After this silence, all its shards do, and so it begins to lag in each.
+const PROBE_ALL_MS: u64 = 3_000;
+/// After this silence, the link counts as broken. With the default lease, a dead broker is fenced sooner.
+const BROKEN_MS: u64 = 8_000;
+
+/// The live brokers that follow a shard of this one.
+#[derive(Default)]
+pub(super) struct Contacts(BTreeMap<u32, Contact>);
+
+#[derive(Default)]
+struct Contact {
+    silent_ms: u64,
+    is_probed: bool,
+}
+
+impl Contacts {
+    pub(super) fn set_followers(&mut self, followers: BTreeSet<u32>) {
+        self.0.retain(|node, _| followers.contains(node));
+        for node in followers {
+            self.0.entry(node).or_default();
+        }
+    }
+
+    pub(super) fn tick(&mut self, elapsed_ms: u64) {
+        for contact in self.0.values_mut() {
+            // A pause of this process is not the follower's silence.
+            contact.silent_ms += elapsed_ms.min(RETRY_MS);
+        }
+    }
+
+    pub(super) fn heard_from(&mut self, node: u32) {
+        self.0
+            .entry(node)
+            .and_modify(|contact| *contact = Contact::default());
+    }
+
+    /// Whether the calling shard is to probe this follower.
+    pub(super) fn take_probe(&mut self, node: u32) -> bool {
+        let Some(contact) = self.0.get_mut(&node).filter(|_| !mistake!(IgnoresSilence)) else {
+            return false;
+        };
+        match contact.silent_ms {
+            ..PROBE_ONE_MS => false,
+            PROBE_ONE_MS..PROBE_ALL_MS => !std::mem::replace(&mut contact.is_probed, true),
+            PROBE_ALL_MS.. => true,
+        }
+    }
+
+    /// The followers whose link is broken.
+    pub(super) fn lost(&self) -> impl Iterator<Item = u32> {
+        self.0
+            .iter()
+            .filter(|(_, contact)| contact.silent_ms >= BROKEN_MS && !mistake!(IgnoresSilence))
+            .map(|(node, _)| *node)
+    }
+
+    /// Whether the fault is probably this broker's. A single broken link could be the fault of either end.
+    pub(super) fn is_isolated(&self) -> bool {
+        self.0.len() > 1 && self.lost().count() == self.0.len()
+    }
+}

@@ -1,0 +1,237 @@
+//! A replica that cannot read some of its records. It keeps the others, because they may be the last good copy.
+//!
+//! A follower asks its leader for the damaged range, and a leader asks all its followers. A leader that is asked for a
+//! range which it cannot read either thereby finds its own damage, so records reach any replica from any other.
+//!
+//! Only a log that cannot be patched is discarded, and only after the leader has read all of its own.
+
+use super::follower::LeaderStart;
+use super::message::{Entry, Patch};
+use super::replica::Replica;
+use super::{Event, Link, MESSAGE_BYTES, RETRY_MS, Shared, key, mistake};
+use crate::Record;
+use crate::storage::{bytes_of, is_full};
+
+/// The part of a message that patches may take.
+pub(super) const PATCH_BYTES: u64 = MESSAGE_BYTES / 2;
+/// What all leaders together read in one scan to verify their logs.
+pub(super) const VERIFY_BYTES: u64 = 4 << 20;
+/// Damage that is patched within this time causes no failover.
+const GRACE_MS: u64 = 1_000;
+/// The ranges of one shard that are requested at a time.
+const RANGES_MAX: usize = 64;
+
+pub(super) struct Damage {
+    cause: String,
+    remedy: Remedy,
+    since_ms: u64,
+    retry_ms: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Remedy {
+    Patch,
+    /// A patch has failed.
+    CopyUnlessExpired,
+    /// The log does not say where the damage is.
+    Copy,
+}
+
+/// A patch that is built once its link can send.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum PatchTask {
+    Request,
+    Supply { begin: u64, end: u64 },
+}
+
+impl Replica {
+    pub(super) fn note_damage(&mut self, cause: String, shared: &mut Shared) {
+        if self.damage.is_some() {
+            return;
+        }
+        let is_located = !shared.log.damaged_ranges(self.id).is_empty();
+        shared.events.push(Event::Warning(self.id, cause.clone()));
+        self.damage = Some(Damage {
+            cause,
+            remedy: if is_located && !mistake!(DiscardsDamagedLog) {
+                Remedy::Patch
+            } else {
+                Remedy::Copy
+            },
+            since_ms: shared.now_ms,
+            retry_ms: 0,
+        });
+    }
+
+    pub(super) fn needs_copy(&self) -> bool {
+        self.damage
+            .as_ref()
+            .is_some_and(|damage| damage.remedy != Remedy::Patch)
+    }
+
+    /// The cause, once the center should know of it.
+    pub(super) fn lasting_damage(&self, now_ms: u64) -> Option<&str> {
+        let damage = self.damage.as_ref()?;
+        (self.needs_copy() || now_ms >= damage.since_ms + GRACE_MS).then_some(&damage.cause)
+    }
+
+    pub(super) fn tick_repair(&mut self, shared: &mut Shared) {
+        if self
+            .damage
+            .as_ref()
+            .is_some_and(|damage| damage.retry_ms <= shared.now_ms)
+        {
+            self.request_patches(shared);
+        }
+        self.verify_log(shared);
+    }
+
+    fn request_patches(&mut self, shared: &mut Shared) {
+        let Some(damage) = self
+            .damage
+            .as_mut()
+            .filter(|damage| damage.remedy != Remedy::Copy)
+        else {
+            return;
+        };
+        damage.retry_ms = shared.now_ms + RETRY_MS;
+        let Some(first) = shared.log.damaged_ranges(self.id).into_iter().next() else {
+            self.damage = None;
+            let text = "the corrupt records are repaired or have expired".to_owned();
+            shared.events.push(Event::Warning(self.id, text));
+            return self.ask_leader(shared);
+        };
+        if damage.remedy != Remedy::Patch {
+            return;
+        }
+        if let Some(follower) = &mut self.follower {
+            if follower.leader_start == LeaderStart::NotSent {
+                follower.refetch_from = Some(first.start);
+                return self.tell_leader(shared);
+            }
+            self.queue_patch(self.shard.leader, PatchTask::Request, shared);
+        }
+        for progress in self.leader.iter().flat_map(|leader| &leader.followers) {
+            self.queue_patch(progress.member.node, PatchTask::Request, shared);
+        }
+    }
+
+    fn queue_patch(&self, node: u32, task: PatchTask, shared: &mut Shared) {
+        let link = if node == self.shard.leader {
+            Link::ToLeader(node)
+        } else {
+            Link::ToFollower(node)
+        };
+        let outbox = shared.outboxes.entry(link).or_default();
+        outbox.patches.insert((key(self.id), task));
+    }
+
+    pub(super) fn build_patches(&mut self, task: PatchTask, shared: &mut Shared) -> Vec<Patch> {
+        let shard = self.id;
+        let patch = |begin, end, records| Patch {
+            shard,
+            begin,
+            end,
+            records,
+        };
+        match task {
+            PatchTask::Request => {
+                let ranges = shared
+                    .log
+                    .damaged_ranges(shard)
+                    .into_iter()
+                    .take(RANGES_MAX);
+                ranges
+                    .map(|range| patch(range.start, range.end, Vec::new()))
+                    .collect()
+            }
+            PatchTask::Supply { begin, .. } if begin < self.start => Vec::new(),
+            PatchTask::Supply { begin, end } => {
+                let records = self.read(begin..end.min(self.tip.end), PATCH_BYTES as usize, shared);
+                let entries = Vec::from_iter(records.into_iter().flatten().map(Entry::from));
+                Vec::from_iter((!entries.is_empty()).then(|| patch(begin, end, entries)))
+            }
+        }
+    }
+
+    pub(super) fn receive_patch(&mut self, from: u32, patch: Patch, shared: &mut Shared) {
+        let Patch { begin, end, .. } = patch;
+        if patch.records.is_empty() {
+            self.queue_patch(from, PatchTask::Supply { begin, end }, shared);
+        } else {
+            self.apply_patch(begin, &patch.records, shared);
+        }
+    }
+
+    /// The entries may come from any log: two records with the same offset and epoch are the same.
+    pub(super) fn apply_patch(&mut self, begin: u64, entries: &[Entry], shared: &mut Shared) {
+        let Some(damage) = self
+            .damage
+            .as_mut()
+            .filter(|damage| damage.remedy == Remedy::Patch)
+        else {
+            return;
+        };
+        let mut ranges = shared.log.damaged_ranges(self.id).into_iter();
+        let offsets = ranges
+            .find(|range| range.start == begin)
+            .unwrap_or_default();
+        let records: Vec<Record> = offsets
+            .zip(entries)
+            .take_while(|(offset, entry)| {
+                shared.log.epoch_at(self.id, *offset).ok() == Some(entry.epoch)
+            })
+            .map(|(_, entry)| entry.clone().into())
+            .collect();
+        if records.is_empty() {
+            return;
+        }
+        match shared.log.repair(self.id, begin, &records) {
+            Ok(()) => self.request_patches(shared),
+            Err(error) if is_full(&error) => {}
+            Err(error) => {
+                damage.remedy = Remedy::CopyUnlessExpired;
+                let text = format!(
+                    "the replica must be copied anew, because its repair has failed: {error}"
+                );
+                shared.events.push(Event::Warning(self.id, text));
+            }
+        }
+    }
+
+    /// Reads a part of the leader's log, while a follower waits to discard its own.
+    fn verify_log(&mut self, shared: &mut Shared) -> Option<()> {
+        let is_awaited = self.leader.as_ref()?.followers.iter().any(|progress| {
+            progress.position.is_damaged && self.can_do_without(progress.member.node)
+        });
+        let unverified = self.leader.as_mut()?.unverified.take();
+        if !is_awaited {
+            return None;
+        }
+        let mut rest = unverified.unwrap_or(0..self.tip.end);
+        rest.start = rest.start.max(self.start);
+        while !rest.is_empty() && shared.verify_bytes > 0 {
+            let records = self
+                .read(rest.clone(), MESSAGE_BYTES as usize, shared)
+                .ok()?;
+            rest.start += records.len() as u64;
+            shared.verify_bytes = shared.verify_bytes.saturating_sub(bytes_of(&records));
+        }
+        self.leader.as_mut()?.unverified = Some(rest);
+        Some(())
+    }
+
+    pub(super) fn may_discard_log(&self, follower: u32) -> bool {
+        let unverified = self
+            .leader
+            .as_ref()
+            .and_then(|leader| leader.unverified.as_ref());
+        let is_verified = unverified.is_some_and(|rest| rest.is_empty());
+        self.can_do_without(follower) && (is_verified || mistake!(DiscardsDamagedLog))
+    }
+
+    /// Below `min_isr`, the center also counts on replicas outside the ISR.
+    fn can_do_without(&self, node: u32) -> bool {
+        !self.counts_on(node) && self.shard.isr.len() >= self.min_isr && self.damage.is_none()
+    }
+}

@@ -1,0 +1,100 @@
+//! Which records a replica deletes. The leader decides the first offset, and its followers take that over.
+
+use super::follower::LeaderStart;
+use super::replica::{Limit, Replica};
+use super::{Shared, key, mistake};
+use crate::Retention;
+use crate::clock::TOLERANCE_MS;
+
+/// A record with a wrong time outlasts the retention by at most this part of it.
+const SIGHTINGS_PER_RETENTION: u64 = 4;
+
+/// When this replica had the records below `end`. They are at least that old, whatever their own times say.
+pub(super) struct Sighting {
+    pub(super) end: u64,
+    monotonic_ms: u64,
+    unix_ms: u64,
+}
+
+impl Replica {
+    pub(super) fn expire(&mut self, time_ms: u64, shared: &mut Shared) {
+        self.follow_start(shared);
+        let Some(limit) = self
+            .limit
+            .filter(|_| self.is_assigned && self.start < self.committed)
+        else {
+            return;
+        };
+        let keep_from = match self.follower.as_ref().map(|follower| follower.leader_start) {
+            _ if self.leader.is_some() || mistake!(TrustsOwnClock) => self.committed,
+            Some(LeaderStart::NotSent) => self.committed,
+            // The log still learns the limit, by which it may size its segments.
+            Some(LeaderStart::At(_) | LeaderStart::Unknown) | None => self.start,
+        };
+        let mut retention = Retention::older_than(0, keep_from);
+        match limit {
+            Limit::Bytes(bytes) => retention.bytes_max = bytes,
+            Limit::AgeMs(age_ms) => {
+                retention.oldest_ms = time_ms.saturating_sub(age_ms);
+                retention.newest_ms = time_ms.saturating_add(TOLERANCE_MS);
+                if let Some(end) = self.held_for(age_ms, time_ms, shared.now_ms)
+                    && !mistake!(TrustsRecordTimes)
+                {
+                    self.delete_before(end.min(keep_from), shared);
+                }
+            }
+        }
+        self.apply_retention(retention, shared);
+    }
+
+    /// Deletes what the leader has deleted.
+    pub(super) fn follow_start(&mut self, shared: &mut Shared) {
+        if let Some(follower) = &self.follower
+            && let LeaderStart::At(start) = follower.leader_start
+            && (self.limit.is_some() || self.damage.is_some())
+        {
+            self.delete_before(start, shared);
+        }
+    }
+
+    pub(super) fn delete_before(&mut self, start: u64, shared: &mut Shared) {
+        let keep_from = start.min(self.committed);
+        if keep_from > self.start {
+            self.apply_retention(
+                Retention::older_than(Retention::END_OF_TIME_MS, keep_from),
+                shared,
+            );
+        }
+    }
+
+    fn apply_retention(&mut self, retention: Retention, shared: &mut Shared) {
+        let _ = self.access(shared, |log, id| log.expire(id, retention));
+        let start = shared.log.extent(self.id).offsets.start;
+        if std::mem::replace(&mut self.start, start) != start {
+            shared.unsynced.insert(key(self.id));
+        }
+    }
+
+    /// The end of the records that this replica has held for longer than `age_ms`, by both kinds of clock.
+    fn held_for(&mut self, age_ms: u64, unix_ms: u64, monotonic_ms: u64) -> Option<u64> {
+        let is_due = self.sightings.last().is_none_or(|last| {
+            last.end < self.committed
+                && monotonic_ms - last.monotonic_ms > age_ms / SIGHTINGS_PER_RETENTION
+        });
+        if is_due {
+            self.sightings.push(Sighting {
+                end: self.committed,
+                monotonic_ms,
+                unix_ms,
+            });
+        }
+        for sighting in &mut self.sightings {
+            sighting.unix_ms = sighting.unix_ms.min(unix_ms);
+        }
+        let newest_expired = self.sightings.iter().rposition(|sighting| {
+            (monotonic_ms - sighting.monotonic_ms).min(unix_ms - sighting.unix_ms) > age_ms
+        })?;
+        self.sightings.drain(..newest_expired);
+        self.sightings.first().map(|sighting| sighting.end)
+    }
+}

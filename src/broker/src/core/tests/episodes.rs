@@ -1,0 +1,133 @@
+//! Faults that last until the cluster has dealt with them, and so need a time of their own within a run.
+
+use scheduler::entity::NodeId;
+use scheduler::{Command, GroupChange};
+
+use super::center::{GROUP, shard_id};
+use super::world::{BROKERS, LOAD, World};
+use super::{Checked, MISTAKE, Mistake};
+
+const DEADLINE_SECONDS: usize = 30;
+
+impl World {
+    /// Runs until a condition holds for all shards.
+    pub(super) fn await_shards(
+        &mut self,
+        action: &str,
+        holds: impl Fn(&mut World, u32) -> bool,
+    ) -> Checked {
+        let mut pending = Vec::new();
+        for _ in 0..DEADLINE_SECONDS {
+            pending = Vec::from_iter(
+                self.center
+                    .state()
+                    .numbered(GROUP)
+                    .map(|(number, _)| number),
+            );
+            pending.retain(|number| !holds(self, *number));
+            if pending.is_empty() {
+                return Ok(());
+            }
+            self.run(1_000)?;
+        }
+        let shard = self.center.state().shard(shard_id(pending[0]));
+        Err(format!("the shards {pending:?} do not {action}: {shard:?}"))
+    }
+
+    fn run_briefly(&mut self) -> Checked {
+        let time_ms = self.random.between(1_000, 3_000);
+        self.run(time_ms)
+    }
+
+    pub(super) fn firewall_idle_leader(&mut self) -> Checked {
+        self.run_briefly()?;
+        self.load = 0;
+        self.run_briefly()?;
+        let blocked = 1 + self.random.below(3) as u32;
+        self.firewalled = Some(blocked);
+        self.await_shards("leave the firewalled leader", |world, number| {
+            let shard = world
+                .center
+                .state()
+                .shard(shard_id(number))
+                .expect("a shard");
+            !shard.is_led_by(NodeId(blocked)) && world.serves_all(number)
+        })?;
+        self.firewalled = None;
+        self.load = LOAD;
+        Ok(())
+    }
+
+    pub(super) fn fill_disks_and_restart(&mut self) -> Checked {
+        let mut nodes = Vec::from_iter(1..=BROKERS);
+        self.random.shuffle(&mut nodes);
+        for node in nodes {
+            self.run_briefly()?;
+            self.machine(node).disk.0.lock().is_full = true;
+        }
+        self.run(5_000)?;
+        for node in 1..=BROKERS {
+            self.crash(node, 0);
+        }
+        self.await_shards("serve reads from full disks", World::serves_all)?;
+        self.history.expires = true;
+        self.center.apply(Command::UpdateGroup(GroupChange {
+            group: GROUP,
+            settings: [("retention".to_owned(), Some("5s".to_owned()))].into(),
+            ..GroupChange::default()
+        }));
+        self.await_shards("expire on full disks", |world, number| {
+            world.has_freed(number, world.history.end(number))
+        })?;
+        for machine in self.machines.values() {
+            machine.disk.0.lock().is_full = false;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn logs_that_cannot_repair_keep_their_records_while_each_is_damaged() {
+    assert_eq!(damage_every_basic_log(), Ok(()));
+    MISTAKE.set(Some(Mistake::DiscardsDamagedLog));
+    assert!(
+        damage_every_basic_log()
+            .unwrap_err()
+            .contains("last good copy")
+    );
+}
+
+fn damage_every_basic_log() -> Checked {
+    let mut world = World::new(0);
+    world.begin(2, None).unwrap();
+    world.run(3_000).unwrap();
+    world.load = 0;
+    for (node, machine) in &world.machines {
+        let mut platter = machine.disk.0.lock();
+        platter.is_basic = true;
+        // Only broker 1, which leads, has offset 2.
+        let offset = if *node == 1 { 1 } else { 2 };
+        platter.overwrite((GROUP.0, 0), |stored| _ = stored.flipped.insert(offset));
+    }
+    world.history.flipped = vec![(0, 1), (0, 2)];
+    assert!(!world.serves_all(0));
+    world.run(30_000)
+}
+
+#[test]
+fn leader_without_followers_serves_what_it_had_committed_before_a_restart() {
+    let mut world = World::new(0);
+    world.begin(2, None).unwrap();
+    world.run(3_000).unwrap();
+    world.load = 0;
+    world.run(2_000).unwrap();
+    for node in 1..=BROKERS {
+        world.crash(node, 0);
+        world
+            .cuts
+            .extend((1..=BROKERS).map(|other| ((node, other), u64::MAX)));
+    }
+    world
+        .await_shards("serve reads", World::serves_all)
+        .unwrap();
+}

@@ -1,0 +1,172 @@
+//! Opens the file log after any kind of stop, also on a full or damaged disk.
+
+use std::collections::HashSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::checkpoint::{self, Checkpoint, Manifest, Running};
+use super::sectors::is_corruption;
+use super::segment;
+use super::shard::ShardLog;
+use super::wal::{self, Replay, Replayed, Wal};
+use super::{FileLog, SUBDIRECTORY, Shards, apply};
+use crate::Directory;
+use crate::storage::{is_full, sync_path};
+
+/// Of the files that are kept after a loss.
+const DAMAGED_EXTENSION: &str = "damaged";
+
+pub(super) fn open(directory: &Directory) -> io::Result<FileLog> {
+    let error = match Found::read(directory)?.checkpoint() {
+        Err(error) => error,
+        opened => return opened,
+    };
+    let mut found = Found::read(directory)?;
+    if is_full(&error) && found.replay.is_complete {
+        log::warn!("{}: the disk is full", found.path.display());
+        found.resume()
+    } else if is_corruption(&error) {
+        // A segment may end in a bad sector.
+        found.shards.values_mut().for_each(ShardLog::close_segment);
+        found.checkpoint()
+    } else {
+        Err(error)
+    }
+}
+
+/// The state of the last checkpoint, and the changes since.
+struct Found {
+    path: PathBuf,
+    manifest: Manifest,
+    shards: Shards,
+    replay: Replay,
+}
+
+impl Found {
+    fn read(directory: &Directory) -> io::Result<Found> {
+        let path = directory.path().join(SUBDIRECTORY);
+        let stored = Manifest::read(&path)?;
+        let replay = match &stored {
+            Some(manifest) => wal::replay(&path, manifest.salt, manifest.generation)?,
+            None => Replay::default(),
+        };
+        if !replay.is_complete {
+            if stored.is_some() {
+                log::error!(
+                    "{}: the write-ahead log is corrupt, so the replicas must catch up before they lead",
+                    path.display()
+                );
+            }
+            directory.report_loss()?;
+            keep_damaged_files(&path);
+        }
+        fs::create_dir_all(&path)?;
+        sync_path(directory.path())?;
+        let mut manifest = stored.map_or_else(Manifest::create, Ok)?;
+        let mut shards = Shards::new();
+        for stored in manifest.shards.drain(..) {
+            shards.insert(stored.id, stored.into());
+        }
+        Ok(Found {
+            path,
+            manifest,
+            shards,
+            replay,
+        })
+    }
+
+    /// Moves the replayed records to their segments, and begins an empty write-ahead log.
+    fn checkpoint(mut self) -> io::Result<FileLog> {
+        for batch in std::mem::take(&mut self.replay.batches) {
+            self.apply(batch);
+        }
+        self.check_files()?;
+        // A generation that neither file has seen, so that nothing behind a corrupt batch can count later.
+        let generation = self.manifest.generation + 2;
+        self.plan(generation).write()?;
+        self.shards.values_mut().for_each(ShardLog::release_memory);
+        if !self.replay.is_complete || self.replay.has_bad_sectors {
+            wal::delete(wal::FILES.map(|name| self.path.join(name)));
+        }
+        let wal = Wal::open(&self.path, self.manifest.salt, generation)?;
+        Ok(FileLog::new(
+            self.path,
+            self.shards,
+            wal,
+            self.manifest.last_segment,
+        ))
+    }
+
+    /// Goes on where the last run has stopped, which needs no free space.
+    fn resume(mut self) -> io::Result<FileLog> {
+        let mut wal = Wal::open(&self.path, self.manifest.salt, self.manifest.generation)?;
+        if let Some(last) = self.replay.batches.last() {
+            wal.resume_after(last);
+        }
+        self.check_files()?;
+        let mut unfinished = None;
+        for batch in std::mem::take(&mut self.replay.batches) {
+            let ends_generation = batch.ends_generation;
+            self.apply(batch);
+            if ends_generation {
+                unfinished = Some(self.plan(self.manifest.generation + 1));
+            }
+        }
+        let mut log = FileLog::new(self.path, self.shards, wal, self.manifest.last_segment);
+        log.checkpoint = unfinished.map(|checkpoint| Running::start(checkpoint.into()));
+        Ok(log)
+    }
+
+    fn apply(&mut self, batch: Replayed) {
+        for (id, change) in batch.changes {
+            apply(&mut self.shards, id, change);
+        }
+        for (id, end) in batch.commits {
+            self.shards
+                .entry(id)
+                .and_modify(|shard| shard.committed = end);
+        }
+    }
+
+    fn plan(&mut self, generation: u64) -> Checkpoint {
+        let Manifest {
+            last_segment, salt, ..
+        } = &mut self.manifest;
+        Checkpoint::plan(
+            &self.path,
+            &mut self.shards,
+            last_segment,
+            *salt,
+            generation,
+        )
+    }
+
+    /// Finds the segments that are missing, and deletes those that no shard lists.
+    fn check_files(&mut self) -> io::Result<()> {
+        let mut unlisted: HashSet<PathBuf> = segment::list(&self.path)?.into_iter().collect();
+        for shard in self.shards.values_mut() {
+            shard.check_segments(&self.path)?;
+            for segment in &shard.segments {
+                unlisted.remove(&segment.path(&self.path, shard.id));
+            }
+        }
+        wal::delete(unlisted);
+        Ok(())
+    }
+}
+
+/// The batches behind a corrupt one cannot be replayed, but they may be the only copy of their records.
+fn keep_damaged_files(directory: &Path) {
+    let paths = wal::FILES
+        .into_iter()
+        .chain([checkpoint::FILE])
+        .map(|name| directory.join(name));
+    for path in paths.filter(|path| path.exists()) {
+        let kept = path.with_extension(DAMAGED_EXTENSION);
+        let _ = fs::remove_file(&kept);
+        if let Err(error) = fs::hard_link(&path, &kept) {
+            log::warn!("cannot keep {}: {error}", kept.display());
+        }
+    }
+}
