@@ -140,7 +140,11 @@ class Client:
     @property
     def groups(self) -> Groups:
         """Creates, reads, changes and deletes the groups of the cluster."""
-        return Groups(self._transport, check.cluster(self._cluster), self._own_leaders().forget)
+        return Groups(self._transport, check.cluster(self._cluster), self._forget)
+
+    def _forget(self, group: str, revision: int) -> None:
+        # A `Groups` can be kept across a fork, so it must not be bound to the tables of one process.
+        self._own_leaders().forget(group, revision)
 
     async def _poll(self, lookup: Lookup) -> Location:
         end = now() + self._transport.timeout

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-from placement_client import Client, InvalidError, Shard, Worker
+from placement_client import Client, InvalidError, NewGroup, Shard, Worker
 
 FORK = multiprocessing.get_context("fork")
 # Longer than a test waits, and short enough that a failed test leaves nothing behind.
@@ -104,6 +104,25 @@ def inherited_objects(client: Client) -> None:
         child = FORK.Process(target=lambda: say(f"ended: {lock.ended.wait(LIFETIME_S)}, held: {lock.is_held()}"))
         child.start()
     child.join()
+
+
+def inherited_groups(client: Client) -> None:
+    groups = client.groups
+    groups.create(NewGroup("jobs", 1, mode="assignment"))
+    client.locate("jobs", "a")
+    tables = client._own_leaders()._shared
+    assert tables
+
+    def grow() -> str:
+        # As if another thread had held the lock during the fork.
+        holder = threading.Thread(target=tables._changed.acquire, args=[False])
+        holder.start()
+        holder.join()
+        client.locate("jobs", "a")
+        groups.update("jobs", shards=2)
+        return f"found shard {client.locate_shard('jobs', 1).shard}"
+
+    in_child(grow)
 
 
 def fork_after_request(client: Client) -> None:

@@ -70,6 +70,9 @@ class Forks(unittest.TestCase):
         program.expect("this watch works only in process .*\nrelease works only in process")
         program.expect("held in the child: True\nended: True, held: False")
 
+    def test_inherited_groups_use_the_tables_of_the_child(self) -> None:
+        Program(Center(self), "inherited_groups").expect("found shard 1")
+
     def test_child_names_disabled_fork_support(self) -> None:
         Program(Center(self), "fork_after_request", "GRPC_ENABLE_FORK_SUPPORT=0").expect("FORK_SUPPORT is off")
 
