@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, client};
+use harness::{Cluster, Server, client, wait};
 use protocol::etcdserverpb::RangeRequest;
 use simulator::linear::CheckResult;
 use tonic::Request;
@@ -108,4 +108,58 @@ async fn checker_detects_stale_serializable_reads() -> Result<()> {
         "{verdict:?}"
     );
     Ok(())
+}
+
+/// Enough for their replay to outlast the start.
+const REPLAYED_WRITES: usize = 2_000;
+
+async fn write_and_serve_a_key(member: &Server) -> Result<()> {
+    let mut kv = client::kv(&member.url()).await?;
+    for number in 0..REPLAYED_WRITES {
+        kv.put(client::put(number.to_string(), "")).await?;
+    }
+    kv.put(client::put("served", "yes")).await?;
+    assert_eq!(
+        value_of(kv.range(client::get("served")).await?.into_inner()),
+        "yes"
+    );
+    Ok(())
+}
+
+fn check_first_read_after_a_start(member: &mut Server) -> Result<()> {
+    let url = format!(
+        "{}/v1/kv/served?consistency=serializable",
+        member.http_url()
+    );
+    member.respawn()?;
+    let status = wait::until("a response", DEADLINE, || match ureq::get(&url).call() {
+        Ok(response) => Some(response.status().as_u16()),
+        Err(ureq::Error::StatusCode(status)) => Some(status),
+        Err(_) => None,
+    })?;
+    ensure!(status == 200, "the first read returned {status}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_member_denies_no_key_that_it_had_served() -> Result<()> {
+    let mut member = Server::center()?;
+    write_and_serve_a_key(&member).await?;
+    member.kill()?;
+    check_first_read_after_a_start(&mut member)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_member_replays_and_serves_without_a_leader() -> Result<()> {
+    let mut cluster = Cluster::three()?;
+    let leader = cluster.leader(DEADLINE)?;
+    write_and_serve_a_key(cluster.member(leader)?).await?;
+    for follower in cluster.others(leader) {
+        cluster.kill(follower)?;
+    }
+    // Its log now ends with an entry that is never committed.
+    let mut kv = client::kv(&cluster.url(leader)?).await?;
+    ensure!(kv.put(client::put("lost", "")).await.is_err());
+    cluster.kill(leader)?;
+    check_first_read_after_a_start(cluster.member_mut(leader)?)
 }

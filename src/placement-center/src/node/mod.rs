@@ -14,6 +14,7 @@ pub(crate) mod peer_probes;
 mod peers;
 pub mod preflight;
 mod probes;
+mod replay;
 pub(crate) mod services;
 mod start;
 mod tasks;

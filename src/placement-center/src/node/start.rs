@@ -11,7 +11,7 @@ use super::peer_probes::probe_peers;
 use super::peers::{NodeHost, follow_members, watch_transport};
 use super::services::{Parts, Services};
 use super::tasks::Tasks;
-use super::{Listeners, Node, probes};
+use super::{Listeners, Node, probes, replay};
 use crate::audit::AuditLog;
 use crate::auth::jwt::Jwt;
 use crate::config::Addresses;
@@ -34,6 +34,7 @@ use crate::tls::Tls;
 use axum::Router;
 use axum::routing::any;
 use consensus::Priority;
+use futures::FutureExt;
 use replica::peer;
 use state::members::MemberRecord;
 use state::watch;
@@ -224,9 +225,11 @@ fn listen(
     tasks: &mut Tasks,
     stop: &CancellationToken,
 ) {
+    let replayed = replay::finished(services.frontend.raft.handle.clone(), stop.clone());
     if let Some(listener) = sockets.dns {
         let server = dns::Server::new(&config.dns, Arc::clone(&services.placement));
-        tasks.spawn("DNS", listener.serve(server, stop.clone()));
+        let serving = listener.serve(server, stop.clone());
+        tasks.spawn("DNS", replayed.clone().then(|()| serving));
     }
     let frontend = &services.frontend;
     let limits = http::Limits::of(&frontend.raft);
@@ -279,7 +282,7 @@ fn listen(
         pages.clone(),
         stopping,
     );
-    tasks.spawn("gRPC", serving);
+    tasks.spawn("gRPC", replayed.clone().then(|()| serving));
     let acceptor = tls.http_acceptor();
     let serving = http::serve(
         sockets.http,
@@ -290,6 +293,7 @@ fn listen(
         stop.clone(),
     );
     tasks.spawn("HTTP", async move {
+        replayed.await;
         serving.await;
         Ok::<(), Infallible>(())
     });
