@@ -214,3 +214,36 @@ fn log_level_can_be_changed_over_http() {
         .expect("text");
     assert!(message.contains("debug"), "{message}");
 }
+
+#[test]
+fn false_wins_under_either_name_of_auto_raise_format() {
+    const OLD: &str = "failover_raises_format";
+    const NEW: &str = "auto_raise_format";
+    let sandbox = Sandbox::new();
+    let flag = |line: &str| format!("--placement-{}", line.replace('_', "-"));
+    for (on, off) in [(OLD, NEW), (NEW, OLD)] {
+        let (on, off) = (format!("{on}=true"), format!("{off}=false"));
+        for (file, flags) in [
+            (format!("{on}\n{off}"), vec![]),
+            (on.clone(), vec![flag(&off)]),
+            (off.clone(), vec![flag(&on)]),
+            (String::new(), vec![flag(&off), flag(&on)]),
+        ] {
+            write(&sandbox.path("a.toml"), &format!("[placement]\n{file}"));
+            let output = run(sandbox
+                .server(&["--conf=a.toml", "--check-config"])
+                .args(&flags));
+            let printed = [text(&output.stdout), text(&output.stderr)].concat();
+            assert!(
+                printed.contains("auto_raise_format = false"),
+                "true wins: {file} {flags:?}"
+            );
+            let names_both = |line: &str| {
+                [OLD, NEW, "false applies"]
+                    .iter()
+                    .all(|part| line.contains(part))
+            };
+            assert!(printed.lines().any(names_both), "{printed}");
+        }
+    }
+}

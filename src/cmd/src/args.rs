@@ -7,8 +7,8 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
 use placement_center::config::bump::BumpArguments;
-use placement_center::config::settings::keys::Kind;
-use placement_center::config::settings::{KEYS, Key, Layers, Settings, etcd};
+use placement_center::config::settings::keys::{Kind, SPELLINGS};
+use placement_center::config::settings::{Key, Layers, Settings, etcd};
 
 /// Run one member of a placement center.
 ///
@@ -64,7 +64,7 @@ pub fn parse(
             environment: environment.into_iter().collect(),
             force_new_cluster: own.force_new_cluster,
             force_bump: own.bump.into(),
-            flags: KEYS
+            flags: SPELLINGS
                 .iter()
                 .filter_map(|key| flag_value(&matches, key))
                 .collect(),
@@ -95,7 +95,7 @@ fn flag_value(matches: &ArgMatches, key: &'static Key) -> Option<(&'static Key, 
 
 fn command() -> clap::Command {
     let defaults = Settings::default();
-    let flags = KEYS.iter().map(|key| flag(key, &defaults));
+    let flags = SPELLINGS.iter().map(|key| flag(key, &defaults));
     let forced = |flag: Arg| flag.requires("force_new_cluster");
     ServerFlags::command()
         .mut_arg("bump_revision", forced)
@@ -114,16 +114,22 @@ fn flag(key: &'static Key, defaults: &Settings) -> Arg {
         _ => String::new(),
     };
     // tests/clients/python/reference.py turns this text into the manual's table of settings.
-    let help = format!(
+    let mut help = format!(
         "{} [default: {}]{range} [key: {}] [env: {}]",
         key.help,
         key.text(defaults),
         key.name,
         Vec::from_iter(key.spellings().map(|spelling| spelling.variable())).join(" or ")
     );
+    // An alias is a flag of its own, so that both can be given.
+    help.extend(
+        key.spellings()
+            .skip(1)
+            .map(|alias| format!(" [alias: --{}]", alias.flag())),
+    );
     let arg = Arg::new(key.name)
         .long(key.flag())
-        .visible_aliases(key.spellings().skip(1).map(|alias| alias.flag()))
+        .hide(key.name != key.current_name())
         .value_name(key.value_name())
         .allow_negative_numbers(true)
         .help_heading(heading)

@@ -5,8 +5,9 @@
 
 use std::ffi::OsString;
 
+use super::keys::SPELLINGS;
 use super::raw::Raw;
-use super::{Error, KEYS, Key, Origin};
+use super::{Error, Key, Origin};
 
 /// Prefix of all variables.
 pub const PREFIX: &str = "PLACEMENT_CENTER_";
@@ -31,10 +32,7 @@ pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw
             continue;
         }
         let origin = Origin::Environment(name.to_owned());
-        match KEYS
-            .iter()
-            .find(|key| key.spellings().any(|spelling| spelling.variable() == name))
-        {
+        match SPELLINGS.iter().find(|key| key.variable() == name) {
             Some(key) => entries.push((key, raw(key, value, &origin)?, origin)),
             None => reject_typo(name, origin)?,
         }
@@ -57,9 +55,8 @@ fn raw(key: &'static Key, value: &OsString, origin: &Origin) -> Result<Raw, Erro
 }
 
 fn reject_typo(name: &str, origin: Origin) -> Result<(), Error> {
-    let near = KEYS
+    let near = SPELLINGS
         .iter()
-        .flat_map(Key::spellings)
         .map(|key| (strsim::damerau_levenshtein(name, &key.variable()), key))
         .filter(|(edits, _)| *edits <= TYPING_ERRORS_MAX)
         .min_by_key(|(edits, _)| *edits);

@@ -8,7 +8,7 @@ use toml::de::{DeArray, DeTable, DeValue};
 
 use super::keys::{self, Kind};
 use super::raw::{Form, Raw};
-use super::{Error, KEYS, Key, Origin, encoding};
+use super::{Error, Key, Origin, encoding};
 
 /// Bounds the read, in case of `--conf=/dev/zero`.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -71,10 +71,7 @@ impl Reader<'_> {
                 format!("{section}.{}", name.get_ref())
             };
             let origin = self.origin(&name.span());
-            if let Some(key) = KEYS
-                .iter()
-                .find(|key| key.spellings().any(|spelling| spelling.name == full))
-            {
+            if let Some(key) = keys::SPELLINGS.iter().find(|key| key.name == full) {
                 entries.push((key, self.raw(key, value), origin));
                 continue;
             }

@@ -6,6 +6,7 @@ mod table;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use crate::config::ClusterToken;
 use ipnet::IpNet;
@@ -20,11 +21,15 @@ pub use table::KEYS;
 /// An unknown name gets a suggestion if about one in this many characters differs.
 const SUGGESTION_EDITS_SHARE: usize = 3;
 
-/// Keys that were released under another name, each with that name.
-const ALIASES: [(&str, &str); 1] = [(
-    "placement.auto_raise_format",
-    "placement.failover_raises_format",
-)];
+/// The only key that was released under another name.
+pub(super) const RAISE_FORMAT: &str = "placement.auto_raise_format";
+pub(super) const RAISE_FORMAT_ALIAS: &str = "placement.failover_raises_format";
+
+/// [`KEYS`], followed by their aliases.
+pub static SPELLINGS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    let aliases = KEYS.iter().flat_map(|key| key.spellings().skip(1));
+    KEYS.iter().copied().chain(aliases).collect()
+});
 
 /// Shown in place of a secret.
 pub(crate) const SECRET: &str = "(not shown)";
@@ -120,8 +125,20 @@ fn network(text: &str) -> Option<IpNet> {
 impl Key {
     /// The key under its name, and then under its aliases.
     pub fn spellings(&self) -> impl Iterator<Item = Key> {
-        let aliases = ALIASES.into_iter().filter(|(name, _)| *name == self.name);
-        std::iter::once(*self).chain(aliases.map(|(_, name)| Key { name, ..*self }))
+        let alias = (self.name == RAISE_FORMAT).then_some(Key {
+            name: RAISE_FORMAT_ALIAS,
+            ..*self
+        });
+        std::iter::once(*self).chain(alias)
+    }
+
+    /// Its name in [`KEYS`], which differs for an alias.
+    pub fn current_name(&self) -> &'static str {
+        if self.name == RAISE_FORMAT_ALIAS {
+            RAISE_FORMAT
+        } else {
+            self.name
+        }
     }
 
     /// Section of the key in the file; empty for the keys above all sections.

@@ -100,6 +100,8 @@ pub struct Effective {
     https_keys: BTreeSet<&'static str>,
     /// A line for each `ETCD_*` variable that is set, with its equivalent.
     etcd_variables: String,
+    /// What each name of [`keys::RAISE_FORMAT`] is set to.
+    raise_format: BTreeMap<&'static str, (bool, Origin)>,
 }
 
 impl Effective {
@@ -109,6 +111,7 @@ impl Effective {
             origins: vec![Origin::Default; KEYS.len()],
             https_keys: BTreeSet::new(),
             etcd_variables: String::new(),
+            raise_format: BTreeMap::new(),
         }
     }
 
@@ -153,10 +156,15 @@ impl Effective {
 
     /// Validates and stores one value. Overridden values are validated too, so that removing an override cannot expose
     /// an invalid file.
-    fn apply(&mut self, key: &'static Key, raw: &Raw, origin: Origin) -> Result<(), Error> {
+    fn apply(&mut self, key: &'static Key, raw: &Raw, mut origin: Origin) -> Result<(), Error> {
         match key.store(&mut self.settings, raw) {
             Ok(()) => {
-                let position = KEYS.iter().position(|known| known.name == key.name);
+                if key.current_name() == keys::RAISE_FORMAT {
+                    origin = self.merge_raise_format(key.name, origin);
+                }
+                let position = KEYS
+                    .iter()
+                    .position(|known| known.name == key.current_name());
                 self.origins[position.expect("every key is in the table")] = origin;
                 match raw.text.contains("https://") {
                     true => self.https_keys.insert(key.name),
@@ -171,6 +179,15 @@ impl Effective {
                 origin,
             }),
         }
+    }
+
+    /// Lets `false` under either name win, because a raised format cannot be lowered. Returns the winner's origin.
+    fn merge_raise_format(&mut self, name: &'static str, origin: Origin) -> Origin {
+        let value = &mut self.settings.node.placement.auto_raise_format;
+        self.raise_format.insert(name, (*value, origin.clone()));
+        let veto = self.raise_format.values().find(|(is_on, _)| !is_on);
+        *value = veto.is_none();
+        veto.map_or(origin, |(_, source)| source.clone())
     }
 
     /// Fills in the defaults that depend on other values.

@@ -1,5 +1,6 @@
 //! Warnings about settings that are valid but probably mistaken.
 
+use super::keys::{RAISE_FORMAT, RAISE_FORMAT_ALIAS};
 use super::{Effective, spelling};
 use std::time::Duration;
 
@@ -54,6 +55,15 @@ impl Effective {
                 needed.as_micros().div_ceil(100_000) * 100,
                 node.placement.heartbeat.as_millis(),
                 node.raft.election.as_millis()
+            ));
+        }
+        if let Some((new, new_origin)) = self.raise_format.get(RAISE_FORMAT)
+            && let Some((old, old_origin)) = self.raise_format.get(RAISE_FORMAT_ALIAS)
+            && new != old
+        {
+            warnings.push(format!(
+                "{RAISE_FORMAT} is {new} ({new_origin}), but its old name {RAISE_FORMAT_ALIAS} is {old} \
+                 ({old_origin}): false applies; remove one of them"
             ));
         }
         if !self.etcd_variables.is_empty() {
