@@ -320,3 +320,30 @@ async fn only_a_fence_that_holds_raises_the_data_format() -> Result<()> {
     ensure!(format()?.ends_with("format 4\n"));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn malformed_session_fails_no_request_that_a_fence_does_not_cover() -> Result<()> {
+    let server = Server::center()?;
+    let headers = [("placement-session", "garbage")];
+    let channel = raw::connect(&server.url()).await?;
+    let mut etcd = raw::over(channel.clone());
+    etcd.put(raw::put(KEY, "1")).await?;
+    etcd.range(request(&headers, raw::get(KEY))).await?;
+    etcd.txn(request(&headers, TxnRequest::default())).await?;
+    let grant = LeaseGrantRequest { ttl: 600, id: 0 };
+    LeaseClient::new(channel)
+        .lease_grant(request(&headers, grant))
+        .await?;
+    let url = |path| format!("{}/v1/{path}", server.http_url());
+    for path in ["kv/offset", "clusters", "members"] {
+        ureq::get(url(path))
+            .header("placement-session", "")
+            .call()?;
+    }
+    let cluster = json!({ "kind": "test", "name": "one" }).to_string();
+    send_http(
+        ureq::post(url("clusters")).content_type("application/json"),
+        &headers,
+        cluster,
+    )
+}

@@ -39,25 +39,27 @@ impl Authenticator for AuthService {
     ) -> BoxFuture<'a, Result<Arc<Caller>, ServiceError>> {
         Box::pin(async move {
             let caller = self.admit(rule, what, headers, client).await?;
-            if let Some(on_shard) = caller.fence.as_ref().filter(|fence| fence.shard.is_some()) {
-                // Not all of these requests are proposed by this member.
-                if matches!(
-                    rule,
-                    Rule::Root | Rule::Cluster(ClusterAccess::Admin | ClusterAccess::Broker)
-                ) {
-                    return Err(fence::NOT_FOR_ADMINISTRATION);
-                }
-                if !self.gate.is_enabled(Feature::SHARD_FENCES) {
-                    let deadline = Deadline::of_headers(headers, self.raft.limits.request_timeout);
-                    Box::pin(self.gate.require(Feature::SHARD_FENCES, deadline))
-                        .await
-                        .map_err(fence::unsupported)?;
-                    // Even a refused write would raise the data format, and so end downgrades.
-                    self.raft
-                        .published
-                        .placement
-                        .read(|placement| state::machine::fence::check(placement, on_shard))?;
-                }
+            // Not all of these requests are proposed by this member.
+            let is_administration = matches!(
+                rule,
+                Rule::Root | Rule::Cluster(ClusterAccess::Admin | ClusterAccess::Broker)
+            );
+            if is_administration && headers.contains_key(fence::SHARD_METADATA) {
+                return Err(fence::NOT_FOR_ADMINISTRATION);
+            }
+            if let Ok(Some(on_shard)) = &caller.fence
+                && on_shard.shard.is_some()
+                && !self.gate.is_enabled(Feature::SHARD_FENCES)
+            {
+                let deadline = Deadline::of_headers(headers, self.raft.limits.request_timeout);
+                Box::pin(self.gate.require(Feature::SHARD_FENCES, deadline))
+                    .await
+                    .map_err(fence::unsupported)?;
+                // Even a refused write would raise the data format, and so end downgrades.
+                self.raft
+                    .published
+                    .placement
+                    .read(|placement| state::machine::fence::check(placement, on_shard))?;
             }
             Ok(caller)
         })
@@ -75,7 +77,7 @@ impl AuthService {
         let mut caller =
             Caller::anonymous(Arc::clone(&self.raft.published.auth), rule, client.clone());
         if rule != Rule::Public {
-            caller.fence = fence::fence(headers)?;
+            caller.fence = fence::fence(headers);
         }
         if rule == Rule::Public || !self.raft.auth().is_enforced() {
             return Ok(Arc::new(caller));

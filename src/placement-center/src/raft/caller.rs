@@ -30,8 +30,8 @@ pub struct Caller {
     pub rule: Rule,
     /// Where the request came from.
     pub client: Client,
-    /// What its writes are conditional on.
-    pub(crate) fence: Option<Fence>,
+    /// What its writes are conditional on. A malformed fence fails only the writes that it would cover.
+    pub(crate) fence: Result<Option<Fence>, ServiceError>,
     auth: Arc<AuthReader>,
     /// The cluster that the request was admitted to. A stream ends when its user loses access to it.
     pub(super) cluster: Mutex<Option<String>>,
@@ -46,7 +46,7 @@ impl Caller {
     pub(crate) fn anonymous(auth: Arc<AuthReader>, rule: Rule, client: Client) -> Caller {
         Caller {
             author: None,
-            fence: None,
+            fence: Ok(None),
             rule,
             client,
             auth,

@@ -64,10 +64,12 @@ pub fn fence(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
 }
 
 /// Attaches the caller's fence, if it has one, to a put, delete or transaction.
-pub(crate) fn on_keys(command: Bytes) -> Bytes {
-    Caller::current()
-        .and_then(|caller| Some(attach(&command, caller.fence.as_ref()?)))
-        .unwrap_or(command)
+pub(crate) fn on_keys(command: Bytes) -> Result<Bytes, ServiceError> {
+    match Caller::current().as_ref().map(|caller| &caller.fence) {
+        Some(Ok(Some(fence))) => Ok(attach(&command, fence)),
+        Some(Err(malformed)) => Err(malformed.clone()),
+        Some(Ok(None)) | None => Ok(command),
+    }
 }
 
 impl Raft {
@@ -78,8 +80,11 @@ impl Raft {
         deadline: Deadline,
     ) -> Result<Bytes, ServiceError> {
         let caller = Caller::current();
-        let Some(fence) = caller.as_ref().and_then(|caller| caller.fence.as_ref()) else {
-            return Ok(command);
+        let is_covered = || matches!(Subject::of(&command), Subject::Keys | Subject::OtherData);
+        let fence = match caller.as_ref().map(|caller| &caller.fence) {
+            Some(Ok(Some(fence))) => fence,
+            Some(Err(malformed)) if is_covered() => return Err(malformed.clone()),
+            _ => return Ok(command),
         };
         match Subject::of(&command) {
             Subject::Administration if fence.shard.is_some() => Err(NOT_FOR_ADMINISTRATION),

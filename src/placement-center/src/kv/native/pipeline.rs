@@ -188,7 +188,7 @@ impl Pipeline {
 
     fn admit_command(&mut self, command: Result<Bytes, ServiceError>, kind: WriteKind) {
         let checked = command
-            .map(fence::on_keys)
+            .and_then(fence::on_keys)
             .and_then(|command| self.raft.check_size(&command).map(|()| command));
         match checked {
             Ok(command) => self.submit(command, kind),
