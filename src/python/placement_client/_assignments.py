@@ -15,6 +15,8 @@ from ._worker_stream import WorkerStream
 ShardName = tuple[str, int]
 # The node of the cluster's own configuration.
 ALL_NODES = 0
+# The settings that the center itself reads. Version 0.5.0 of it sends them to every worker.
+CENTER_SETTINGS = {"placement.copy_rate", "placement.moves_paused", "placement.restart_soak_ms"}
 
 
 class Assignment(NamedTuple):
@@ -84,5 +86,6 @@ class Assignments(WorkerStream[pb.WatchClusterResponse]):
     def _config(self) -> Config:
         common = self._configs.get(ALL_NODES, pb.Config())
         own = self._configs.get(self._session.node, pb.Config())
-        values = MappingProxyType({**common.values, **own.values})
+        merged = {**common.values, **own.values}
+        values = MappingProxyType({name: value for name, value in merged.items() if name not in CENTER_SETTINGS})
         return Config(self._session.epoch, max(common.version, own.version), values)

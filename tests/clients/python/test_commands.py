@@ -2,11 +2,15 @@
 
 import threading
 import unittest
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from center import LONG_LEASE, Center, Running, until
+import grpc
+
+from center import DEADLINE_S, LONG_LEASE, Center, Running, until
 from placement_client import Broadcast
+from placement_client._pb.placement.v1 import placement_pb2 as pb
+from placement_client._pb.placement.v1 import shards_pb2
 
 
 class Commands(unittest.TestCase):
@@ -49,6 +53,41 @@ class Commands(unittest.TestCase):
         self.assertEqual(center.show("broker config --broker 1")["pending"], [1])
         self.proceed.set()
         until("the confirmation", lambda: center.show("broker config --broker 1")["in_force"] == [1])
+
+    def limit_copies(self) -> None:
+        for command in "create worker:main", "limits --copy-rate 1MiB", "pause-moves":
+            self.center.ctl(f"cluster {command}")
+        self.center.ctl("broker config level=info placement.restart_soak_ms=1")
+
+    def test_callback_gets_no_setting_of_the_center(self) -> None:
+        self.limit_copies()
+        calls: list[Mapping[str, str]] = []
+        Running(self.center, 1, on_config=calls.append)
+        self.assertEqual(dict(until("a call", lambda: calls)[0]), {"level": "info"})
+
+    def test_limits_on_copies_reach_only_a_broker_that_knows_them(self) -> None:
+        self.limit_copies()
+        channel = self.enterContext(grpc.insecure_channel(self.center.endpoints[0]))
+        cluster = pb.ClusterName(kind="worker", name="main")
+
+        def call(method: str, request: Any) -> Iterator[bytes]:
+            return channel.unary_stream(f"/placement.v1.{method}")(request.SerializeToString(), DEADLINE_S)
+
+        def settings(*, elastic: bool) -> Iterator[set[str]]:
+            request = pb.WatchClusterRequest(cluster=cluster, only_node=1, elastic=elastic)
+            for message in map(pb.WatchClusterResponse.FromString, call("PlacementService/WatchCluster", request)):
+                yield from (set(change.config.values) for change in message.changes if change.HasField("config"))
+
+        registration = pb.RegisterNodeRequest(cluster=cluster, node=1, incarnation=b"1" * 16)
+        epoch = pb.RegisterNodeResponse.FromString(*call("PlacementService/RegisterNode", registration)).epoch
+        limits = {"placement.copy_rate", "placement.moves_paused"}
+        self.assertLess(limits, next(settings(elastic=True)))
+        plain = settings(elastic=False)
+        self.assertEqual(next(plain), {"level"})
+        session = pb.Session(cluster=cluster, node=1, epoch=epoch)
+        report = shards_pb2.ReportShardsRequest(session=session, sequence=1, enforces_copy_rate=True)
+        next(call("ShardService/ReportShards", report))
+        self.assertLess(limits, next(plain))
 
     def test_broadcast_is_answered(self) -> None:
         def on_broadcast(broadcast: Broadcast) -> str:

@@ -35,18 +35,18 @@ use scheduler::Session;
 use scheduler::controller::Turn;
 use scheduler::controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
 use scheduler::controller::{Core, Host, NotLeader, Settings};
-use scheduler::entity::{Millis, NodeKey};
+use scheduler::entity::{Millis, NodeEpoch, NodeKey};
 use scheduler::{Freeze, State};
 use state::machine::Reply;
 use state::machine::StateReaders;
 use state::placement::PlacementReader;
 use state::registry::RegistryReader;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
 /// Counters since process start; reads are lock-free.
@@ -131,6 +131,8 @@ pub struct Controller {
     lease: Duration,
     /// Wakes the controller when a deposed shard leader reports that it has stepped down, or log ends arrive.
     stepped_down: Notify,
+    /// The registrations that have told this member that they obey the limits on copies.
+    pub(crate) copy_limiters: watch::Sender<BTreeMap<NodeKey, NodeEpoch>>,
     /// Exported as metrics.
     pub counters: Counters,
 }
@@ -169,6 +171,7 @@ impl Controller {
             update_in_flight: tokio::sync::Mutex::default(),
             proof: Mutex::default(),
             lease: config.lease,
+            copy_limiters: watch::Sender::default(),
             stepped_down: Notify::new(),
             counters: Counters::default(),
         }

@@ -64,8 +64,9 @@ native_service! {
                         after: request.after_revision,
                         only: names::any_broker(request.only_node),
                         includes_elastic: request.elastic,
+                        includes_own_settings: request.elastic || request.only_node == 0,
                     };
-                    Ok(watch::watch(Arc::clone(&self.raft.published.placement), call, options))
+                    Ok(watch::watch(&self.service, call, options))
                 }
                 Err(failure) => call.finish_native(Err(failure)),
             }

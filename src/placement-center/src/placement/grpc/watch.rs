@@ -7,16 +7,16 @@
 mod response;
 
 use super::translate;
-use crate::placement::service::Result;
+use crate::placement::service::{Placement, Result};
 use crate::server::grpc::call::Call;
 use crate::server::grpc::feed::{Source, feed};
 use crate::server::grpc::streaming::Streamed;
 use protocol::Encoded;
 use response::ResponseBuilder;
-use scheduler::State;
-use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, Shard};
+use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
+use scheduler::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, State};
 use state::placement::{Delta, Interest, PlacementReader, Scan, Subject};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -38,6 +38,9 @@ const CHANGE_PAUSE_STEPS: u32 = 50;
 /// The maximum pause, as a multiple of the initial one.
 const CHANGE_PAUSE_GROWTH: u32 = 16;
 
+/// The broker settings that the center itself reads.
+const OWN_SETTINGS: [&str; 3] = [COPY_RATE, MOVES_PAUSED, RESTART_SOAK];
+
 /// What to watch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WatchOptions {
@@ -47,11 +50,14 @@ pub(super) struct WatchOptions {
     /// Only shards with a replica on this broker.
     pub(super) only: Option<NodeId>,
     pub(super) includes_elastic: bool,
+    /// Whether it gets [`OWN_SETTINGS`]. A broker that does not know them may pass them on to a program that refuses them.
+    pub(super) includes_own_settings: bool,
 }
 
 struct Watcher {
     placement: Arc<PlacementReader>,
     revisions: watch::Receiver<u64>,
+    copy_limiters: watch::Receiver<BTreeMap<NodeKey, NodeEpoch>>,
     options: WatchOptions,
     stage: Stage,
     /// The pause before the next message.
@@ -77,14 +83,16 @@ enum Stage {
 
 /// Opens a watch stream.
 pub(super) fn watch(
-    placement: Arc<PlacementReader>,
+    service: &Placement,
     call: Call,
     options: WatchOptions,
 ) -> tonic::Response<Streamed<Encoded>> {
+    let placement = Arc::clone(&service.raft.published.placement);
     let revisions = placement.subscribe();
     let mut watcher = Watcher {
         placement,
         revisions,
+        copy_limiters: service.controller.copy_limiters.subscribe(),
         options,
         stage: Stage::Following,
         pause: Duration::ZERO,
@@ -115,6 +123,11 @@ impl Watcher {
     /// Waits for the next message; `None` on shutdown or when the cluster was deleted.
     async fn next_message(&mut self) -> Option<ResponseBuilder> {
         loop {
+            if !self.options.includes_own_settings && self.is_copy_limiter() {
+                self.options.includes_own_settings = true;
+                self.unsent = Delta::default();
+                self.start_snapshot();
+            }
             if matches!(self.stage, Stage::Snapshot { .. }) {
                 if let Some(response) = self.snapshot_part() {
                     return Some(response);
@@ -141,10 +154,23 @@ impl Watcher {
                 }
                 // The watcher has been sent the removals. It reconnects, and gets NOT_FOUND.
                 Some(_) if self.is_deleted() => return None,
-                Some(_) => self.revisions.changed().await.ok()?,
+                Some(_) => tokio::select! {
+                    changed = self.revisions.changed() => changed.ok()?,
+                    changed = self.copy_limiters.changed(), if !self.options.includes_own_settings => changed.ok()?,
+                },
                 None => self.start_snapshot(),
             }
         }
+    }
+
+    /// Whether the watcher's broker has shown by its reports that it knows [`OWN_SETTINGS`].
+    fn is_copy_limiter(&mut self) -> bool {
+        let cluster = self.options.cluster;
+        self.options.only.is_some_and(|node| {
+            let key = NodeKey { cluster, node };
+            let epoch = self.copy_limiters.borrow_and_update().get(&key).copied();
+            epoch.is_some() && epoch == self.placement.read(|state| Some(state.node(key)?.epoch))
+        })
     }
 
     fn is_deleted(&self) -> bool {
@@ -272,7 +298,13 @@ impl WatchOptions {
                     .zip(scope.node)
                     .is_some_and(|(own, its)| own != its);
                 if let Some(config) = state.config(scope).filter(|_| !is_of_other) {
-                    response.add(Change::Config(translate::config(scope.node, config)));
+                    let mut config = translate::config(scope.node, config);
+                    if !self.includes_own_settings {
+                        config
+                            .values
+                            .retain(|name, _| !OWN_SETTINGS.contains(&name.as_str()));
+                    }
+                    response.add(Change::Config(config));
                 }
             }
             Subject::Node(key) => response.add(match state.node(key) {

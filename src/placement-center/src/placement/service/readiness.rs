@@ -8,7 +8,7 @@ use crate::members::features::Feature;
 use crate::placement::controller::BrokerRequest;
 use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::entity::ShardId;
-use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session};
+use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session, State};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,6 +27,9 @@ impl ShardReports<'_> {
         addresses: Vec<NewAddress>,
     ) -> Result<bool> {
         let session = self.store.session(session).await?;
+        if report.copies.is_some() {
+            self.note_copy_limiter(session);
+        }
         report
             .copies
             .take_if(|_| !self.store.gate.is_enabled(Feature::COPY_LIMITS));
@@ -52,6 +55,25 @@ impl ShardReports<'_> {
         }
         self.publish(session, &report, addresses).await?;
         Ok(!is_recorded)
+    }
+
+    fn note_copy_limiter(self, Session { node, epoch }: Session) {
+        let is_current = |state: &State, node, epoch| {
+            state.node(node).is_some_and(|broker| broker.epoch <= epoch)
+        };
+        self.leader
+            .controller
+            .copy_limiters
+            .send_if_modified(|known| {
+                let is_new = known.get(&node) < Some(&epoch);
+                if is_new {
+                    self.store
+                        .local()
+                        .read(|state| known.retain(|node, epoch| is_current(state, *node, *epoch)));
+                    known.insert(node, epoch);
+                }
+                is_new
+            });
     }
 
     /// Records that a broker replicates asynchronously, as soon as the center has the data format for that.
