@@ -322,6 +322,42 @@ fn script_on_a_terminal_is_not_asked() -> Result<()> {
 }
 
 #[test]
+fn redirected_command_asks_only_if_it_was_typed() -> Result<()> {
+    let ctl = Ctl(Server::center()?);
+    let delete = ctl.line("kv del tmp/ --prefix");
+    // Like the real one, this `sudo` stays as the parent of a foreground job.
+    let sudo = format!("(exec -a sudo bash -mc '{delete} >>out 2>&1; true')");
+    for (name, script) in [
+        ("jobs", format!("set -m\n{delete} >>out 2>&1")),
+        ("elevated", sudo.clone()),
+    ] {
+        std::fs::write(ctl.0.dir().join(name), script + "\ntrue")?;
+    }
+    let asks = |typed: &str| {
+        ctl.ok("kv put tmp/a 1");
+        let mut terminal = Command::new("script");
+        terminal
+            .args(["-qec", "bash --norc --noediting", "/dev/null"])
+            .env("HISTFILE", "")
+            .current_dir(ctl.0.dir());
+        let output = run_with_input(&mut terminal, format!("{typed}; exit\nn\n").as_bytes());
+        let has_asked = text(&output.stdout).contains("[y/N]");
+        assert_eq!(
+            ctl.run("kv get tmp/a").status.success(),
+            has_asked,
+            "{output:?}"
+        );
+        has_asked
+    };
+    assert_eq!(
+        [&format!("{delete} | tee out"), &sudo].map(|line| asks(line)),
+        [true; 2]
+    );
+    assert_eq!(["bash jobs", "bash elevated"].map(asks), [false; 2]);
+    Ok(())
+}
+
+#[test]
 fn script_may_end_with_a_value() -> Result<()> {
     let ctl = Ctl(Server::center()?);
     for value in ["two\nlines", "{\"a\": 1}", "user = ann"] {

@@ -38,6 +38,7 @@ mod tables;
 mod team;
 mod tree;
 mod trust;
+mod typed;
 mod user;
 mod version;
 mod watch;

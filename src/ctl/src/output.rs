@@ -14,6 +14,7 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 
 use super::arguments::{Format, OutputArguments};
+use super::typed::was_typed;
 
 /// Maximum characters of a value in a listing. `kv get` and JSON show all of it.
 const VALUE_CHARACTERS_MAX: usize = 64;
@@ -37,12 +38,6 @@ pub struct Output {
     pub assumes_yes: bool,
     /// Set by `watch`: each result replaces the previous one, under this title.
     title: Option<String>,
-}
-
-/// An interactive shell makes each command the leader of a foreground job. Those of a script share the script's job.
-fn was_typed() -> bool {
-    use nix::unistd::{getpid, getsid, tcgetpgrp};
-    tcgetpgrp(io::stdin()) == Ok(getpid()) && getsid(None) != Ok(getpid())
 }
 
 impl Output {
