@@ -9,5 +9,6 @@ mod leases;
 pub(crate) mod process;
 mod tools;
 mod tree;
+mod typos;
 mod versions;
 mod windows_files;

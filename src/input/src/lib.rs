@@ -3,4 +3,5 @@
 pub mod cgroup;
 pub mod encoding;
 pub mod quantity;
+pub mod retention;
 pub mod spelling;

@@ -91,7 +91,8 @@ pub struct Problem {
     /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`, `suspect`,
     /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
     /// `broker_warning`,
-    /// `starting`, `spread_broken`, `no_capacity`, `paused`, `restarting` or `avoided`.
+    /// `starting`, `spread_broken`, `no_capacity`, `paused`, `not_split`, `retention_ignored`,
+    /// `restarting` or `avoided`.
     pub code: String,
     pub message: String,
     pub remedy: String,

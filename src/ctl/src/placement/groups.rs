@@ -11,8 +11,8 @@ use serde_json::json;
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::{Group, GroupCommand};
-use super::{ClusterApi, segment};
+use super::arguments::{Group, GroupCommand, Mode};
+use super::{ClusterApi, segment, typos};
 use crate::http::response::Response;
 use crate::tables::{cell, facts, listed_with};
 
@@ -72,19 +72,12 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 recover_id: recover_id.map(GroupId),
                 adopt_from: adopt_from.map(NodeId),
             };
-            let [name] = &names[..] else {
-                let batches =
-                    names.chunks((BATCH_SHARDS_MAX / *shards as usize).clamp(1, BATCH_GROUPS_MAX));
-                return in_batches(
-                    &cluster_api,
-                    "create",
-                    batches.map(|names| NewGroups {
-                        groups: names.iter().map(creation).collect(),
-                    }),
-                );
+            let send = || create(&cluster_api, names, *shards, creation);
+            let created = match mode {
+                Some(Mode::Assignment) => typos::check_new_cluster(client, send),
+                _ => send(),
             };
-            let created = cluster_api.post("/groups", &creation(name))?;
-            cluster_api.done(&created, &format!("group {name} created"))
+            created.inspect(|()| typos::check_labels(&cluster_api, rules.given()))
         }
         GroupCommand::Update {
             name,
@@ -136,6 +129,23 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
     }
 }
 
+fn create(
+    api: &ClusterApi<'_>,
+    names: &[String],
+    shards: u32,
+    creation: impl Fn(&String) -> Creation,
+) -> Result<(), Error> {
+    let [name] = names else {
+        let batches = names.chunks((BATCH_SHARDS_MAX / shards as usize).clamp(1, BATCH_GROUPS_MAX));
+        let batches = batches.map(|names| NewGroups {
+            groups: names.iter().map(&creation).collect(),
+        });
+        return in_batches(api, "create", batches);
+    };
+    let created = api.post("/groups", &creation(name))?;
+    api.done(&created, &format!("group {name} created"))
+}
+
 async fn run_rules(
     cluster_api: &ClusterApi<'_>,
     name: &str,
@@ -153,6 +163,7 @@ async fn run_rules(
     }
     let changed: Response =
         client.put(&format!("{path}/rules"), &rules.given().unwrap_or_default())?;
+    typos::check_labels(cluster_api, rules.given());
     let accepted = format!("rules of group {name} replaced");
     cluster_api
         .started(

@@ -21,6 +21,7 @@ mod recover_many;
 mod settings;
 mod shards;
 mod simulate;
+mod typos;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rest::clusters::{Balancing, ClusterView, Clusters};

@@ -13,7 +13,7 @@ use scheduler::LimitsChange;
 use scheduler::entity::{self, Domain, NodeState, Strictness};
 
 use super::names::NodeName;
-use super::{ClusterApi, nodes};
+use super::{ClusterApi, nodes, typos};
 use crate::Error;
 use crate::http::response::Response;
 use crate::output::{notify, table};
@@ -121,6 +121,7 @@ pub(super) fn initial(pairs: &[(String, String)]) -> Result<Values, Error> {
     };
     edits.patch(&Values::new())?;
     edits.warn_of_list();
+    typos::explain_retention(pairs);
     Ok(edits.set.into_iter().collect())
 }
 
@@ -249,7 +250,7 @@ fn edit_broker(
     }
 }
 
-fn by_name(labels: entity::Labels) -> Values {
+pub(super) fn by_name(labels: entity::Labels) -> Values {
     let domains = DOMAINS.iter().zip([labels.rack, labels.zone, labels.host]);
     let set = domains.filter(|(_, value)| !value.is_empty());
     let mut values = labels.others;
@@ -367,6 +368,7 @@ impl OfGroup {
                 },
             )?;
             self.edits.warn_of_list();
+            typos::explain_retention(&self.edits.set);
             group = api.client.get(&path)?;
         }
         let shown =

@@ -2,6 +2,7 @@
 
 use super::Outages;
 use crate::placement::service::names::shard_name;
+use input::retention::{self, Limit, RETENTION};
 use rest::health::{Problem, Severity};
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
 use scheduler::counted;
@@ -198,6 +199,34 @@ pub(super) fn of_elastic(state: &State, cluster: ClusterId) -> Option<Problem> {
     let remedy = "for a hot key, use more keys; at the maximum, raise --max-shards; for lack of room, add brokers, \
                   raise their caps or delete sealed shards";
     Some(warning("not_split", listed(findings.collect())?, remedy))
+}
+
+/// Other brokers may read the setting in their own way. Those of the library register with both of these abilities.
+pub(super) fn of_retention(state: &State, cluster: ClusterId) -> Option<Problem> {
+    let of_library = Vec::from_iter(
+        state
+            .nodes(cluster)
+            .filter(|broker| broker.seals_shards && broker.compares_logs),
+    );
+    let findings = state.groups_by_name(cluster, "").filter_map(|group| {
+        let text = group.settings.values.get(RETENTION)?;
+        let is_ignored = Limit::parse(text).is_none()
+            && !group.options.is_assignment()
+            && of_library
+                .iter()
+                .any(|broker| group.options.rules.allows(&broker.labels));
+        is_ignored.then(|| {
+            let (name, valid) = (&group.name, retention::suggestion(text));
+            format!("the brokers ignore retention={text:?} of group {name} (write {valid})")
+        })
+    });
+    let remedy =
+        "all records are kept until you correct the value with `placement-ctl group settings`";
+    Some(warning(
+        "retention_ignored",
+        listed(findings.collect())?,
+        remedy,
+    ))
 }
 
 pub(super) fn of_pause(placement: &State, cluster: ClusterId) -> Option<Problem> {

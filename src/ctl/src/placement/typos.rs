@@ -1,0 +1,91 @@
+//! Warns of input that the center accepts, but that is probably mistyped. A check that fails does not fail the command.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use input::retention::{self, Limit, RETENTION};
+use rest::brokers::Brokers;
+use scheduler::entity::{NodeState, Rules};
+
+use super::settings::by_name;
+use super::{ClusterApi, cluster_names};
+use crate::http::Client;
+use crate::output::{notify, printable};
+use crate::suggest::nearest;
+
+fn warn(text: &str, near_miss: Option<&str>) {
+    let hint = near_miss.map(|known| format!("; did you mean {known}?"));
+    notify(&printable(&format!(
+        "warning: {text}{}",
+        hint.unwrap_or_default()
+    )));
+}
+
+/// Runs `create`, and warns if that has added the cluster of `--cluster` beside others.
+pub(super) fn check_new_cluster<T>(client: &Client, create: impl FnOnce() -> T) -> T {
+    let Some(name) = &client.cluster else {
+        return create();
+    };
+    let names = || cluster_names(client).unwrap_or_default();
+    let before = names();
+    let result = create();
+    if !before.is_empty() && !before.contains(name) && names().contains(name) {
+        let near_miss = nearest(name, before.iter().map(String::as_str));
+        warn(
+            &format!("cluster {name} did not exist, and was created"),
+            near_miss,
+        );
+    }
+    result
+}
+
+/// Warns of each required label that no broker has.
+pub(super) fn check_labels(api: &ClusterApi<'_>, rules: Option<Rules>) {
+    let required = rules.unwrap_or_default().require;
+    if required.is_empty() {
+        return;
+    }
+    let Ok(brokers) = api.get::<Brokers>("/nodes") else {
+        return;
+    };
+    let known: BTreeSet<String> = brokers
+        .nodes
+        .into_iter()
+        .filter(|broker| broker.state != NodeState::Removed)
+        .flat_map(|broker| by_name(broker.labels))
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    for label in required.iter().filter(|label| !known.contains(*label)) {
+        let near_miss = nearest(label, known.iter().map(String::as_str));
+        warn(&format!("no broker has the label {label}"), near_miss);
+    }
+}
+
+/// Says how the broker library reads a group's `retention`, if that is among the `settings`.
+pub(super) fn explain_retention(settings: &[(String, String)]) {
+    let Some((_, text)) = settings.iter().find(|(name, _)| name == RETENTION) else {
+        return;
+    };
+    let meaning = match Limit::parse(text) {
+        Some(Limit::Bytes(bytes)) => {
+            format!("a size: {} for each shard", indicatif::BinaryBytes(bytes))
+        }
+        Some(Limit::AgeMs(age_ms)) => {
+            let age = humantime::format_duration(Duration::from_millis(age_ms));
+            match retention::as_size(text) {
+                Some(size) => format!("a time in minutes: {age}; for a size, write {size}"),
+                None => format!("a time: {age}"),
+            }
+        }
+        None => {
+            let problem = format!(
+                "the broker library ignores retention={text}, and keeps all records; write {}",
+                retention::suggestion(text)
+            );
+            return warn(&problem, None);
+        }
+    };
+    notify(&printable(&format!(
+        "the broker library reads retention={text} as {meaning}"
+    )));
+}
