@@ -37,16 +37,23 @@ impl<H: Host> Core<H> {
             .and_then(|scaler| scaler.verdict(id.number)))
     }
 
-    /// The fewest bytes that follow a sealed shard on any path to an open one. A shard of unknown size counts as empty,
-    /// which keeps the sealed one.
+    /// The fewest bytes that follow a sealed shard on any path of its keys to an open one. A shard of unknown size
+    /// counts as empty, which keeps the sealed one.
     pub fn newer_bytes(&self, cluster: ClusterId, id: ShardId) -> Result<u64, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let reports = self.reports(cluster);
         let now = self.host.now_ms();
         Ok(self.host.read(|state| {
+            let keys = state
+                .lineage(id)
+                .map_or(KeyRange::ALL, |sealed| sealed.range);
             let mut sums = std::collections::BTreeMap::from([(id.number, 0_u64)]);
             for (number, shard) in state.numbered_from(id.group, id.number) {
-                let parents = shard.lineage.iter().flat_map(|lineage| &lineage.parents);
+                let parents = shard
+                    .lineage
+                    .iter()
+                    .filter(|lineage| lineage.range.overlap(keys) > 0)
+                    .flat_map(|lineage| &lineage.parents);
                 if let Some(before) = parents.filter_map(|parent| sums.get(parent)).min() {
                     let own = reports
                         .of_leader(state, ShardId { number, ..id }, now)
