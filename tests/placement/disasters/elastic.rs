@@ -6,6 +6,8 @@ use harness::wait;
 use placement_client::cluster::cluster;
 use protocol::placement::v1::{self as released, change::Change};
 use serde_json::json;
+use tokio::runtime::Runtime;
+use tokio::time::{Duration, timeout};
 
 const TOPIC: &str = "events";
 const READERS: &str = "billing";
@@ -122,6 +124,74 @@ fn group_follows_its_load_and_retention_deletes_the_sealed_shards() -> Result<()
     rig.await_shards(1, |sealed| sealed >= 4)?;
     rig.ctl("group settings events retention=1s")?;
     rig.await_shards(1, |sealed| sealed == 0)?;
+    rig.healthy()
+}
+
+enum Holder {
+    Hangs,
+    PollsAgain,
+}
+
+/// Runs `deletion` while one of two consumers has the records of a sealed parent in hand.
+fn check_children_wait_for_the_holder(deletion: &str, holder: Holder) -> Result<()> {
+    let rig = Rig::elastic(3, "")?;
+    rig.load(TOPIC)?.stop()?;
+    rig.ctl("shard split events/0")?;
+    let runtime = Runtime::new()?;
+    let join = || {
+        runtime.block_on(async {
+            let center = placement_client::Client::new(rig.center.urls())?;
+            center
+                .consume(cluster("example", "test"), TOPIC, READERS)
+                .await
+        })
+    };
+    let poll = |member: &mut placement_client::Consumer| {
+        let polled =
+            runtime.block_on(async { timeout(Duration::from_millis(100), member.poll()).await });
+        polled.ok()?.ok()?.pop()
+    };
+    let [mut slow, mut other] = [join()?, join()?];
+    let parent = wait::until("the parent", DEADLINE, || poll(&mut slow))?;
+    assert_eq!(parent.number(), 0);
+    let mut deleting = rig.center.ctl(&[1])?.command(deletion)?.spawn()?;
+    wait::until("a child", DEADLINE, || {
+        if matches!(holder, Holder::PollsAgain) {
+            poll(&mut slow);
+        }
+        poll(&mut other)
+    })?;
+    ensure!(!parent.is_held(), "a child has started beside its parent");
+    ensure!(deleting.wait()?.success());
+    rig.await_shards(2, |sealed| sealed == 0)?;
+    rig.until("events", &["billing had not finished it"])
+        .map(drop)
+}
+
+#[test]
+fn children_of_an_expired_shard_wait_for_a_consumer_that_hangs() -> Result<()> {
+    check_children_wait_for_the_holder("group settings events retention=1s", Holder::Hangs)
+}
+
+#[test]
+fn children_of_a_deleted_shard_wait_for_a_consumer_that_hangs() -> Result<()> {
+    check_children_wait_for_the_holder("shard delete events/0 --yes", Holder::Hangs)
+}
+
+#[test]
+fn retention_takes_a_shard_from_a_consumer_that_never_commits() -> Result<()> {
+    check_children_wait_for_the_holder("group settings events retention=1s", Holder::PollsAgain)
+}
+
+#[test]
+fn health_reports_a_retention_that_the_brokers_ignore() -> Result<()> {
+    let rig = Rig::elastic(3, "--setting retention=10G")?;
+    let health = rig.get("/health")?.to_string();
+    ensure!(
+        health.contains("retention_ignored") && health.contains("write 10GiB"),
+        "{health}"
+    );
+    rig.ctl("group settings events retention=10GiB")?;
     rig.healthy()
 }
 

@@ -5,7 +5,7 @@ use super::{ClusterApi, segment, shards};
 use crate::error::Error;
 use clap::{Args, Subcommand};
 use input::quantity::Unit;
-use rest::elastic::{RangeView, Resharded, Resharding, ShardPhase};
+use rest::elastic::{RangeView, Resharded, Resharding, STILL_HELD, ShardPhase};
 use rest::groups::GroupView;
 use rest::shards::ShardView;
 use scheduler::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
@@ -127,17 +127,28 @@ impl ElasticCommand {
             }
             ElasticCommand::Merge { shards } => reshard(api, shards, 1).await,
             ElasticCommand::Roll { shard } => reshard(api, std::slice::from_ref(shard), 1).await,
-            ElasticCommand::Delete { shard } => {
-                let deleted =
-                    api.client
-                        .delete(&format!("{}{}", api.path, shards::path(shard, "")))?;
-                api.done(
-                    &deleted,
-                    &format!("shard {}/{} deleted", shard.group, shard.number),
-                )
-            }
+            ElasticCommand::Delete { shard } => delete(api, shard).await,
         }
     }
+}
+
+async fn delete(api: &ClusterApi<'_>, shard: &ShardName) -> Result<(), Error> {
+    let path = format!("{}{}", api.path, shards::path(shard, ""));
+    let mut deleted = api.client.delete(&path);
+    for attempt in 0..POLLS_MAX {
+        if !matches!(&deleted, Err(Error::Http { message, .. }) if message.contains(STILL_HELD)) {
+            break;
+        }
+        if attempt == 0 {
+            crate::output::notify(&format!("waiting, because {STILL_HELD}"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        deleted = api.client.delete(&path);
+    }
+    api.done(
+        &deleted?,
+        &format!("shard {}/{} deleted", shard.group, shard.number),
+    )
 }
 
 async fn reshard(api: &ClusterApi<'_>, shards: &[ShardName], children: u32) -> Result<(), Error> {

@@ -2,7 +2,9 @@
 //! the name `TOPIC_ID/NAME`. Its members are ephemeral workers there, so they have leases and handovers like any other.
 
 use super::State;
+use crate::Command;
 use crate::entity::*;
+use std::collections::BTreeSet;
 
 /// A consumer group, while the state is locked.
 #[derive(Clone, Copy, Debug)]
@@ -98,6 +100,56 @@ impl State {
                 };
                 (number, shard, reading)
             })
+    }
+
+    /// The commands that take a sealed shard from the consumers that have not finished it, before it is deleted. Only a
+    /// shard that exists can be in a handover, which ends when its holder has polled or has lost its lease.
+    ///
+    /// They move the offset beyond the end, where no commit of a sealed shard can put it.
+    pub fn skip_commands(&self, log: ShardId) -> Vec<Command> {
+        let Some(end) = self.lineage(log).and_then(Lineage::sealed_end) else {
+            return Vec::new();
+        };
+        let active = BTreeSet::from_iter(
+            self.nodes(ClusterId::CONSUMERS)
+                .filter_map(|member| member.consumes),
+        );
+        let offsets = [(log.number, Some(end.saturating_add(1)))];
+        self.consumer_groups_of(log.group)
+            .into_iter()
+            .map(|readers| readers.id)
+            .filter(|group| active.contains(group))
+            .filter(|&group| self.offset(ShardId { group, ..log }).unwrap_or(0) < end)
+            .map(|group| Command::ResetOffsets(group, offsets.into()))
+            .collect()
+    }
+
+    /// Whether a member of `group` may still process records of a shard that was [skipped](State::skip_commands).
+    pub fn is_releasing(&self, group: GroupId, log: ShardId) -> bool {
+        let id = ShardId { group, ..log };
+        let end = self.lineage(log).and_then(Lineage::sealed_end);
+        end.is_some() && self.offset(id) > end && self.shard(id).and_then(Shard::holder).is_some()
+    }
+
+    /// The shards that are [being released](State::is_releasing), and their descendants. No member may start them.
+    pub fn withheld_shards(&self, group: ConsumerGroup<'_>) -> BTreeSet<u32> {
+        let mut withheld = BTreeSet::new();
+        for (number, shard) in self.numbered(group.topic.id) {
+            let Some(lineage) = &shard.lineage else { break };
+            let log = ShardId {
+                group: group.topic.id,
+                number,
+            };
+            if lineage
+                .parents
+                .iter()
+                .any(|parent| withheld.contains(parent))
+                || self.is_releasing(group.id, log)
+            {
+                withheld.insert(number);
+            }
+        }
+        withheld
     }
 
     /// The members of a consumer group, oldest first. Scans those of all groups.

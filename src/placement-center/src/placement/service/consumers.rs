@@ -104,9 +104,12 @@ impl Consumers<'_> {
             });
             Ok(found.map(|(group, member)| {
                 let all = state.numbered(group.id).zip(state.shards(topic.id));
-                let held = all.filter(|((_, own), _)| {
-                    own.acting_leader()
-                        .is_some_and(|holder| holder.node == member.id)
+                let withheld = state.withheld_shards(group);
+                let held = all.filter(|((number, own), _)| {
+                    !withheld.contains(number)
+                        && own
+                            .acting_leader()
+                            .is_some_and(|holder| holder.node == member.id)
                 });
                 let shards = held.map(|((number, own), log)| {
                     let id = |group| ShardId { group, number };

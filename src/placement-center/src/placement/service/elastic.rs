@@ -6,7 +6,8 @@ use super::store::Store;
 use super::{Result, Versioned};
 use crate::audit::audit_change;
 use crate::placement::controller::BrokerRequest;
-use rest::elastic::Resharding;
+use futures::future::try_join_all;
+use rest::elastic::{Resharding, STILL_HELD};
 use scheduler::counted;
 use scheduler::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
 use scheduler::{Command, Rejection, SealReport, Session, State};
@@ -14,6 +15,10 @@ use std::time::Duration;
 
 /// How long a response waits for the children.
 const SEAL_WAIT: Duration = Duration::from_secs(1);
+/// How long a deletion waits for consumers to release the shard; a few of their heartbeats.
+const RELEASE_WAIT: Duration = Duration::from_secs(2);
+/// Consumer groups from which a shard is taken at a time.
+const SKIPS_MAX: usize = 64;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Elastic<'a> {
@@ -139,10 +144,43 @@ impl Elastic<'_> {
     }
 
     pub(crate) async fn delete(self, name: &ShardName) -> Result<u64> {
-        let command = |state: &State, _| Ok(Command::DeleteShard(name.find(state)?.0, None));
-        self.store
-            .administer(format!("delete {name}"), &name.cluster, command)
-            .await
+        let deleting = async {
+            let id = self.store.shard(name).await?;
+            self.take_from_consumers(id).await?;
+            self.store.change(Command::DeleteShard(id, None)).await
+        };
+        audit_change(&format!("delete {name}"), deleting).await
+    }
+
+    /// A deletion frees the shard's children at once, so no consumer may have its records in hand by then.
+    async fn take_from_consumers(self, id: ShardId) -> Result<()> {
+        let store = self.store;
+        let local = store.local();
+        for batch in local
+            .read(|state| state.skip_commands(id))
+            .chunks(SKIPS_MAX)
+        {
+            try_join_all(batch.iter().map(|skip| store.change(skip.clone()))).await?;
+        }
+        let mut changes = local.subscribe();
+        store.raft.read_barrier(store.deadline).await?;
+        let holder = |state: &State| {
+            let mut groups = state.consumer_groups_of(id.group).into_iter();
+            Some(
+                groups
+                    .find(|group| state.is_releasing(group.id, id))?
+                    .name
+                    .to_owned(),
+            )
+        };
+        let released =
+            async { while local.read(holder).is_some() && changes.changed().await.is_ok() {} };
+        let deadline = store.deadline.no_later_than(RELEASE_WAIT);
+        let _ = deadline.within(&store.raft.abort, released).await;
+        local.read(holder).map_or(Ok(()), |name| {
+        let reason = format!("{STILL_HELD}: consumer group {name} now skips it, and releases it within three leases");
+        Err(Rejection::Waiting(reason).into())
+    })
     }
 
     pub(crate) async fn expire(self, led: Led, newer_bytes: u64) -> Result<u64> {
@@ -160,6 +198,20 @@ impl Elastic<'_> {
                 "the shard's descendants hold less than {newer_bytes} bytes"
             ))
             .into());
+        }
+        let leads = |state: &State| {
+            let holder = state
+                .shard(led.shard)
+                .and_then(|shard| Some((shard.acting_leader()?, shard.leader_epoch)));
+            Ok(is_own(state)
+                && holder.is_some_and(|(leader, epoch)| {
+                    (leader.node, leader.epoch, epoch)
+                        == (session.node.node, session.epoch, led.epoch)
+                }))
+        };
+        // `apply` refuses anyone else, who must not move offsets either.
+        if self.store.read(leads).await?.0 {
+            self.take_from_consumers(led.shard).await?;
         }
         self.store
             .change(Command::DeleteShard(led.shard, Some((session, led.epoch))))

@@ -262,7 +262,7 @@ impl Draft {
                 let end = state.lineage(*shard)?.end;
                 let mut readers = state.consumer_groups_of(shard.group).into_iter();
                 let offset = |group| state.offset(ShardId { group, ..*shard }).unwrap_or(0);
-                let behind = readers.find(|group| Some(offset(group.id)) < end);
+                let behind = readers.find(|group| end.is_some_and(|end| offset(group.id) != end));
                 let unread = behind
                     .map(|group| format!("; consumer group {} had not finished it", group.name))
                     .unwrap_or_default();
