@@ -40,6 +40,22 @@ pub fn example(name: &str) -> Result<PathBuf> {
     Ok(built()?.join("examples").join(name))
 }
 
+/// Compiles a C file of this workspace into a `library` for `LD_PRELOAD`.
+pub fn compile_preload(source: &str, library: &Path) -> Result<()> {
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-o"]).arg(library);
+    let output = compiler
+        .arg(workspace().join(source))
+        .arg("-ldl")
+        .output()?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(())
+}
+
 /// Looks up a program on the `PATH`.
 pub fn installed(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;

@@ -48,7 +48,7 @@ impl Clock {
     }
 
     /// Environment variables that make a process use this clock.
-    pub(crate) fn environment(&self) -> Result<Vec<(String, String)>> {
+    pub fn environment(&self) -> Result<Vec<(String, String)>> {
         let library = library()?;
         let text = |path: &Path| path.display().to_string();
         let cached = SEEN_WITHIN.as_secs().to_string();

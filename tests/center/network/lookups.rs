@@ -24,10 +24,7 @@ const HOST: &str = "member.slow.test.localhost";
 fn slow_members(milliseconds: u32) -> Result<Members> {
     let mut members = Members::new()?;
     let library = members.directory(0).with_extension("so");
-    let source = binary::workspace().join("tests/center/network/slow_resolver.c");
-    let mut compile = Command::new("cc");
-    compile.args(["-shared", "-fPIC", "-o"]).arg(&library);
-    run(compile.arg(source).arg("-ldl"))?;
+    binary::compile_preload("tests/center/network/slow_resolver.c", &library)?;
     members.host = HOST;
     members.environment = vec![
         ("LD_PRELOAD", library.display().to_string()),

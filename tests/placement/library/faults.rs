@@ -1,4 +1,4 @@
-//! Kills, a partition, drains, corruption and retention.
+//! Kills, partitions, drains and retention.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -47,41 +47,22 @@ fn records_survive_a_kill_a_partition_and_a_drain() -> Result<()> {
 }
 
 #[test]
-fn corrupt_replica_is_copied_anew() -> Result<()> {
+fn idle_shards_leave_a_leader_behind_a_firewall() -> Result<()> {
     let data = TempDir::new_in(binary::scratch()?)?;
     let (fleet, client) = Fleet::start(data.path())?;
     client.writes_everywhere()?;
-    fleet
-        .center
-        .ctl()
-        .run("broker config placement.restart_soak_ms=1000")?;
-    // A start writes the segments.
-    fleet.center.ctl().run("restart start --wait")?;
-    fleet.healthy()?;
-    let victim = fleet.leader()?;
-    let mut files = data
-        .path()
-        .join(format!("{victim}/logs"))
-        .read_dir()?
-        .flatten();
-    let segment = files
-        .find(|file| file.file_name().to_string_lossy().starts_with("1-0-"))
-        .context("a segment")?
-        .path();
-    let mut bytes = fs::read(&segment)?;
-    *bytes.last_mut().context("a record")? ^= 1;
-    fs::write(&segment, bytes)?;
-
-    client.check()?;
-    wait::until("the repair", DEADLINE, || (!segment.exists()).then_some(()))?;
-    fleet.healthy()?;
-    fleet
-        .center
-        .ctl()
-        .retry(&format!("shard transfer orders/0 --to {victim}"), DEADLINE)?;
-    client.check()?;
-    ensure!(fleet.leader()? == victim);
-    Ok(())
+    let blocked = fleet.leader()?;
+    for other in (1..=3).filter(|other| *other != blocked) {
+        fleet.network.refuse(other, blocked);
+        fleet.network.sever(other, blocked);
+    }
+    let began = Instant::now();
+    wait::until("another leader", DEADLINE, || {
+        fleet.leader().ok().filter(|leader| *leader != blocked)
+    })?;
+    client.writes_everywhere()?;
+    println!("all shards take writes after {:.1?}", began.elapsed());
+    client.check()
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! The crate `placement-broker` with real processes and default settings, mostly as `tiny_broker`.
 
+mod clocks;
 mod consumers;
+mod corruption;
 mod disks;
 mod faults;
 mod in_process;
 mod tiny;
+mod upgrade;
 
 use std::time::Duration;
 

@@ -21,11 +21,22 @@ pub const SHARDS: u64 = 4;
 const WRITERS: usize = 3;
 const REQUEST_TIME: Duration = Duration::from_secs(3);
 
+/// How a broker is started.
+#[derive(Default)]
+pub struct Launch {
+    /// `None` is this build.
+    pub program: Option<PathBuf>,
+    pub environment: Vec<(String, String)>,
+}
+
 pub struct Fleet {
     pub processes: BTreeMap<u64, Process>,
     pub center: Server,
     pub network: Network,
+    pub launches: BTreeMap<u64, Launch>,
     data: PathBuf,
+    /// Numbers the output files, so that each run has its own.
+    runs: u64,
     ports: BTreeMap<u64, [u16; 2]>,
 }
 
@@ -39,6 +50,10 @@ pub struct Client {
 impl Fleet {
     /// Broker N has its data in `data/N`. The first three have the group `orders`, and the fourth is empty.
     pub fn start(data: &Path) -> Result<(Fleet, Client)> {
+        Fleet::start_with(data, BTreeMap::new())
+    }
+
+    pub fn start_with(data: &Path, launches: BTreeMap<u64, Launch>) -> Result<(Fleet, Client)> {
         let ports: BTreeMap<u64, [u16; 2]> = (1..=BROKERS)
             .map(|node| Ok((node, ports::several()?)))
             .collect::<Result<_>>()?;
@@ -51,7 +66,9 @@ impl Fleet {
             processes: BTreeMap::new(),
             center: Server::center()?,
             network: Network::new((1..=BROKERS).chain([CENTER]))?,
+            launches,
             data: data.to_owned(),
+            runs: 0,
             ports,
         };
         fleet.network.register(
@@ -84,15 +101,26 @@ impl Fleet {
             "--node {node} --listen 127.0.0.1:{http} --bind-replication 127.0.0.1:{replication} --replication {} --center {}",
             proxies[&node], proxies[&CENTER]
         );
-        let mut command = Command::new(binary::example("tiny_broker")?);
+        let launch = self.launches.entry(node).or_default();
+        let mut command = Command::new(
+            launch
+                .program
+                .clone()
+                .unwrap_or(binary::example("tiny_broker")?),
+        );
         command
+            .envs(launch.environment.clone())
             .args(flags.split(' '))
             .arg("--data")
             .arg(self.data.join(node.to_string()));
+        self.runs += 1;
         let process = Process::spawn(
             &format!("broker {node}"),
             command,
-            &self.center.dir().join(format!("tiny{node}.out")),
+            &self
+                .center
+                .dir()
+                .join(format!("tiny{node}-{}.out", self.runs)),
         )?;
         self.network.register(node, process.pid(), replication);
         self.processes.insert(node, process);
@@ -101,6 +129,38 @@ impl Fleet {
 
     pub fn kill(&mut self, node: u64) -> Result<()> {
         self.processes.remove(&node).context("a broker")?.kill()
+    }
+
+    /// Kills the first three brokers and starts them again, which also moves their records into segments.
+    pub fn restart(&mut self) -> Result<()> {
+        (1..BROKERS).try_for_each(|node| self.kill(node))?;
+        (1..BROKERS).try_for_each(|node| self.spawn(node))?;
+        (1..BROKERS).try_for_each(|node| self.has_registered(node))
+    }
+
+    pub fn has_registered(&self, node: u64) -> Result<()> {
+        self.has_printed(node, "registered, epoch")
+    }
+
+    pub fn has_printed(&self, node: u64, text: &str) -> Result<()> {
+        let printed = || self.processes[&node].printed();
+        wait::until(text, DEADLINE, || printed().contains(text).then_some(())).with_context(printed)
+    }
+
+    /// Makes a broker the leader of shard 0.
+    pub fn transfer_to(&self, node: u64) -> Result<()> {
+        let line = format!("shard transfer orders/0 --to {node}");
+        wait::until(&line, DEADLINE, || {
+            self.center.ctl().output(&line).ok()?;
+            (self.leader().ok()? == node).then_some(())
+        })
+    }
+
+    /// A broker's segments whose names begin with `prefix`, such as `1-0-` for shard 0.
+    pub fn segments(&self, node: u64, prefix: &str) -> Result<Vec<PathBuf>> {
+        let files = self.data.join(format!("{node}/logs")).read_dir()?.flatten();
+        let fitting = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
+        Ok(fitting.map(|file| file.path()).collect())
     }
 
     pub fn leader(&self) -> Result<u64> {
@@ -177,6 +237,18 @@ impl Client {
         })
     }
 
+    /// Waits until no shard has a record.
+    pub fn sees_all_expire(&self) -> Result<()> {
+        for shard in 0..SHARDS {
+            wait::until("the expiry", DEADLINE, || {
+                let batch = self.request(&format!("/{shard}"), None).ok()?;
+                batch["records"][0].is_null().then_some(())
+            })?;
+        }
+        self.acknowledged.lock().unwrap().clear();
+        Ok(())
+    }
+
     /// Writes while `faults` runs, and checks the records afterwards.
     pub fn during(&self, faults: impl FnOnce() -> Result<()>) -> Result<()> {
         let has_ended = AtomicBool::new(false);
@@ -202,9 +274,9 @@ impl Client {
         for ((shard, offset), value) in acknowledged.iter() {
             let log = logs.entry(*shard).or_default();
             while log.len() <= *offset as usize {
-                let batch = wait::until("a read", DEADLINE, || {
-                    self.request(&format!("/{shard}?offset={}", log.len()), None)
-                        .ok()
+                let read = || self.request(&format!("/{shard}?offset={}", log.len()), None);
+                let batch = wait::until("a read", DEADLINE, || read().ok()).with_context(|| {
+                    format!("offset {} of shard {shard}: {:?}", log.len(), read())
                 })?;
                 let records = batch["records"]
                     .as_array()

@@ -1,0 +1,69 @@
+//! Retention while a broker's wall clock is wrong.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use harness::clock::{Clock, SEEN_WITHIN};
+use harness::{binary, wait};
+use tempfile::TempDir;
+
+use super::tiny::{Client, Fleet, Launch};
+
+const DAY_SECONDS: i64 = 86_400;
+/// The broker with the wrong clock. At first it leads shard 0.
+const VICTIM: u64 = 2;
+
+fn start(data: &TempDir, retention: &str) -> Result<(Fleet, Client, Clock)> {
+    let clock = Clock::of(data.path());
+    clock.set(0)?;
+    let launch = Launch {
+        environment: clock.environment()?,
+        ..Launch::default()
+    };
+    let (fleet, client) = Fleet::start_with(data.path(), [(VICTIM, launch)].into())?;
+    fleet
+        .center
+        .ctl()
+        .run(&format!("group settings orders retention={retention}"))?;
+    fleet.transfer_to(VICTIM)?;
+    Ok((fleet, client, clock))
+}
+
+/// Sets the clock, and lets the broker check its retention with it.
+async fn shift(clock: &Clock, days: i64) -> Result<()> {
+    clock.set(days * DAY_SECONDS)?;
+    wait::rest(SEEN_WITHIN + Duration::from_secs(2)).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn clock_that_is_ahead_expires_nothing_and_is_reported() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, client, clock) = start(&data, "7d")?;
+    fleet.transfer_to(1)?;
+    client.writes_everywhere()?;
+    shift(&clock, 8).await?;
+    fleet.transfer_to(VICTIM)?;
+    client.check()?;
+    fleet.shows("cluster health", "broker 2 reports that its clock")
+}
+
+#[tokio::test]
+async fn records_of_a_clock_that_was_behind_do_not_expire_early() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (_fleet, client, clock) = start(&data, "7d")?;
+    shift(&clock, -8).await?;
+    client.writes_everywhere()?;
+    shift(&clock, 0).await?;
+    client.check()
+}
+
+#[tokio::test]
+async fn retention_passes_records_from_the_future() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (_fleet, client, clock) = start(&data, "5s")?;
+    shift(&clock, 1).await?;
+    client.writes_everywhere()?;
+    clock.set(0)?;
+    client.sees_all_expire()
+}

@@ -1,0 +1,118 @@
+//! Flipped bits, lost segments and bad sectors.
+
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use harness::{binary, wait};
+use rustix::io::Errno;
+use tempfile::TempDir;
+
+use super::DEADLINE;
+use super::tiny::{Client, Fleet};
+
+/// Gives shard 0 at least three records, in one segment on each broker.
+pub fn write_segments(fleet: &mut Fleet, client: &Client) -> Result<()> {
+    (0..3).try_for_each(|_| client.writes_everywhere())?;
+    fleet.restart()?;
+    fleet.healthy()
+}
+
+fn segment(fleet: &Fleet, node: u64) -> Result<PathBuf> {
+    fleet.segments(node, "1-0-")?.pop().context("a segment")
+}
+
+/// Corrupts a record of shard 0.
+pub fn flip_bit(fleet: &Fleet, node: u64, offset: usize) -> Result<()> {
+    let path = segment(fleet, node)?;
+    let mut bytes = fs::read(&path)?;
+    let position = memchr::memmem::find_iter(&bytes, "record-")
+        .nth(offset)
+        .context("the record")?;
+    bytes[position] ^= 1;
+    Ok(fs::write(path, bytes)?)
+}
+
+#[test]
+fn replicas_that_are_all_corrupt_repair_each_other() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    write_segments(&mut fleet, &client)?;
+    fleet.transfer_to(1)?;
+    let intact = fs::read(segment(&fleet, 1)?)?;
+    // Each record keeps a single good copy.
+    for (node, offset) in [(1, 0), (2, 1), (2, 2)] {
+        flip_bit(&fleet, node, offset)?;
+    }
+    fs::remove_file(segment(&fleet, 3)?)?;
+    for node in 1..=3 {
+        fleet.transfer_to(node)?;
+        client.check()?;
+        wait::until("the repair", DEADLINE, || {
+            (fs::read(segment(&fleet, node).ok()?).ok()? == intact).then_some(())
+        })?;
+    }
+    fleet.healthy()
+}
+
+/// Restarts a broker that cannot read the first sector of some files. Their inodes are not reused while the result lives.
+fn restart_with_bad_sectors(
+    fleet: &mut Fleet,
+    node: u64,
+    paths: &[PathBuf],
+    errno: Errno,
+) -> Result<Vec<File>> {
+    let library = fleet.center.dir().join(format!("bad_sector{node}.so"));
+    binary::compile_preload("tests/placement/library/bad_sector.c", &library)?;
+    fleet.kill(node)?;
+    let files: Vec<File> = paths.iter().map(File::open).collect::<Result<_, _>>()?;
+    let mut inodes = String::new();
+    for file in &files {
+        inodes += &format!(" {} ", file.metadata()?.ino());
+    }
+    let variables = [
+        ("LD_PRELOAD", library.display().to_string()),
+        ("BAD_INODES", inodes),
+        ("BAD_ERRNO", errno.raw_os_error().to_string()),
+    ];
+    fleet.launches.entry(node).or_default().environment = variables
+        .map(|(name, value)| (name.to_owned(), value))
+        .into();
+    fleet.spawn(node)?;
+    fleet.has_registered(node)?;
+    fleet.healthy()?;
+    Ok(files)
+}
+
+#[test]
+fn segment_that_the_file_system_rejects_is_copied_anew() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    write_segments(&mut fleet, &client)?;
+    let mut bad_files = Vec::new();
+    for (node, errno) in [(1, Errno::UCLEAN), (2, Errno::BADMSG)] {
+        let paths = [segment(&fleet, node)?];
+        bad_files.push(restart_with_bad_sectors(&mut fleet, node, &paths, errno)?);
+        fleet.transfer_to(node)?;
+        client.check()?;
+        wait::until("the new copy", DEADLINE, || {
+            (!paths[0].exists()).then_some(())
+        })?;
+        fleet.healthy()?;
+    }
+    fleet.transfer_to(1)?;
+    client.check()
+}
+
+#[test]
+fn broker_starts_with_bad_sectors_in_its_manifest_and_its_write_ahead_log() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    client.writes_everywhere()?;
+    let paths = ["manifest", "wal-0"].map(|name| data.path().join("1/logs").join(name));
+    let _bad_files = restart_with_bad_sectors(&mut fleet, 1, &paths, Errno::IO)?;
+    fleet.has_printed(1, "must catch up before they lead")?;
+    fleet.transfer_to(1)?;
+    client.check()
+}

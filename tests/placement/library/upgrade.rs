@@ -1,0 +1,73 @@
+//! Brokers of a release and of this build in one cluster. `make upgrade-test` runs these.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use harness::{binary, wait};
+use tempfile::TempDir;
+
+use super::DEADLINE;
+use super::corruption::{flip_bit, write_segments};
+use super::tiny::{Client, Fleet, Launch};
+
+fn released() -> Result<Launch> {
+    let path =
+        std::env::var_os("OLD_BROKER").context("OLD_BROKER must name a released tiny_broker")?;
+    Ok(Launch {
+        program: Some(PathBuf::from(path)),
+        ..Launch::default()
+    })
+}
+
+fn start(data: &TempDir, old: &[u64]) -> Result<(Fleet, Client)> {
+    let launches = old.iter().map(|node| Ok((*node, released()?)));
+    Fleet::start_with(data.path(), launches.collect::<Result<_>>()?)
+}
+
+#[test]
+#[ignore = "needs a released broker: make upgrade-test"]
+fn brokers_upgrade_and_roll_back_one_at_a_time_under_writes() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = start(&data, &[1, 2, 3])?;
+    client.during(|| {
+        for program in [None, released()?.program] {
+            for node in 1..=3 {
+                // After a kill, each version replays the other's write-ahead log.
+                fleet.kill(node)?;
+                fleet.launches.entry(node).or_default().program = program.clone();
+                fleet.spawn(node)?;
+                fleet.has_printed(node, " 4 replicas found")?;
+                assert!(!fleet.processes[&node].printed().contains("corrupt"));
+                fleet.healthy()?;
+                fleet.transfer_to(node)?;
+                client.writes_everywhere()?;
+            }
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs a released broker: make upgrade-test"]
+fn each_version_repairs_and_expires_under_a_leader_of_the_other() -> Result<()> {
+    for (old, outcome) in [(&[2, 3][..], "are repaired"), (&[1], "removed the offsets")] {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (mut fleet, client) = start(&data, old)?;
+        write_segments(&mut fleet, &client)?;
+        fleet.transfer_to(1)?;
+        flip_bit(&fleet, 1, 1)?;
+        client.check()?;
+        fleet.has_printed(1, outcome)?;
+        fleet.healthy()?;
+        fleet
+            .center
+            .ctl()
+            .run("group settings orders retention=1s")?;
+        for node in 1..=3 {
+            wait::until("the expiry", DEADLINE, || {
+                fleet.segments(node, "1-").ok()?.is_empty().then_some(())
+            })?;
+        }
+    }
+    Ok(())
+}
