@@ -23,7 +23,7 @@ TEST_BINARIES := $(TARGET_DIR)/test/release
 endif
 SERVER := $(TARGET_DIR)/release/placement-center
 # The commits of the releases, oldest first.
-RELEASES := 3e66a85 c568056 2cd13bd 754ee18
+RELEASES := 3e66a85 c568056 2cd13bd 754ee18 ccab9fd
 PUBLIC_CRATES := placement-client placement-broker protocol consensus storage replica
 TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center/tools
 export PATH := $(PATH):$(TOOLS)/bin
@@ -197,10 +197,14 @@ upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
 	    format=1; [[ $$("$$old" --help) != *--storage-large-values-raise-format* ]] || format=2; \
 	    [[ $$("$$old" --help) != *--placement-failover-raises-format* ]] || format=3; \
-	    for other in 1 2 3; do ((other == format)) || skip+=" --skip ::format_$${other}_"; done; \
+	    [[ $$("$$old" --help) != *--storage-initial-format* ]] || { format=4; skip+=" --skip fences::"; }; \
+	    for other in 1 2 3 4; do ((other == format)) || skip+=" --skip ::format_$${other}_"; done; \
 	    "$$old" --version; \
 	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
 	        $(or $(ARGS),upgrade::); \
+	    [[ $$format -ge 4 && -z "$(filter-out library::%,$(ARGS))" ]] || continue; \
+	    broker=$$(EXAMPLE=tiny_broker tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
+	    OLD_BROKER="$$broker" $(CARGO_TEST) --test system -- --ignored --nocapture $(or $(ARGS),library::upgrade::); \
 	done
 	@for commit in $(if $(ARGS),,$(RELEASES)); do \
 	    git cat-file -e $$commit || { echo "skipping the samples of $$commit, which need the git history"; continue; }; \

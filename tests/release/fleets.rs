@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, GRPC, HTTP};
 use crate::format::directory_format;
-use crate::pinned::{DEADLINE, Release, V0_2, V0_3, V0_4, agent, run};
+use crate::pinned::{DEADLINE, Release, V0_2, V0_3, V0_4, V0_5, agent, run};
 
 /// Ends the leases of killed brokers soon.
 const SHORT_LEASES: &str = "--placement-lease-ms 5000 --placement-fence-percent 100";
@@ -101,6 +101,42 @@ fn example_brokers_serve_their_released_records() -> Result<()> {
     ensure!(printed.contains("1719"), "{printed}");
     assert_eq!(directory_format(&fixture.directory.path().join("data"))?, 1);
     Ok(())
+}
+
+#[test]
+fn tiny_brokers_serve_their_released_records() -> Result<()> {
+    let fixture = center_with(V0_5, "brokers.tar.gz")?;
+    let listeners = ports::several::<3>()?;
+    let mut brokers = Vec::new();
+    for ((id, port), replication) in (1..).zip(listeners).zip(ports::several::<3>()?) {
+        let mut command = Command::new(binary::example("tiny_broker")?);
+        let flags = format!("--center {GRPC} --node {id} --rack r{id} --data tiny{id}");
+        command.args(flags.split(' '));
+        command.arg(format!("--listen=127.0.0.1:{port}"));
+        command.arg(format!("--replication=127.0.0.1:{replication}"));
+        brokers.push(resume(&fixture, "tiny:main", id, command)?);
+    }
+    let records = fs::read_to_string(fixture.directory.path().join("records.txt"))?;
+    assert_eq!(records.lines().count(), 16);
+    for line in records.lines() {
+        let (shard, expected) = line.split_once('\t').context("a shard and its records")?;
+        let url = format!("http://127.0.0.1:{}/{shard}", listeners[0]);
+        let found: Value = wait::until(shard, DEADLINE, || {
+            agent().get(&url).call().ok()?.body_mut().read_json().ok()
+        })?;
+        ensure!(
+            found == serde_json::from_str::<Value>(expected)?,
+            "{shard}: {found}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn agents_resume_on_their_directories_under_format_4() -> Result<()> {
+    let fixture = center_with(V0_5, "agents.tar.gz")?;
+    let _stores = resume_agents(&fixture, "store:main", 3)?;
+    wait_for("store:main/health", "/unavailable", json!(0))
 }
 
 /// Resumes the agents 1 to `count` of a cluster, with the configuration and hooks from their archive.

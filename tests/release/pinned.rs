@@ -19,9 +19,10 @@ pub const V0_1: Release = Release("3e66a85");
 pub const V0_2: Release = Release("c568056");
 pub const V0_3: Release = Release("2cd13bd");
 pub const V0_4: Release = Release("754ee18");
+pub const V0_5: Release = Release("ccab9fd");
 
 /// All releases, oldest first.
-const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4];
+const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4, V0_5];
 pub const NEWEST: Release = RELEASES[RELEASES.len() - 1];
 
 /// Runs a check for every release.

@@ -148,7 +148,9 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
             compare_state_hashes(&cluster, leader)?;
         }
         // Large values raise the format only once every member reads it.
-        let expected = if upgraded.len() == 3 || old_server_reads_format_2()? {
+        let expected = if old_server_has("--storage-initial-format")? {
+            4
+        } else if upgraded.len() == 3 || old_server_reads_format_2()? {
             2
         } else {
             1

@@ -140,6 +140,16 @@ async fn released_fleet(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a released server: make upgrade-test"]
 async fn format_3_members_agree_on_a_fleet_that_reports_cpu_and_roll_back() -> Result<()> {
+    agree_and_roll_back(3).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a released server: make upgrade-test"]
+async fn format_4_members_agree_on_a_fleet_and_roll_back() -> Result<()> {
+    agree_and_roll_back(4).await
+}
+
+async fn agree_and_roll_back(format: u8) -> Result<()> {
     let (_cpu_tx, cpu_rx) = watch::channel(true);
     let (mut center, _workers) = released_fleet(cpu_rx, watch::Sender::default()).await?;
     for program in [None, Some(old_server()?)] {
@@ -149,7 +159,7 @@ async fn format_3_members_agree_on_a_fleet_that_reports_cpu_and_roll_back() -> R
             administer(&center, 1)?;
             compare_state_hashes(&center, 2)?;
         }
-        assert_eq!(directory_format(&center.member(1)?.data())?, 3);
+        assert_eq!(directory_format(&center.member(1)?.data())?, format);
     }
     Ok(())
 }

@@ -69,7 +69,7 @@ mod tests {
         let count = variants::<registry::Command>().unwrap();
         assert!(count >= REGISTRY_VARIANTS_V3);
         for index in REGISTRY_VARIANTS_V1..count {
-            let closed = if index < REGISTRY_VARIANTS_V3 { 2 } else { 3 };
+            let closed = if index < REGISTRY_VARIANTS_V3 { 2 } else { 4 };
             let format = of_kind(&command::Command::Registry(variant(index)));
             assert!(
                 format > closed,

@@ -138,16 +138,23 @@ fn format_2_gets_no_further_variants() {
 }
 
 #[test]
-fn format_3_gets_no_further_variants_or_fields() {
+fn formats_3_and_4_get_no_further_variants_or_fields() {
     let layouts = include_str!("../encoding/layouts.rs");
-    let lists = layouts.split("since 3 {").skip(1);
-    let fields = lists.flat_map(|list| list.split('}').next().unwrap().matches(':'));
-    assert_eq!(fields.count(), 19, "a new field needs a later format");
-    assert_eq!(
-        layouts.matches("@ 3 ").count(),
-        16,
-        "a new variant needs a later format"
-    );
+    for (format, field_count, variant_count) in [(3, 19, 16), (4, 23, 20)] {
+        let opening = format!("since {format} {{");
+        let lists = layouts.split(&opening).skip(1);
+        let fields = lists.flat_map(|list| list.split('}').next().unwrap().matches(':'));
+        assert_eq!(
+            fields.count(),
+            field_count,
+            "a new field needs a later format"
+        );
+        assert_eq!(
+            layouts.matches(&format!("@ {format} ")).count(),
+            variant_count,
+            "a new variant needs a later format"
+        );
+    }
 }
 
 #[test]
