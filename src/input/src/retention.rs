@@ -31,8 +31,10 @@ impl Limit {
 
 /// The valid spelling of a size that lacks its `B`, such as `10GiB` for `10g`.
 pub fn as_size(text: &str) -> Option<String> {
-    let size = format!("{}iB", text.trim().to_uppercase().trim_end_matches('I'));
-    Limit::parse(&size).map(|_| size)
+    let text = text.trim().to_uppercase();
+    let stem = text.trim_end_matches('I');
+    let size = format!("{stem}iB");
+    (stem.ends_with(char::is_alphabetic) && Limit::parse(&size).is_some()).then_some(size)
 }
 
 /// What to write instead of a value that [`Limit::parse`] refuses.
