@@ -8,7 +8,7 @@ use state::placement::PlacementReader;
 use std::collections::BTreeSet;
 
 /// The problems that have a series while they are absent.
-const PROBLEMS: [&str; 19] = [
+const PROBLEMS: [&str; 22] = [
     "unavailable",
     "under_min_isr",
     "stalled",
@@ -22,10 +22,13 @@ const PROBLEMS: [&str; 19] = [
     "too_hot",
     "load_unknown",
     "failing",
+    "broker_warning",
     "starting",
     "spread_broken",
     "no_capacity",
     "paused",
+    "not_split",
+    "retention_ignored",
     "restarting",
     "avoided",
 ];
