@@ -276,23 +276,6 @@ async fn settings_change_only_what_is_given() -> Result<()> {
 }
 
 #[test]
-fn typed_command_asks_wherever_its_output_goes() -> Result<()> {
-    let ctl = Ctl(Server::center()?);
-    ctl.ok("kv put a 1");
-    for ending in ["| cat", ">/dev/null 2>&1"] {
-        // Job control, as in an interactive shell.
-        let line = format!("set -m; {} {ending}; true", ctl.line("kv del --all"));
-        let output = run_with_input(
-            Command::new("script").args(["-qec", &line, "/dev/null"]),
-            b"n\n",
-        );
-        assert!(text(&output.stdout).contains("[y/N]"), "{output:?}");
-        assert_eq!(ctl.ok("kv get a"), "1");
-    }
-    Ok(())
-}
-
-#[test]
 fn script_on_a_terminal_is_not_asked() -> Result<()> {
     let ctl = Ctl(Server::center()?);
     let unasked = |line: &str| {
@@ -349,10 +332,13 @@ fn redirected_command_asks_only_if_it_was_typed() -> Result<()> {
         );
         has_asked
     };
-    assert_eq!(
-        [&format!("{delete} | tee out"), &sudo].map(|line| asks(line)),
-        [true; 2]
-    );
+    for typed in [
+        format!("{delete} | tee out"),
+        format!("{delete} >/dev/null 2>&1"),
+        sudo,
+    ] {
+        assert!(asks(&typed), "{typed}");
+    }
     assert_eq!(["bash jobs", "bash elevated"].map(asks), [false; 2]);
     Ok(())
 }
