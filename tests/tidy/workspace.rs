@@ -62,7 +62,10 @@ const DIRECTION: [(&str, &[&str]); 19] = [
         ],
     ),
     ("rest", &["scheduler", "state"]),
-    ("agent", &["input", "network", "placement-client"]),
+    (
+        "agent",
+        &["input", "network", "placement-client", "scheduler"],
+    ),
     ("cmd", &["agent", "ctl", "input", "placement-center"]),
     (
         "simulator",

@@ -126,7 +126,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, version: String) -> u8
         Ok((_, config)) if arguments.step_down => {
             block_on(lifecycle::step_down(&config)).map_or_else(|error| fail(&error, 1), |()| 0)
         }
-        Ok((client, config)) => serve(config, client).map_or_else(|error| fail(&error, 1), |()| 0),
+        Ok((client, config)) => match serve(config, client) {
+            Ok(()) => 0,
+            Err(error @ Error::Inadmissible(_)) => fail(&error, EXIT_USAGE),
+            Err(error) => fail(&error, 1),
+        },
     }
 }
 

@@ -1,5 +1,6 @@
 //! The configuration file: parsing, and the client and registration that it describes.
 
+mod admission;
 mod checks;
 pub mod lenient;
 mod overrides;
@@ -167,6 +168,7 @@ impl Config {
             .and_then(|()| config.resolve_paths())
             .and_then(|()| config.install_driver(text, sentinel_listen))
             .and_then(|()| config.check_commands())
+            .and_then(|()| config.check_admission())
             .map_err(|message| Error::file(path, message))?;
         Ok(config)
     }

@@ -4,6 +4,9 @@ use placement_client::Code;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// Marks the invalid arguments that a new user, or the restore of the center's backup, makes valid.
+const CURED_AT_THE_CENTER: [&str; 3] = ["authentication failed", "auth store", "this center"];
+
 /// Ends the agent.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -20,6 +23,9 @@ pub enum Error {
          cluster, which a closed cluster requires (`placement-ctl team add`)"
     )]
     Access(placement_client::Error),
+    /// Only another configuration or data directory helps.
+    #[error(transparent)]
+    Inadmissible(placement_client::Error),
     #[error("the registration has ended: {0}")]
     Unregistered(placement_client::Error),
     #[error("stopped by a second signal")]
@@ -39,11 +45,16 @@ impl Error {
     /// Explains a refused registration in terms of the configuration.
     pub fn registration(error: placement_client::Error) -> Error {
         // Like etcd, the center reports a missing login as an invalid argument.
-        let lacks_login = error.to_string().ends_with("user name is empty");
+        let text = error.to_string();
+        let lacks_login = text.ends_with("user name is empty");
+        let may_pass = CURED_AT_THE_CENTER
+            .iter()
+            .any(|phrase| text.contains(phrase));
         match error.code() {
             Some(Code::Unimplemented) => Error::NotACenter,
             Some(Code::PermissionDenied) => Error::Access(error),
             _ if lacks_login => Error::Access(error),
+            Some(Code::InvalidArgument) if !may_pass => Error::Inadmissible(error),
             _ => Error::Center(error),
         }
     }

@@ -141,12 +141,8 @@ impl Config {
                 .into_iter()
                 .flat_map(|driver| driver.launch.mistakes()),
         );
-        if self.cluster.contains(char::is_control)
-            || self.cluster.split(':').any(|it| it.trim() != it)
-        {
-            mistakes.push(
-                "`cluster` has a control character, or a space around its kind or name".to_owned(),
-            );
+        if self.cluster.split(':').any(|part| part.trim() != part) {
+            mistakes.push("`cluster` has a space around its kind or name".to_owned());
         }
         if self.timing.failure.min(self.timing.stop) < DEADLINE_MIN {
             mistakes.push("`failure_ms` or `stop_ms` is too short for any command: a bare number is milliseconds".to_owned());

@@ -19,6 +19,24 @@ fn mistakes_are_named() {
     let key = |line: &str| format!("{BROKER}{WORKER}{line}");
     let cases = [
         (key("rak = \"a\""), "unknown field `rak`"),
+        (
+            key("listeners.External = \"a:1\""),
+            "the listener \"External\" needs a name",
+        ),
+        (key("listeners.external = \"a:0\""), "`listeners`: "),
+        (key("listeners.external = \"tcp://a:1\""), "`listeners`: "),
+        (key("weight = 1000001"), "`weight`: "),
+        (key("zone = \"a\\tb\""), "`zone`: "),
+        (
+            key(&format!("labels.a = \"{}\"", "x".repeat(999))),
+            "`labels`: ",
+        ),
+        (
+            key(&format!("address = \"{}:1\"", "x".repeat(999))),
+            "`address`: ",
+        ),
+        (key("").replace("k:n", "Redis:n"), "`cluster`: "),
+        (key("").replace("k:n", "k:a\\tb"), "`cluster`: "),
         (key("address = \"host\""), "HOST:PORT"),
         (key("address = \"host:9-8\""), "HOST:FIRST-LAST"),
         (key("address = \"0.0.0.0:8-9\""), "where others connect"),

@@ -2,9 +2,6 @@
 
 use crate::error::ServiceError;
 
-/// Maximum length of a cluster kind, in bytes.
-const KIND_BYTES_MAX: usize = 64;
-
 /// Validates `kind:name`. The cluster need not exist.
 pub(crate) fn check_full_name(cluster: &str) -> Result<(), ServiceError> {
     let parts = cluster
@@ -17,12 +14,7 @@ pub(crate) fn check_full_name(cluster: &str) -> Result<(), ServiceError> {
 }
 
 pub(crate) fn check_cluster(kind: &str, name: &str) -> Result<(), ServiceError> {
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    if !(1..=KIND_BYTES_MAX).contains(&kind.len()) || !kind.bytes().all(plain) {
-        return Err(ServiceError::Invalid(
-            "cluster kind must be 1 to 64 characters of a-z, 0-9 and -",
-        ));
-    }
+    scheduler::entity::Cluster::check_kind(kind).map_err(ServiceError::Invalid)?;
     if name.is_empty() {
         return Err(ServiceError::Invalid("cluster name is required"));
     }

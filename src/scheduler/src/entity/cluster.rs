@@ -97,3 +97,19 @@ impl Config {
             .sum()
     }
 }
+
+impl Cluster {
+    const KIND_BYTES_MAX: usize = 64;
+
+    /// Checks a kind in a request.
+    ///
+    /// # Errors
+    /// The rule that it breaks.
+    pub fn check_kind(kind: &str) -> Result<(), &'static str> {
+        let is_plain = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+        if (1..=Cluster::KIND_BYTES_MAX).contains(&kind.len()) && kind.bytes().all(is_plain) {
+            return Ok(());
+        }
+        Err("cluster kind must be 1 to 64 characters of a-z, 0-9 and -")
+    }
+}
