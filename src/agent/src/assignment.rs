@@ -1,15 +1,11 @@
 //! What the center wants of this broker for one shard, taken from the layout. Pure.
 
 use crate::records::Record;
-use placement_client::cluster::{
-    IsrMember, Layout, Node, NodeState, Shard, Unclean, is_assignment_group,
-};
+use placement_client::cluster::{IsrMember, Layout, Node, NodeState, Shard, is_assignment_group};
+pub use scheduler::controller::FAILSAFE_LABEL;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-
-/// Marks a broker that waits for the failsafe lease of the leader that it succeeds.
-pub const FAILSAFE_LABEL: &str = "failsafe";
 
 /// The name by which the program knows a shard. Displays as `GROUP/NUMBER`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,8 +26,6 @@ pub struct Assignment {
     pub record: Record,
     pub shard: Shard,
     pub min_isr: usize,
-    /// Whether a replica that is not known to be complete can be elected.
-    pub allows_unclean: bool,
     /// The replica count of its group.
     pub replicas_wanted: u32,
     /// Whether this registration is the leader. It also needs the lease.
@@ -63,7 +57,7 @@ impl Peer {
         !self.is_live && !self.is_stopping
     }
 
-    fn stays(&self) -> bool {
+    pub fn stays(&self) -> bool {
         self.is_live && !self.is_stopping
     }
 }
@@ -115,7 +109,6 @@ impl Assignment {
             },
             shard: shard.clone(),
             min_isr: policy.min_isr as usize,
-            allows_unclean: policy.unclean() != Unclean::Never,
             replicas_wanted: policy.replicas,
             leads: shard.leader == me.node && shard.leader_node_epoch == me.epoch,
             peers: hosts().filter_map(peer).collect(),

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 /// A replica acknowledges every second. Redis lists one that is cut off as online for another minute.
-const SILENT_SECONDS_MAX: u64 = 2;
+const SILENT_SECONDS_MAX: i64 = 2;
 const KILOBYTE: f64 = 1024.0;
 
 #[derive(Debug)]
@@ -135,10 +135,12 @@ impl Info {
                 .split(',')
                 .filter_map(|field| field.split_once('='))
                 .collect();
-            let number = |name| fields.get(name)?.parse::<u64>().ok();
+            // Redis subtracts the readings of two clocks, so the lag can be negative.
+            let lag: i64 = fields.get("lag")?.parse().ok()?;
+            let offset: u64 = fields.get("offset")?.parse().ok()?;
             let address = join_address(fields.get("ip")?, fields.get("port")?);
-            (*fields.get("state")? == "online" && number("lag")? <= SILENT_SECONDS_MAX)
-                .then_some((address, number("offset")?.into()))
+            (*fields.get("state")? == "online" && lag <= SILENT_SECONDS_MAX)
+                .then_some((address, offset.into()))
         });
         followers.collect()
     }
@@ -175,11 +177,12 @@ mod tests {
              slave0:ip=fd00::2,port=1,state=online,offset=7,lag=0\r\n\
              slave1:ip=cache-3,port=1,state=online,offset=8,lag=1,type=replica\r\n\
              slave2:ip=10.0.0.4,port=1,state=wait_bgsave,offset=0,lag=0\r\n\
+             slave4:ip=10.0.0.6,port=1,state=online,offset=9,lag=-1\r\n\
              slave3:ip=10.0.0.5,port=1,state=online,offset=8,lag=30\r\n",
         );
         assert_eq!(
             Value::from(info.followers()),
-            json!({"[fd00::2]:1": 7, "cache-3:1": 8})
+            json!({"[fd00::2]:1": 7, "cache-3:1": 8, "10.0.0.6:1": 9})
         );
     }
 }

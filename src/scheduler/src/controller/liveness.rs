@@ -356,6 +356,12 @@ impl Sessions {
         report
     }
 
+    /// The revision in a broker's last heartbeat; 0 if it has sent none in this term.
+    pub(super) fn applied_revision(&self, key: NodeKey) -> u64 {
+        let heartbeat = self.brokers.get(&key).and_then(|broker| broker.heartbeat);
+        heartbeat.map_or(0, |heartbeat| heartbeat.applied_revision)
+    }
+
     /// The last heartbeat of each broker of a cluster that has sent one in this term.
     pub fn contacts(&self, cluster: ClusterId, now: u64) -> Vec<LastHeartbeat> {
         let brokers = self

@@ -30,7 +30,7 @@ pub struct LogEnd {
 /// The end of a log. A later epoch beats any number of older records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
-    last_epoch: u64,
+    pub(super) last_epoch: u64,
     /// 0 if the log is empty or its end is unknown.
     pub(super) end: u64,
 }

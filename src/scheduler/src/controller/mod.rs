@@ -8,6 +8,7 @@ mod churn;
 mod copies;
 mod elastic;
 mod extents;
+mod failsafe;
 mod failures;
 mod lapses;
 pub mod liveness;
@@ -20,6 +21,7 @@ mod succession;
 mod suspects;
 
 pub use extents::{Extent, Extents};
+pub use failsafe::FAILSAFE_LABEL;
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
@@ -129,6 +131,7 @@ pub struct Core<H> {
     /// Since when each cluster has had an unstable broker.
     unstable_since: Mutex<BTreeMap<ClusterId, u64>>,
     successions: Mutex<succession::Successions>,
+    failsafe: Mutex<failsafe::Failsafe>,
     suspects: Mutex<suspects::Suspects>,
     /// Its timeouts and limits.
     pub settings: Settings,
@@ -152,6 +155,7 @@ impl<H: Host> Core<H> {
             churn: Mutex::default(),
             unstable_since: Mutex::default(),
             successions: Mutex::default(),
+            failsafe: Mutex::default(),
             suspects: Mutex::default(),
             settings,
         }
@@ -186,6 +190,7 @@ impl<H: Host> Core<H> {
         *self.shard_reports.lock() = readiness::ShardReports::new(self.host.now_ms());
         *self.failures.lock() = failures::Failures::default();
         *self.successions.lock() = succession::Successions::default();
+        *self.failsafe.lock() = failsafe::Failsafe::default();
         *self.suspects.lock() = suspects::Suspects::default();
         *self.copies.lock() = copies::Copies::default();
         *self.soaks.lock() = soak::Soaks::default();

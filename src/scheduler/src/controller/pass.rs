@@ -2,7 +2,7 @@
 
 use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::soak::{self, Turn};
-use super::{Core, Host, succession, suspects};
+use super::{Core, Host, failsafe, succession, suspects};
 use crate::entity::{Liveness, Millis};
 use crate::load::Figures;
 use crate::mutation::mutant;
@@ -86,7 +86,9 @@ impl<H: Host> Core<H> {
         observed.failed_replicas = reports.failed_replicas(state, now);
         observed.refusals = reports.refusals.keys().copied().collect();
         let wait_ms = self.settings.position_wait_ms;
+        let mut failsafe = self.failsafe.lock();
         let inputs = succession::Inputs {
+            vacant: &failsafe.survey(state, now),
             state,
             observed: &observed,
             log_ends: &log_ends,
@@ -138,6 +140,14 @@ impl<H: Host> Core<H> {
         commands.extend(soaks.decide(turns, &inputs));
         let unclean = log_ends.decide(state, now, self.settings.unclean_wait_ms);
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
+        let inputs = failsafe::Inputs {
+            state,
+            log_ends: &log_ends,
+            silent: &observed.silent,
+            applied: &|key| self.sessions.lock().applied_revision(key),
+            now,
+        };
+        failsafe.restrain(&inputs, &mut commands);
         let probes = findings.probes.into_iter().filter_map(|node| {
             let broker = state
                 .node(node)

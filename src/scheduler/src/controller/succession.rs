@@ -43,6 +43,8 @@ pub(super) struct Inputs<'a> {
     pub(super) observed: &'a Observations,
     pub(super) log_ends: &'a LogEnds,
     pub(super) reports: &'a ShardReports,
+    /// See `failsafe`. They get a leader only by a comparison.
+    pub(super) vacant: &'a BTreeSet<ShardId>,
     pub(super) now: Millis,
     pub(super) wait_ms: Millis,
     pub(super) log_time: Millis,
@@ -65,7 +67,10 @@ impl Successions {
     pub(super) fn decide(&mut self, inputs: &Inputs<'_>) -> Decisions {
         let state = inputs.state;
         let before = std::mem::take(&mut self.began);
-        let mut decisions = Decisions::default();
+        let mut decisions = Decisions {
+            compared: inputs.vacant.clone(),
+            ..Decisions::default()
+        };
         if !state
             .nodes
             .iter()
@@ -113,7 +118,7 @@ impl Successions {
                 shard: id,
                 expected: shard.shard_epoch,
                 to,
-                ends_handover: shard.compares_logs(),
+                ends_handover: shard.handover.is_some(),
             }));
         }
         self.back_off(inputs, &mut decisions);
@@ -240,9 +245,12 @@ impl Contest<'_> {
 
     /// Whether no leader takes writes, and there are logs to compare.
     fn has_begun(&self) -> bool {
+        let can_be_filled =
+            self.inputs.vacant.contains(&self.id) && self.candidates().next().is_some();
         let Some(handover) = &self.shard.handover else {
             let mut eligible = self.shard.elr().filter_map(|node| self.broker(node));
-            return eligible.any(is_compared) && self.candidates().next().is_some();
+            return can_be_filled
+                || eligible.any(is_compared) && self.candidates().next().is_some();
         };
         let from = Session {
             node: self.key(handover.from.node),
@@ -251,7 +259,7 @@ impl Contest<'_> {
         let mut stepped_down = self.inputs.observed.stepped_down.iter();
         // An asynchronous broker reports a log end only after it has stepped down, whatever its other shards do.
         let has_reported = |old: &Node| old.is_asynchronous && self.position(old, 0).is_some();
-        handover.compares_logs
+        (handover.compares_logs || can_be_filled)
             && (stepped_down
                 .any(|(session, revision)| *session == from && *revision >= handover.revision)
                 || self.old_leader().is_some_and(has_reported))

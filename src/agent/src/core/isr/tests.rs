@@ -40,7 +40,6 @@ impl Leader {
                 ..Shard::default()
             },
             min_isr: 2,
-            allows_unclean: false,
             replicas_wanted: 3,
             leads: true,
             peers: [2, 3].map(|node| (node, peer(node))).into(),

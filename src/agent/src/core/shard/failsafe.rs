@@ -1,9 +1,11 @@
 //! Failsafe mode: a lease that a leader gets from its followers while the center does not respond.
 //!
-//! * A follower that acknowledges more than the leader had at some time has heard from it since. If all that the center
-//!   could elect have, the leader goes on until [`FAILSAFE_LEASE`] after that time.
+//! * A follower that acknowledges more than the leader had at some time has heard from it since. If all followers
+//!   have, the leader goes on until [`FAILSAFE_LEASE`] after that time.
 //! * A follower does not lead until that long after it last heard from a leader, unless that one is known to have
 //!   stopped.
+//! * The center compares the logs of the ISR before it elects a successor (`scheduler::controller`). So the mode needs
+//!   all replicas to be there, and none about to leave. No policy lets the center elect any other broker.
 //!
 //! The position of an idle leader must keep moving, as it does in Redis.
 
@@ -18,12 +20,40 @@ use std::time::Duration;
 const FAILSAFE_LEASE: Duration = Duration::from_secs(4);
 /// Allowance for clocks that run at different rates.
 const DRIFT: Duration = Duration::from_millis(40);
+/// A follower that is not listed for this long has left, and is not just reconnecting. Its promise may still hold, but
+/// further writes would probably be lost.
+const ABSENCE_MAX: Duration = Duration::from_secs(1);
 
 /// The leader's side.
 #[derive(Debug, Default)]
 pub(super) struct Support {
     /// Its recent positions, each with a time at which it had no more than that.
     marks: VecDeque<(Time, u64)>,
+    /// By the follower's address.
+    acknowledged: BTreeMap<String, Acknowledged>,
+}
+
+#[derive(Debug, Default)]
+struct Acknowledged {
+    /// The highest, since Redis starts each connection at 0.
+    position: u64,
+    listed_at: Time,
+}
+
+impl Support {
+    fn observe(&mut self, status: &ShardStatus, started: Time) {
+        self.marks
+            .retain(|(time, _)| started < *time + FAILSAFE_LEASE);
+        self.marks
+            .extend(status.position.map(|position| (started, position)));
+        for (address, position) in &status.followers {
+            let known = self.acknowledged.entry(address.clone()).or_default();
+            known.position = known.position.max(*position);
+            known.listed_at = started;
+        }
+        self.acknowledged
+            .retain(|_, known| started < known.listed_at + ABSENCE_MAX);
+    }
 }
 
 /// The follower's side: a leader that may count on it.
@@ -76,30 +106,28 @@ impl Shard {
             .is_some_and(|assignment| attached.any(|promise| promise.binds(assignment)))
     }
 
-    fn supported_until(&self, status: &ShardStatus) -> Option<Time> {
+    fn supported_until(&self) -> Option<Time> {
         let assignment = self.current().filter(|assignment| assignment.leads)?;
-        let marks = &self.leadership.as_ref()?.support.marks;
-        let mut electable = self.isr.required(assignment);
-        electable.extend(&assignment.shard.elr);
-        if assignment.allows_unclean {
-            electable.extend(&assignment.shard.replicas);
-            electable.extend(
-                self.isr
-                    .complete_learners()
-                    .iter()
-                    .map(|learner| learner.node),
-            );
+        let support = &self.leadership.as_ref()?.support;
+        let replicas = assignment.peers.len() + 1;
+        let is_settled = assignment.shard.isr.len() == replicas
+            && assignment.replicas_wanted as usize == replicas
+            && self.isr.proposal().is_none();
+        // The center would not ask a stranger for the writes that it has confirmed.
+        let has_stranger = support.acknowledged.len() > assignment.peers.len();
+        if !is_settled || has_stranger {
+            return None;
         }
-        electable.remove(&assignment.shard.leader);
         let mut acknowledged = u64::MAX;
-        for node in electable {
-            let peer = assignment
-                .peers
-                .get(&node)
-                .filter(|peer| peer.is_failsafe)?;
-            acknowledged = acknowledged.min(*status.followers.get(&peer.address)?);
+        for peer in assignment.peers.values() {
+            let known = support
+                .acknowledged
+                .get(&peer.address)
+                .filter(|_| peer.is_failsafe && peer.stays())?;
+            acknowledged = acknowledged.min(known.position);
         }
-        let (heard_after, _) = marks
+        let (heard_after, _) = support
+            .marks
             .iter()
             .rfind(|(_, position)| *position < acknowledged)?;
         Some(*heard_after + FAILSAFE_LEASE - DRIFT)
@@ -113,8 +141,7 @@ impl Core {
             return None;
         }
         let led = self.shards().filter(|shard| shard.may_lead.is_some());
-        led.map(|shard| shard.supported_until(self.sample.status.shard(&shard.name)?))
-            .min()?
+        led.map(Shard::supported_until).min()?
     }
 }
 
@@ -145,8 +172,9 @@ impl Step<'_> {
         }
     }
 
-    /// Takes in the position from a status that began after the last hook.
-    pub(super) fn observe_failsafe(&mut self, position: Option<u64>) {
+    /// Takes in a status that began after the last hook.
+    pub(super) fn observe_failsafe(&mut self, status: Option<&ShardStatus>) {
+        let position = status.and_then(|status| status.position);
         let now = self.core.now;
         let source = self.shard.reached.as_ref().map(Goal::leader);
         for promise in self
@@ -162,10 +190,8 @@ impl Step<'_> {
             promise.is_attached =
                 promise.to.as_ref().map(|(_, peer)| peer.address.as_str()) == source;
         }
-        if let Some((leadership, position)) = self.shard.leadership.as_mut().zip(position) {
-            let marks = &mut leadership.support.marks;
-            marks.retain(|(time, _)| now < *time + FAILSAFE_LEASE);
-            marks.push_back((self.core.sample.started, position));
+        if let Some((leadership, status)) = self.shard.leadership.as_mut().zip(status) {
+            leadership.support.observe(status, self.core.sample.started);
         }
     }
 

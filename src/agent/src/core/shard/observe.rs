@@ -13,7 +13,7 @@ impl Step<'_> {
         self.shard.observed_until = sample.started;
         let status = sample.status.shard(&self.shard.name);
         if self.core.settings.is_failsafe {
-            self.observe_failsafe(status.and_then(|status| status.position));
+            self.observe_failsafe(status);
         }
         let leading = status.and_then(|status| status.leading);
         self.shard.has_usurped &= leading == Some(true);
@@ -29,6 +29,12 @@ impl Step<'_> {
                         Some("the program leads although its stop hook has succeeded");
                 }
                 self.changed_role("the program leads, and must not");
+            }
+            // A proposal would end failsafe mode, which has its own limit for a follower's lag.
+            (Some(Goal::Lead { .. }), ..)
+                if self.core.settings.is_failsafe && !self.core.lease.is_exclusive =>
+            {
+                self.shard.isr.begin(sample.started);
             }
             (Some(Goal::Lead { awaited, .. }), _, Some((assignment, status)))
                 if assignment.leads && assignment.record.is_replicated =>

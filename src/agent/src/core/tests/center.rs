@@ -190,7 +190,6 @@ impl Center {
             record: record(),
             shard: self.shard.clone(),
             min_isr: self.min_isr(),
-            allows_unclean: false,
             replicas_wanted: self.brokers.len() as u32,
             leads: self.shard.leader == me,
             peers: peers.collect(),

@@ -4,6 +4,7 @@ use super::Outages;
 use crate::placement::service::names::shard_name;
 use input::retention::{self, Limit, RETENTION};
 use rest::health::{Problem, Severity};
+use scheduler::controller::FAILSAFE_LABEL;
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
 use scheduler::counted;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Resource, ShardId};
@@ -15,8 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAMED_MAX: usize = 10;
 /// Maximum findings in one message, each of which is a sentence.
 const FINDINGS_MAX: usize = 3;
-/// The label of an agent whose program goes on leading while its followers are cut off from the center too.
-const FAILSAFE_LABEL: &str = "failsafe";
 const MORE_SLOTS: &str =
     "start more workers, or raise a cap (--max-replicas, `placement-ctl broker caps`)";
 
@@ -60,7 +59,8 @@ pub(super) fn find(
                 scheduler::entity::UNREACHABLE_REMEDY
             } else if may_lead_unseen {
                 "check the network to the brokers, since a leader in failsafe mode may still serve without the \
-                 center; then start those that are down"
+                 center; then start those that are down. Its successor waits for all replicas but one: give up those \
+                 that will not return with `placement-ctl broker remove ID --force`"
             } else {
                 "start the brokers that are down; if all run, see `placement-ctl shard recover --all --dry-run`"
             },
