@@ -2,6 +2,7 @@
 
 mod intents;
 mod problems;
+mod retention;
 
 use super::Result;
 use super::brokers::broker_status;
@@ -179,7 +180,7 @@ impl Health<'_> {
             problems.extend(problems::of_readiness(state, cluster, &readiness, &intents));
             problems.extend(problems::of_pause(state, cluster));
             problems.extend(problems::of_elastic(state, cluster));
-            problems.extend(problems::of_retention(state, cluster));
+            problems.extend(retention::problem(state, cluster));
             problems.extend(problems::of_spread(state, &broken_spreads));
             problems.extend(problems::address_clashes(state, cluster));
             problems.extend(problems::of_load(state, cluster, summary.as_ref()));

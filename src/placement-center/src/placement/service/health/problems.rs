@@ -2,7 +2,6 @@
 
 use super::Outages;
 use crate::placement::service::names::shard_name;
-use input::retention::{self, Limit, RETENTION};
 use rest::health::{Problem, Severity};
 use scheduler::controller::FAILSAFE_LABEL;
 use scheduler::controller::readiness::{Readiness, ShardState, Unready};
@@ -199,34 +198,6 @@ pub(super) fn of_elastic(state: &State, cluster: ClusterId) -> Option<Problem> {
     let remedy = "for a hot key, use more keys; at the maximum, raise --max-shards; for lack of room, add brokers, \
                   raise their caps or delete sealed shards";
     Some(warning("not_split", listed(findings.collect())?, remedy))
-}
-
-/// Other brokers may read the setting in their own way. Those of the library register with both of these abilities.
-pub(super) fn of_retention(state: &State, cluster: ClusterId) -> Option<Problem> {
-    let of_library = Vec::from_iter(
-        state
-            .nodes(cluster)
-            .filter(|broker| broker.seals_shards && broker.compares_logs),
-    );
-    let findings = state.groups_by_name(cluster, "").filter_map(|group| {
-        let text = group.settings.values.get(RETENTION)?;
-        let is_ignored = Limit::parse(text).is_none()
-            && !group.options.is_assignment()
-            && of_library
-                .iter()
-                .any(|broker| group.options.rules.allows(&broker.labels));
-        is_ignored.then(|| {
-            let (name, valid) = (&group.name, retention::suggestion(text));
-            format!("the brokers ignore retention={text:?} of group {name} (write {valid})")
-        })
-    });
-    let remedy =
-        "all records are kept until you correct the value with `placement-ctl group settings`";
-    Some(warning(
-        "retention_ignored",
-        listed(findings.collect())?,
-        remedy,
-    ))
 }
 
 pub(super) fn of_pause(placement: &State, cluster: ClusterId) -> Option<Problem> {
@@ -486,7 +457,7 @@ pub(super) fn of_load(
     (found.filter_map(|(code, message, remedy)| Some(warning(code, message?, remedy)))).collect()
 }
 
-fn warning(code: &'static str, message: String, remedy: &str) -> Problem {
+pub(super) fn warning(code: &'static str, message: String, remedy: &str) -> Problem {
     Problem {
         severity: Severity::Warning.into(),
         code: code.into(),
@@ -496,7 +467,7 @@ fn warning(code: &'static str, message: String, remedy: &str) -> Problem {
 }
 
 /// The first few of some findings; `None` if there is none.
-fn listed(findings: Vec<String>) -> Option<String> {
+pub(super) fn listed(findings: Vec<String>) -> Option<String> {
     let named = findings[..findings.len().min(FINDINGS_MAX)].join("; ");
     match findings.len().saturating_sub(FINDINGS_MAX) {
         _ if findings.is_empty() => None,
