@@ -56,7 +56,7 @@ fn replicas_that_are_all_corrupt_repair_each_other() -> Result<()> {
     fleet.healthy()
 }
 
-/// Restarts a broker that cannot read the first sector of some files. Their inodes are not reused while the result lives.
+/// Restarts a broker that cannot read the first sector of some files. The result keeps their inodes in use.
 fn restart_with_bad_sectors(
     fleet: &mut Fleet,
     node: u64,

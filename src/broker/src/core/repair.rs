@@ -205,7 +205,7 @@ impl Replica {
             progress.position.is_damaged && self.can_do_without(progress.member.node)
         });
         let unverified = self.leader.as_mut()?.unverified.take();
-        if !is_awaited {
+        if !is_awaited || mistake!(DiscardsDamagedLog) {
             return None;
         }
         let mut rest = unverified.unwrap_or(0..self.tip.end);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 
-use input::quantity::Unit;
+use input::retention::{Limit, RETENTION};
 use placement_client::cluster::Lineage;
 use placement_client::cluster::{GroupSettings, Shard};
 
@@ -15,8 +15,6 @@ use super::status::Traffic;
 use super::{Event, RETRY_MS, Shared, key, mistake};
 use crate::storage::{bytes_of, corrupt};
 use crate::{Error, Log, Record, ShardId};
-
-const RETENTION: &str = "retention";
 
 /// A commit offset waits this long for a sync of later records, before it gets one of its own.
 const COMMIT_SYNC_MS: u64 = 500;
@@ -65,25 +63,6 @@ pub(super) struct PendingAppend {
     pub(super) ticket: u64,
     pub(super) offsets: std::ops::Range<u64>,
     pub(super) deadline_ms: u64,
-}
-
-#[derive(Clone, Copy)]
-pub(super) enum Limit {
-    AgeMs(u64),
-    Bytes(u64),
-}
-
-impl Limit {
-    /// Needs a unit. `M` could mean minutes, months or megabytes, and a wrong guess would delete records.
-    fn parse(text: &str) -> Option<Limit> {
-        match text.trim().chars().last()? {
-            'B' | 'b' => Unit::Bytes.parse(text.trim()).map(Limit::Bytes),
-            unit if unit.is_alphabetic() && !text.contains('M') => {
-                Unit::Milliseconds.parse(text.trim()).map(Limit::AgeMs)
-            }
-            _ => None,
-        }
-    }
 }
 
 impl Replica {

@@ -1,7 +1,9 @@
 //! Which records a replica deletes. The leader decides the first offset, and its followers take that over.
 
+use input::retention::Limit;
+
 use super::follower::LeaderStart;
-use super::replica::{Limit, Replica};
+use super::replica::Replica;
 use super::{Shared, key, mistake};
 use crate::Retention;
 use crate::clock::TOLERANCE_MS;

@@ -1,8 +1,10 @@
 //! The leader of an elastic shard: when it reports the shard's end, and when it asks for its deletion.
 
+use input::retention::Limit;
+
 use super::isr::Subject;
 use super::leader::Leader;
-use super::replica::{Limit, Replica};
+use super::replica::Replica;
 use super::{Shared, mistake};
 use placement_client::cluster::Phase;
 

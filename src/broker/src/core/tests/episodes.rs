@@ -1,9 +1,9 @@
 //! Faults that last until the cluster has dealt with them, and so need a time of their own within a run.
 
-use scheduler::entity::NodeId;
-use scheduler::{Command, GroupChange};
+use scheduler::entity::{Kind, NodeId, Step};
+use scheduler::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
 
-use super::center::{GROUP, shard_id};
+use super::center::{GROUP, session, shard_id};
 use super::world::{BROKERS, LOAD, World};
 use super::{Checked, MISTAKE, Mistake};
 
@@ -127,6 +127,73 @@ fn leader_without_followers_serves_what_it_had_committed_before_a_restart() {
             .cuts
             .extend((1..=BROKERS).map(|other| ((node, other), u64::MAX)));
     }
+    world
+        .await_shards("serve reads", World::serves_all)
+        .unwrap();
+}
+
+#[test]
+fn move_finishes_although_its_source_leads_again() {
+    let (id, source) = (shard_id(0), NodeId(1));
+    let shard = |world: &World| world.center.state().shard(id).unwrap().clone();
+    let mut world = World::new(0);
+    world.begin(2, None).unwrap();
+    world.run(1_000).unwrap();
+    world.center.apply(Command::StartMove(MoveRequest {
+        shard: id,
+        expected: shard(&world).shard_epoch,
+        kind: Kind::Manual,
+        from: Some(source),
+        to: Some(NodeId(4)),
+        plan: None,
+    }));
+    assert!((0..1_000).any(|_| {
+        world.run(20).unwrap();
+        world.center.state().operator_of(id).unwrap().steps.first() == Some(&Step::RemoveReplica)
+    }));
+    world
+        .center
+        .apply(Command::ChooseLeaders(vec![LeaderChoice {
+            shard: id,
+            expected: shard(&world).shard_epoch,
+            to: NodeId(2),
+            ends_handover: true,
+        }]));
+    // Broker 2 dies while only the source is in sync with it.
+    let isr = [1, 2].map(|node| world.machines[&node].process.as_ref().unwrap().member);
+    world.center.apply(Command::ReplaceIsr(IsrReport {
+        leader: session(isr[1]),
+        shard: id,
+        leader_epoch: shard(&world).leader_epoch,
+        shard_epoch: shard(&world).shard_epoch,
+        isr: isr.map(|member| (NodeId(member.node), member.epoch)).into(),
+    }));
+    world.crash(2, u64::MAX);
+    world.center.apply(Command::FenceNode(session(isr[1])));
+    assert!((0..100).any(|_| {
+        world.run(20).unwrap();
+        shard(&world).is_led_by(source)
+    }));
+    world.machine(2).resumes_ms = 0;
+    world.run(10_000).unwrap();
+    assert!(shard(&world).slot(source).is_none());
+}
+
+#[test]
+fn shard_recovers_although_its_only_sound_replica_is_shutting_down() {
+    let mut world = World::new(0);
+    world.begin(2, None).unwrap();
+    world.run(3_000).unwrap();
+    world.crash(3, world.now() + 8_000);
+    world.run(7_000).unwrap();
+    let mut platter = world.machines[&1].disk.0.lock();
+    platter.is_basic = true;
+    platter.overwrite((GROUP.0, 0), |stored| {
+        stored.flipped.extend(0..stored.end())
+    });
+    drop(platter);
+    world.machine(2).process.as_mut().unwrap().stopping_ms = Some(world.now());
+    assert!(!world.serves_all(0));
     world
         .await_shards("serve reads", World::serves_all)
         .unwrap();

@@ -40,10 +40,6 @@ thread_local! {
 
 type Checked = Result<(), String>;
 
-fn simulate(seed: u64) -> Checked {
-    play(seed, false)
-}
-
 fn play(seed: u64, is_elastic: bool) -> Checked {
     let mut world = World::new(seed);
     world.is_elastic = is_elastic;
@@ -95,16 +91,6 @@ fn keys_keep_their_order_in_a_sample_of_seeds() {
 #[ignore = "takes minutes: make test-long"]
 fn keys_keep_their_order_in_thousands_of_seeds() {
     check_seeds(5_000, true);
-}
-
-#[test]
-fn move_finishes_although_its_source_leads_again() {
-    assert_eq!([3_598, 4_944].map(simulate), [Ok(()), Ok(())]);
-}
-
-#[test]
-fn shard_recovers_although_its_only_sound_replica_is_shutting_down() {
-    assert_eq!(simulate(2_020), Ok(()));
 }
 
 #[test]

@@ -177,10 +177,13 @@ impl Elastic<'_> {
             async { while local.read(holder).is_some() && changes.changed().await.is_ok() {} };
         let deadline = store.deadline.no_later_than(RELEASE_WAIT);
         let _ = deadline.within(&store.raft.abort, released).await;
-        local.read(holder).map_or(Ok(()), |name| {
-        let reason = format!("{STILL_HELD}: consumer group {name} now skips it, and releases it within three leases");
+        let Some(name) = local.read(holder) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "{STILL_HELD}: consumer group {name} now skips it, and releases it within three leases"
+        );
         Err(Rejection::Waiting(reason).into())
-    })
     }
 
     pub(crate) async fn expire(self, led: Led, newer_bytes: u64) -> Result<u64> {
