@@ -169,7 +169,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored $(or $(ARGS),no_record_is_lost keys_keep_their_order)
-	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests core::tests::one_leader)
+	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
@@ -248,7 +248,7 @@ redis-tools: needs-redis needs-redis-clients
 redis-test: ## test Redis under the agent's driver and under the example's hooks; installs servers and clients
 redis-test: redis-tools test-programs
 	@no_tests=5; status=$$no_tests; \
-	for suite in driver durability discovery lifecycle; do \
+	for suite in driver failsafe durability discovery lifecycle; do \
 	    $(EXAMPLE_TESTS) tests/redis/$$suite.py $(ARGS) && status=0 || (($$? == no_tests)); \
 	done; \
 	exit $$status
