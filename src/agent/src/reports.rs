@@ -15,10 +15,13 @@ use tokio::time::sleep;
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after a center of an earlier version has refused a report.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(1);
+/// The reporter sends at least one report in this many rounds.
+const ROUNDS_PER_REPORT_MAX: u64 = 10;
 
 /// Keeps the center informed of every shard's condition.
 pub async fn states(session: &Session) -> Infallible {
     let mut reporter = session.broker.shard_reporter();
+    let mut rounds_without_time = 0;
     let mut last_code = None;
     loop {
         let shards = session
@@ -37,6 +40,15 @@ pub async fn states(session: &Session) -> Infallible {
                 .filter_map(|shard| Some((shard.id()?, shard.restarts()))),
         );
         let error = reporter.send(revision, shards).await.err();
+        if reporter.center_time_ms().is_some() {
+            rounds_without_time = 0;
+        } else if error.is_none() {
+            rounds_without_time += 1;
+        }
+        // The center tells its time, and guards failsafe mode, from version 0.6.0 on.
+        session
+            .lease
+            .set_center_guards_failsafe(rounds_without_time < ROUNDS_PER_REPORT_MAX);
         let code = error.as_ref().and_then(Error::code);
         if error.is_none() || code.is_some() {
             let _ = session.reported.set(());

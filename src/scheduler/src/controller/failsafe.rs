@@ -193,16 +193,34 @@ impl Failsafe {
     fn hold_departures(&mut self, inputs: &Inputs<'_>, commands: &mut Vec<Command>) {
         let state = inputs.state;
         let before = std::mem::take(&mut self.departures);
-        commands.retain(|command| {
+        commands.retain_mut(|command| {
             let departure =
                 departing(state, command).and_then(|key| self.leaders.get_key_value(&key));
-            departure.is_none_or(|(follower, leader)| {
-                let revision = before.get(follower).copied().unwrap_or(state.revision());
-                self.departures.insert(*follower, revision);
-                (inputs.applied)(*leader) >= revision
-            })
+            let Some((follower, leader)) = departure else {
+                return true;
+            };
+            if let Some(fence) = fence_before_removal(state, command, *follower) {
+                *command = fence;
+                return true;
+            }
+            let revision = before.get(follower).copied().unwrap_or(state.revision());
+            self.departures.insert(*follower, revision);
+            (inputs.applied)(*leader) >= revision
         });
     }
+}
+
+/// A leader sees a removal coming by the surplus replica. If the replica count was raised meanwhile, there is none, and
+/// a fence has to tell it.
+fn fence_before_removal(state: &State, command: &Command, node: NodeKey) -> Option<Command> {
+    let Command::StepOperator { operator, .. } = command else {
+        return None;
+    };
+    let id = state.operator(*operator)?.shard;
+    let wanted = usize::from(state.group(id.group)?.policy.replicas);
+    let epoch = state.node(node).filter(|broker| broker.may_follow())?.epoch;
+    (state.shard(id)?.slots().len() == wanted)
+        .then_some(Command::FenceNode(Session { node, epoch }))
 }
 
 /// The broker that a command may take out of an ISR.

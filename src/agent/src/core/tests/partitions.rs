@@ -275,3 +275,15 @@ fn failsafe_mode_outlasts_replicas_that_reconnect() -> Result<(), String> {
     }
     Ok(())
 }
+
+#[test]
+fn move_ends_failsafe_mode_although_the_replica_count_was_raised() -> Result<(), String> {
+    for seed in seeds(20) {
+        let mut world = World::new(seed, Mode::Failsafe)?;
+        world.center.change(Change::MoveFrom(seed as usize % HOSTS));
+        world.center.change(Change::Replicas(4));
+        world.settle()?;
+        assert!(!world.center.is_moving(), "{}", world.center.history);
+    }
+    Ok(())
+}

@@ -195,8 +195,29 @@ impl Center {
     pub(super) fn step(&mut self, now: Time) {
         self.core.host.now = now.as_millis() as u64;
         for command in self.core.pass(self.term).unwrap().commands {
+            let was_complete = self.is_complete();
+            let replicas = self.shard().slots().len();
             self.apply(command);
+            assert!(
+                !was_complete || self.mode == Mode::Off || self.shard().slots().len() >= replicas,
+                "a replica is removed while the primary may count on it\n{}",
+                self.history
+            );
         }
+    }
+
+    /// Whether the shard has the replicas that its policy asks for, all serving and in sync.
+    fn is_complete(&self) -> bool {
+        let serving = self
+            .state()
+            .nodes(CLUSTER)
+            .filter(|broker| broker.may_follow());
+        let in_sync = serving.filter(|broker| self.shard().isr().any(|node| node == broker.id));
+        [in_sync.count(), self.shard().slots().len()] == [usize::from(self.policy().replicas); 2]
+    }
+
+    pub(super) fn is_moving(&self) -> bool {
+        self.state().operator_of(SHARD).is_some()
     }
 
     /// The leader, if all replicas are in sync.
