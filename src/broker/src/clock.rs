@@ -25,6 +25,8 @@ pub(crate) struct Reference {
     source: Source,
     /// The source's last accepted reading, plus the ticks since.
     time_ms: u64,
+    /// Its last reading, accepted or not, plus the ticks since. During a jump, either of the two may be right.
+    reading_ms: u64,
     ticked_ms: u64,
     /// For how long the readings have differed from `time_ms`.
     jump_age_ms: Option<u64>,
@@ -53,6 +55,7 @@ impl Reference {
         let elapsed_ms = (now_ms - self.ticked_ms).min(TICK_MS_MAX);
         self.ticked_ms = now_ms;
         self.time_ms = self.time_ms.saturating_add(elapsed_ms);
+        self.reading_ms = self.reading_ms.saturating_add(elapsed_ms);
         self.jump_age_ms = self.jump_age_ms.map(|age_ms| age_ms + elapsed_ms);
         self.warning.take_if(|warning| warning.until_ms <= now_ms);
     }
@@ -71,7 +74,9 @@ impl Reference {
         if difference_ms <= TOLERANCE_MS {
             return;
         }
-        // The text stays the same, because each change sends the states of all shards again.
+        self.warning
+            .take_if(|warning| !warning.text.contains(direction));
+        // Otherwise the text stays the same, because each change sends the states of all shards again.
         let warning = self.warning.get_or_insert_with(|| {
             let seconds = Duration::from_millis(difference_ms).as_secs_f64().round();
             let difference = humantime::format_duration(Duration::from_secs(seconds as u64));
@@ -89,6 +94,7 @@ impl Reference {
         if source < self.source {
             return;
         }
+        self.reading_ms = reading_ms;
         let has_jumped = source == self.source && reading_ms.abs_diff(self.time_ms) > TOLERANCE_MS;
         if has_jumped && *self.jump_age_ms.get_or_insert(0) < SETTLE_MS {
             return;
@@ -100,12 +106,12 @@ impl Reference {
 
     /// The time for a new record.
     pub(crate) fn latest(&self, own_ms: u64) -> u64 {
-        own_ms.max(self.time_ms)
+        own_ms.max(self.time_ms).max(self.reading_ms)
     }
 
     /// The time by which records expire. It lies in 1970 until the center has responded.
     pub(crate) fn earliest(&self, own_ms: u64) -> u64 {
-        own_ms.min(self.time_ms)
+        own_ms.min(self.time_ms).min(self.reading_ms)
     }
 
     pub(crate) fn warning(&self) -> Option<&str> {
@@ -136,6 +142,16 @@ mod tests {
             reference.tick(WARNING_MS);
             assert_eq!(reference.warning(), None);
         }
+    }
+
+    #[test]
+    fn corrected_clock_of_the_center_protects_records_at_once() {
+        let mut reference = Reference::default();
+        let wrong_ms = NOW_MS + DAY_MS;
+        reference.compare(NOW_MS..=NOW_MS, Some(wrong_ms));
+        reference.compare(wrong_ms..=wrong_ms, Some(NOW_MS));
+        assert_eq!(reference.earliest(wrong_ms), NOW_MS);
+        assert!(reference.warning().unwrap().contains("ahead"));
     }
 
     #[test]

@@ -159,6 +159,7 @@ fn brokers_start_read_and_expire_on_disks_that_another_program_has_filled() -> R
         write_until_refused(&client)?;
         fleet.restart()?;
         client.check()?;
+        fleet.shows("cluster health", "is full")?;
     }
     retention_frees_the_disks(&fleet, &client)?;
     disks.iter().try_for_each(Disk::free_space)?;

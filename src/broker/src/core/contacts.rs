@@ -20,13 +20,18 @@ pub(super) struct Contacts(BTreeMap<u32, Contact>);
 struct Contact {
     silent_ms: u64,
     is_probed: bool,
+    /// Its wall clock, which is 0 until it is heard, and `None` if it does not tell.
+    wall_ms: Option<u64>,
 }
 
 impl Contacts {
     pub(super) fn set_followers(&mut self, followers: BTreeSet<u32>) {
         self.0.retain(|node, _| followers.contains(node));
         for node in followers {
-            self.0.entry(node).or_default();
+            self.0.entry(node).or_insert(Contact {
+                wall_ms: Some(0),
+                ..Contact::default()
+            });
         }
     }
 
@@ -37,10 +42,18 @@ impl Contacts {
         }
     }
 
-    pub(super) fn heard_from(&mut self, node: u32) {
-        self.0
-            .entry(node)
-            .and_modify(|contact| *contact = Contact::default());
+    pub(super) fn heard_from(&mut self, node: u32, wall_ms: Option<u64>) {
+        self.0.entry(node).and_modify(|contact| {
+            *contact = Contact {
+                wall_ms,
+                ..Contact::default()
+            }
+        });
+    }
+
+    /// The followers' clocks. They are the only second opinion for a leader on the center's machine.
+    pub(super) fn clocks(&self) -> impl Iterator<Item = u64> {
+        self.0.values().filter_map(|contact| contact.wall_ms)
     }
 
     /// Whether the calling shard is to probe this follower.

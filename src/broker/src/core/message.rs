@@ -38,6 +38,9 @@ pub(crate) struct Envelope {
     /// A broker of version 0.5.0 ignores them.
     #[prost(message, repeated, tag = "4")]
     pub(super) patches: Vec<Patch>,
+    /// The sender's wall clock. Version 0.5.0 and a builder's own driver leave it out.
+    #[prost(uint64, optional, tag = "5")]
+    pub(super) wall_ms: Option<u64>,
 }
 
 /// Asks for records that the sender cannot read, or supplies the first of them.

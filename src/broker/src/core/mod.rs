@@ -112,6 +112,8 @@ pub struct Core {
     syncing: Option<(BTreeSet<Key>, u64)>,
     sync_retry_ms: u64,
     scanned_ms: u64,
+    /// Why the log would refuse records, although no replica may have tried.
+    refusal: Option<String>,
 }
 
 /// What the replicas have in common.
@@ -130,6 +132,8 @@ struct Shared {
     events: Vec<Event>,
     copies: Copies,
     contacts: Contacts,
+    /// This machine's wall clock, unless the driver's times are to be taken unchecked.
+    wall_ms: Option<u64>,
     /// What is left of [`VERIFY_BYTES`] in this scan.
     verify_bytes: u64,
 }
@@ -170,6 +174,7 @@ impl Core {
             events: Vec::new(),
             copies: Copies::default(),
             contacts: Contacts::default(),
+            wall_ms: None,
             verify_bytes: 0,
         };
         let replicas = stored
@@ -182,6 +187,7 @@ impl Core {
             syncing: None,
             sync_retry_ms: 0,
             scanned_ms: 0,
+            refusal: None,
         }
     }
 
@@ -262,12 +268,19 @@ impl Core {
         self.shared.copies.tick_ms().unwrap_or(SCAN_MS)
     }
 
+    /// Has this broker compare clocks with the others.
+    pub(crate) fn set_wall_clock(&mut self, wall_ms: u64) {
+        self.shared.wall_ms = Some(wall_ms);
+    }
+
     /// Deletes the records that have expired at this Unix time. Call it every second. A leader's decision holds for all
     /// replicas, so pass the earlier of your own time and
     /// [the center's](placement_client::broker::ShardReporter::center_time_ms), and the later one to [`Core::append`].
     pub fn expire(&mut self, time_ms: u64) {
+        let followers_ms = self.shared.wall_ms.and(self.shared.contacts.clocks().max());
+        let confirmed_ms = time_ms.min(followers_ms.unwrap_or(u64::MAX));
         for replica in self.replicas.values_mut() {
-            replica.expire(time_ms, &mut self.shared);
+            replica.expire(time_ms, confirmed_ms, &mut self.shared);
         }
     }
 
@@ -279,6 +292,8 @@ impl Core {
         time_ms: u64,
         has_lease: bool,
     ) -> Result<u64, Error> {
+        let heard = self.shared.contacts.clocks().filter(|wall_ms| *wall_ms > 0);
+        let time_ms = time_ms.max(self.shared.wall_ms.and(heard.min()).unwrap_or(0));
         led(&mut self.replicas, id, has_lease)?.append(values, time_ms, &mut self.shared)
     }
 
@@ -313,12 +328,13 @@ impl Core {
             positions,
             updates,
             patches,
+            wall_ms,
         } = message.0;
         if to != self.shared.me {
             return;
         }
         if !positions.is_empty() {
-            self.shared.contacts.heard_from(from.node);
+            self.shared.contacts.heard_from(from.node, wall_ms);
         }
         for patch in patches {
             if let Some(replica) = self.replicas.get_mut(&key(patch.shard)) {

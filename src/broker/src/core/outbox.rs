@@ -67,6 +67,7 @@ impl Core {
                 node,
                 epoch: shared.peer(node).epoch,
             },
+            wall_ms: shared.wall_ms,
             ..Envelope::default()
         };
         let mut bytes = 0;

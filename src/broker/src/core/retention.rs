@@ -19,7 +19,8 @@ pub(super) struct Sighting {
 }
 
 impl Replica {
-    pub(super) fn expire(&mut self, time_ms: u64, shared: &mut Shared) {
+    /// `confirmed_ms` is as much of `time_ms` as a follower's clock has reached too.
+    pub(super) fn expire(&mut self, time_ms: u64, confirmed_ms: u64, shared: &mut Shared) {
         self.follow_start(shared);
         let Some(limit) = self
             .limit
@@ -37,7 +38,7 @@ impl Replica {
         match limit {
             Limit::Bytes(bytes) => retention.bytes_max = bytes,
             Limit::AgeMs(age_ms) => {
-                retention.oldest_ms = time_ms.saturating_sub(age_ms);
+                retention.oldest_ms = confirmed_ms.saturating_sub(age_ms);
                 retention.newest_ms = time_ms.saturating_add(TOLERANCE_MS);
                 if let Some(end) = self.held_for(age_ms, time_ms, shared.now_ms)
                     && !mistake!(TrustsRecordTimes)

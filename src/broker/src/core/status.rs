@@ -25,6 +25,10 @@ pub struct Status {
     pub copies: Vec<CopyProgress>,
 }
 
+fn refused_writes(cause: &str) -> String {
+    format!("it cannot store records: {cause}; remedy: free space or inodes, or repair the disk")
+}
+
 fn broken_link(follower: u32) -> String {
     format!(
         "it hears nothing from its follower, broker {follower}; remedy: check that broker's disk, and \
@@ -54,11 +58,21 @@ impl Core {
         self.status_with(None)
     }
 
+    /// Asks the log whether it takes records, so that an idle broker on a full disk does not pass for healthy.
+    pub(crate) fn probe_log(&mut self) {
+        let assigned = self.replicas.values().find(|replica| replica.is_assigned);
+        let error = assigned.and_then(|replica| self.shared.log.append(replica.id, &[]).err());
+        self.refusal = error.map(|error| error.to_string());
+    }
+
     /// The first replica that works carries the `warning` about the whole broker.
     pub(crate) fn status_with(&self, warning: Option<String>) -> Status {
         let contacts = &self.shared.contacts;
         let is_isolated = contacts.is_isolated();
-        let mut warning = contacts.lost().next().map(broken_link).or(warning);
+        let refusal = self.refusal.as_deref().map(refused_writes);
+        let mut warning = refusal
+            .or(contacts.lost().next().map(broken_link))
+            .or(warning);
         let mut status = Status::default();
         for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
             let copy = replica.copy_progress(&self.shared);

@@ -59,11 +59,13 @@ impl Found {
                 );
             }
             directory.report_loss()?;
-            keep_damaged_files(&path);
         }
         fs::create_dir_all(&path)?;
         sync_path(directory.path())?;
         let mut manifest = stored.map_or_else(Manifest::create, Ok)?;
+        if !replay.is_complete {
+            keep_damaged_files(&path, manifest.salt ^ manifest.generation);
+        }
         let mut shards = Shards::new();
         for stored in manifest.shards.drain(..) {
             shards.insert(stored.id, stored.into());
@@ -157,15 +159,16 @@ impl Found {
 }
 
 /// The batches behind a corrupt one cannot be replayed, but they may be the only copy of their records.
-fn keep_damaged_files(directory: &Path) {
+fn keep_damaged_files(directory: &Path, incident: u64) {
     let paths = wal::FILES
         .into_iter()
         .chain([checkpoint::FILE])
         .map(|name| directory.join(name));
     for path in paths.filter(|path| path.exists()) {
-        let kept = path.with_extension(DAMAGED_EXTENSION);
-        let _ = fs::remove_file(&kept);
-        if let Err(error) = fs::hard_link(&path, &kept) {
+        let kept = path.with_extension(format!("{incident:x}.{DAMAGED_EXTENSION}"));
+        if !kept.exists()
+            && let Err(error) = fs::hard_link(&path, &kept)
+        {
             log::warn!("cannot keep {}: {error}", kept.display());
         }
     }

@@ -246,7 +246,10 @@ fn records_behind_a_corrupt_batch_stay_on_disk() {
     let mut log = FileLog::open(&directory).unwrap();
     log.append(ONE, &[Record::new(6, 0, "later")]).unwrap();
     log.sync().unwrap();
-    assert!(fs::read(logs.join("wal-0.damaged")).unwrap() == damaged);
+    edit(&logs.join("wal-0"), "later", |rest| rest[0] ^= 1);
+    FileLog::open(&directory).unwrap();
+    let mut files = logs.read_dir().unwrap().flatten();
+    assert!(files.any(|file| fs::read(file.path()).unwrap() == damaged));
 }
 
 #[test]

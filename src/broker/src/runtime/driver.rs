@@ -292,6 +292,7 @@ impl Driver {
                 while state.reports.try_join_next().is_some() {}
                 let now_ms = origin.elapsed().as_millis() as u64;
                 state.reference.lock().tick(now_ms);
+                state.core.set_wall_clock(clock::unix_ms());
                 let pause_ms = state.core.tick(now_ms);
                 if !state.lease.holds() {
                     state.readers.clear();
@@ -299,6 +300,7 @@ impl Driver {
                 if Instant::now() >= next_second {
                     next_second = Instant::now() + SECOND;
                     state.warnings = 0;
+                    state.core.probe_log();
                     // A broker that is cut off may have missed that the retention was extended.
                     if state.lease.holds() {
                         let time_ms = state.reference.lock().earliest(clock::unix_ms());

@@ -4,7 +4,7 @@ use scheduler::entity::{Kind, NodeId, Step};
 use scheduler::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
 
 use super::center::{GROUP, session, shard_id};
-use super::world::{BROKERS, LOAD, World};
+use super::world::{BROKERS, CENTER, LOAD, World, WrongClock};
 use super::{Checked, MISTAKE, Mistake};
 
 const DEADLINE_SECONDS: usize = 30;
@@ -197,4 +197,28 @@ fn shard_recovers_although_its_only_sound_replica_is_shutting_down() {
     world
         .await_shards("serve reads", World::serves_all)
         .unwrap();
+}
+
+#[test]
+fn wrong_clock_that_a_leader_shares_with_the_center_deletes_nothing() {
+    const MONTH_MS: i64 = 30 * 86_400_000;
+    for offset_ms in [MONTH_MS, -MONTH_MS] {
+        let mut world = World::new(0);
+        world.begin(2, Some("7d")).unwrap();
+        world.load = if offset_ms > 0 { LOAD } else { 0 };
+        world.run(3_000).unwrap();
+        for node in [CENTER, 1] {
+            world.wrong_clocks.insert(
+                node,
+                WrongClock {
+                    offset_ms,
+                    until_ms: 80_000,
+                },
+            );
+        }
+        world.run(70_000).unwrap();
+        world.load = LOAD;
+        world.run(80_000).unwrap();
+        assert_eq!(world.check_last(usize::MAX), Ok(()));
+    }
 }

@@ -246,6 +246,9 @@ impl World {
         self.serve_clients(process)?;
         process.core.tick(now - process.started_ms);
         process.reference.tick(now - process.started_ms);
+        if !mistake!(TrustsOwnClock) {
+            process.core.set_wall_clock(self.wall_ms(node));
+        }
         if !self.is_cut(node, CENTER) {
             self.talk_to_center(process);
         }
