@@ -71,6 +71,7 @@ async fn retention_is_explained_and_stored_as_it_was_typed() -> Result<()> {
     )?;
     for (value, remark) in [
         ("7d", "a time: 7days"),
+        ("0d", "deletes every record"),
         ("10GB", "a size: 10.00 GiB"),
         ("500m", "8h 20m; for a size, write 500MiB"),
         (
@@ -90,6 +91,11 @@ async fn retention_is_explained_and_stored_as_it_was_typed() -> Result<()> {
                 .contains(&format!("{value:?}"))
         );
     }
+    check(
+        &server,
+        "group settings a retenton=7d",
+        "did you mean retention?",
+    )?;
     // This broker is not built on the library, and may understand the value.
     ensure!(
         !server

@@ -17,6 +17,7 @@ use super::{ClusterApi, nodes, typos};
 use crate::Error;
 use crate::http::response::Response;
 use crate::output::{notify, table};
+use crate::prompt::confirmed;
 use crate::tables::{cell, facts};
 
 /// The labels that have fields of their own.
@@ -355,6 +356,10 @@ impl Config {
 
 impl OfGroup {
     pub(super) fn run(&self, api: &ClusterApi<'_>) -> Result<(), Error> {
+        let question = "A retention of zero deletes all records of the group. Set it?";
+        if typos::keeps_nothing(&self.edits.set) && !confirmed(api.output, question)? {
+            return Err(Error::Declined("the settings are unchanged"));
+        }
         let path = format!("{}/groups/{}", api.path, super::segment(&self.group));
         let mut group: GroupView = api.client.get(&path)?;
         let settings = self.edits.patch(&group.settings)?;

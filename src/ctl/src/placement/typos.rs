@@ -61,11 +61,33 @@ pub(super) fn check_labels(api: &ClusterApi<'_>, rules: Option<Rules>) {
     }
 }
 
+/// Whether the settings have a retention of zero, which elsewhere often means no limit.
+pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
+    settings.iter().any(|(name, text)| {
+        name == RETENTION && matches!(Limit::parse(text), Some(Limit::AgeMs(0) | Limit::Bytes(0)))
+    })
+}
+
 /// Says how the broker library reads a group's `retention`, if that is among the `settings`.
 pub(super) fn explain_retention(settings: &[(String, String)]) {
     let Some((_, text)) = settings.iter().find(|(name, _)| name == RETENTION) else {
+        for (name, _) in settings {
+            let lowered = name.to_lowercase();
+            if lowered.starts_with(RETENTION)
+                || nearest(&lowered, [RETENTION].into_iter()).is_some()
+            {
+                warn(
+                    &format!("the broker library ignores the setting {name:?}"),
+                    Some(RETENTION),
+                );
+            }
+        }
         return;
     };
+    if keeps_nothing(settings) {
+        let problem = format!("retention={text} deletes every record; remove it to keep them all");
+        return warn(&problem, None);
+    }
     let meaning = match Limit::parse(text) {
         Some(Limit::Bytes(bytes)) => {
             format!("a size: {} for each shard", indicatif::BinaryBytes(bytes))
