@@ -218,9 +218,15 @@ impl Replica {
 
     /// With a `min_isr` of 1, a follower that leaves the ISR can no longer be elected, although the fault may be this
     /// leader's. So it stays until a commit or a seal waits for it.
+    ///
+    /// A new shard that no follower has ever reached has nothing to lose, and its shrinking ISR has the center probe
+    /// this broker's address.
     pub(super) fn keeps_silent_followers(&self) -> bool {
         let is_sealing = !self.is_open() && self.sealed_end().is_none();
+        let mut followers = self.leader.iter().flat_map(|leader| &leader.followers);
+        let has_worked = self.tip.end > 0 || followers.any(|progress| progress.matched.is_some());
         self.min_isr <= 1
+            && has_worked
             && self.shard.isr.len() > 1
             && self.committed == self.tip.end
             && !is_sealing
