@@ -113,9 +113,9 @@ impl Shard {
         let is_settled = assignment.shard.isr.len() == replicas
             && assignment.replicas_wanted as usize == replicas
             && self.isr.proposal().is_none();
-        // The center would not ask a stranger for the writes that it has confirmed.
-        let has_stranger = support.acknowledged.len() > assignment.peers.len();
-        if !is_settled || has_stranger {
+        // The center would not ask a foreign replica for the writes that it has confirmed.
+        let has_foreign_replica = support.acknowledged.len() > assignment.peers.len();
+        if !is_settled || has_foreign_replica {
             return None;
         }
         let mut acknowledged = u64::MAX;

@@ -131,7 +131,7 @@ pub struct Controller {
     lease: Duration,
     /// Wakes the controller when a deposed shard leader reports that it has stepped down, or log ends arrive.
     stepped_down: Notify,
-    /// The registrations that have told this member that they obey the limits on copies.
+    /// The registrations that have reported to this member that they obey the limits on copies.
     pub(crate) copy_limiters: watch::Sender<BTreeMap<NodeKey, NodeEpoch>>,
     /// Exported as metrics.
     pub counters: Counters,
