@@ -14,6 +14,7 @@
 //! open.
 
 mod checkpoint;
+mod gaps;
 mod recovery;
 mod sectors;
 mod segment;
@@ -88,6 +89,13 @@ impl FileLog {
     }
 
     fn change(&mut self, id: ShardId, change: Change) {
+        let anchor = || {
+            self.shards
+                .get(&id)
+                .map(ShardLog::anchor)
+                .unwrap_or_default()
+        };
+        self.wal.anchors.entry(id).or_insert_with(anchor);
         self.wal.push(id, &change);
         let garbage = match change {
             Change::Append(_) | Change::Truncate(_) => &mut self.wal.garbage.truncated,
@@ -235,6 +243,7 @@ impl Log for FileLog {
         {
             self.reader.forget(segment.number);
             log.examine(&self.path, segment.start, 0)?;
+            let segment = log.segment_of(offset)?;
             // The error may have been a passing one.
             return self
                 .reader
@@ -308,7 +317,7 @@ impl Log for FileLog {
             && self.wal.is_written();
         let changed = self.unstored_commits.drain();
         self.wal
-            .push_commits(changed.filter_map(|id| Some((id, self.shards.get(&id)?.committed))));
+            .push_notes(changed.filter_map(|id| Some((id, self.shards.get(&id)?.committed))));
         let job = self.wal.seal_batch(begins_checkpoint);
         if begins_checkpoint {
             self.checkpoint = Some(Running::start(self.plan_checkpoint().into()));

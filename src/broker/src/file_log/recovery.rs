@@ -11,8 +11,8 @@ use super::segment;
 use super::shard::ShardLog;
 use super::wal::{self, Replay, Replayed, Wal};
 use super::{FileLog, SUBDIRECTORY, Shards, apply};
-use crate::Directory;
 use crate::storage::{is_full, sync_path};
+use crate::{Directory, ShardId};
 
 /// Of the files that are kept after a loss.
 const DAMAGED_EXTENSION: &str = "damaged";
@@ -80,7 +80,14 @@ impl Found {
 
     /// Moves the replayed records to their segments, and begins an empty write-ahead log.
     fn checkpoint(mut self) -> io::Result<FileLog> {
-        for batch in std::mem::take(&mut self.replay.batches) {
+        let mut bridged = None;
+        for mut batch in std::mem::take(&mut self.replay.batches) {
+            if batch.follows_gap {
+                bridged = Some(HashSet::new());
+            }
+            if let Some(bridged) = &mut bridged {
+                self.bridge(&mut batch, bridged)?;
+            }
             self.apply(batch);
         }
         self.check_files()?;
@@ -118,6 +125,20 @@ impl Found {
         let mut log = FileLog::new(self.path, self.shards, wal, self.manifest.last_segment);
         log.checkpoint = unfinished.map(|checkpoint| Running::start(checkpoint.into()));
         Ok(log)
+    }
+
+    /// Prepares for a batch behind a gap, and removes its changes of the shards that cannot be continued.
+    fn bridge(&mut self, batch: &mut Replayed, bridged: &mut HashSet<ShardId>) -> io::Result<()> {
+        for (id, anchor) in batch.anchors.drain(..) {
+            let empty = ShardLog::empty(id, 0);
+            if self.shards.get(&id).unwrap_or(&empty).leads_to(&anchor) && bridged.insert(id) {
+                let shard = self.shards.entry(id).or_insert(empty);
+                shard.bridge(anchor, &self.path, &mut self.manifest.last_segment)?;
+            }
+        }
+        batch.changes.retain(|(id, _)| bridged.contains(id));
+        batch.commits.retain(|(id, _)| bridged.contains(id));
+        Ok(())
     }
 
     fn apply(&mut self, batch: Replayed) {
@@ -158,7 +179,7 @@ impl Found {
     }
 }
 
-/// The batches behind a corrupt one cannot be replayed, but they may be the only copy of their records.
+/// What cannot be replayed may be the only copy of its records.
 fn keep_damaged_files(directory: &Path, incident: u64) {
     let paths = wal::FILES
         .into_iter()

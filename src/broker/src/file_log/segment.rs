@@ -106,15 +106,16 @@ pub(super) struct Flaw {
 }
 
 /// The flaws among these records of a segment, of which the first is at `position`. A wrong length hides all later
-/// records until it is repaired.
+/// records until it is repaired. Also returns where the last intact record ends.
 pub(super) fn find_flaws(
     path: &Path,
     offsets: Range<u64>,
     mut position: u64,
-) -> io::Result<Vec<Flaw>> {
+) -> io::Result<(Vec<Flaw>, u64)> {
     let bytes = salvage(path, position)?.bytes;
     let mut rest = &bytes[..];
     let mut flaws: Vec<Flaw> = Vec::new();
+    let mut intact_bytes = 0;
     for offset in offsets {
         let length = rest
             .get(CHECKSUM_BYTES..)
@@ -127,7 +128,7 @@ pub(super) fn find_flaws(
                 crc32c_append(offset as u32, covered) == u32::from_be_bytes(*checksum)
             });
         match flaws.last_mut() {
-            _ if is_intact => {}
+            _ if is_intact => intact_bytes = position + record.len() as u64,
             Some(last) if last.offsets.end == offset => last.offsets.end += 1,
             _ => flaws.push(Flaw {
                 offsets: offset..offset + 1,
@@ -137,7 +138,7 @@ pub(super) fn find_flaws(
         position += record.len() as u64;
         rest = after;
     }
-    Ok(flaws)
+    Ok((flaws, intact_bytes))
 }
 
 /// Reads segments. It remembers where it has seen records, by segment and offset, in place of an index on disk.

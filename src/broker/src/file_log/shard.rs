@@ -47,7 +47,7 @@ pub(super) struct ShardLog {
     pub(super) end: u64,
     /// Including what the running checkpoint writes.
     pub(super) segments: Vec<Segment>,
-    epochs: Vec<EpochStart>,
+    pub(super) epochs: Vec<EpochStart>,
     /// The last records: those that no finished checkpoint has written.
     memory: VecDeque<Record>,
     bytes: u64,
@@ -175,7 +175,17 @@ impl ShardLog {
     ) -> io::Result<()> {
         let segment = self.segment_of(offset)?;
         let offsets = offset..segment.end;
-        let found = find_flaws(&segment.path(directory, self.id), offsets.clone(), position)?;
+        let (found, intact_bytes) =
+            find_flaws(&segment.path(directory, self.id), offsets.clone(), position)?;
+        // The size of a segment that stands for lost batches shows only as it is repaired.
+        if let Some(listed) = self
+            .segments
+            .iter_mut()
+            .find(|listed| listed.number == segment.number)
+        {
+            listed.bytes = listed.bytes.max(intact_bytes);
+        }
+        self.recount();
         self.flaws
             .retain(|flaw| !offsets.contains(&flaw.offsets.start));
         self.flaws.extend(found);

@@ -266,3 +266,54 @@ fn manifest_survives_the_loss_of_any_block() {
         );
     }
 }
+
+#[test]
+fn lost_batch_becomes_a_range_that_can_be_repaired() {
+    let texts = ["first", "second", "third", "fourth"];
+    let records = Vec::from_iter(
+        [5, 5, 6, 6]
+            .into_iter()
+            .zip(texts)
+            .map(|(epoch, text)| Record::new(epoch, 1, text)),
+    );
+    for (offset, text) in (0..3).zip(texts) {
+        let (_kept, directory) = written(&[]);
+        let mut log = FileLog::open(&directory).unwrap();
+        for batch in records.chunks(1) {
+            log.append(ONE, batch).unwrap();
+            log.sync().unwrap();
+        }
+        edit(&log.path.join("wal-0"), text, |rest| rest[0] ^= 1);
+        log = FileLog::open(&directory).unwrap();
+        assert!(has_reported_loss(&directory));
+        assert_eq!(log.damaged_ranges(ONE).pop(), Some(offset..offset + 1));
+        log.repair(ONE, offset, &records[offset as usize..][..1])
+            .unwrap();
+        for _ in 0..2 {
+            for (offset, record) in (0..).zip(&records) {
+                assert_eq!(log.read(ONE, offset, 1).unwrap()[0], *record);
+                assert_eq!(log.epoch_at(ONE, offset).unwrap(), record.epoch);
+            }
+            log = FileLog::open(&directory).unwrap();
+        }
+    }
+}
+
+#[test]
+fn log_is_not_continued_behind_a_lost_truncation() {
+    let (_kept, directory) = written(&[]);
+    let mut log = FileLog::open(&directory).unwrap();
+    for (end, epoch, value) in [
+        (0, 4, "common"),
+        (1, 5, "stale"),
+        (1, 6, "lost"),
+        (2, 7, "later"),
+        (3, 7, "last"),
+    ] {
+        log.truncate(ONE, end).unwrap();
+        log.append(ONE, &[Record::new(epoch, 0, value)]).unwrap();
+        log.sync().unwrap();
+    }
+    edit(&log.path.join("wal-0"), "lost", |rest| rest[0] ^= 1);
+    assert_eq!(FileLog::open(&directory).unwrap().extent(ONE).offsets, 0..2);
+}

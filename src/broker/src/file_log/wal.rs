@@ -3,9 +3,9 @@
 //! Each sync writes one batch: `mark: u64, checksum: u32, length: u32, changes`. The mark names the generation.
 //! Afterwards the file `synced` gets the end of the batch. That file is not synced itself, so it can be behind but
 //! never ahead. A bad batch is a torn write if it is the last one and begins at or after that end, and otherwise
-//! corruption.
+//! corruption. The replay goes on behind that, by the [`Anchor`]s of the later batches.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -15,7 +15,9 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c;
 use parking_lot::Mutex;
+use prost::Message;
 
+use super::gaps::Anchor;
 use super::sectors::salvage;
 use crate::storage::{corrupt, is_full, sync_path};
 use crate::{Record, ShardId, SyncJob};
@@ -32,12 +34,16 @@ const SPARE_BYTES: u64 = 64 << 10;
 const SYNCED_FILE: &str = "synced";
 pub(super) const FILES: [&str; 3] = ["wal-0", "wal-1", SYNCED_FILE];
 
-/// Commit offsets are stored as a record of this shard, `(group: u32, number: u32, end: u64)*`, which the same batch
-/// deletes again. Version 0.5.0 replays that without effect, while it would refuse a new kind of change.
-const COMMITS: ShardId = ShardId {
+/// Commit offsets and anchors are stored as records of this shard, which the same batch deletes again. Version 0.5.0
+/// replays that without effect, while it would refuse a new kind of change.
+const NOTES: ShardId = ShardId {
     group: u32::MAX,
     number: u32::MAX,
 };
+/// The epoch of such a record with `(group: u32, number: u32, end: u64)*`.
+const COMMITS: u64 = 0;
+/// That of one with `(group: u32, number: u32, length-delimited anchor)*`.
+const ANCHORS: u64 = 1;
 
 const APPEND: u8 = 1;
 const TRUNCATE: u8 = 2;
@@ -57,6 +63,8 @@ pub(super) struct Wal {
     pub(super) salt: u64,
     pub(super) generation: u64,
     pub(super) garbage: Garbage,
+    /// The shards that the next batch changes, as they were before it.
+    pub(super) anchors: HashMap<ShardId, Anchor>,
     /// The next batch, with room for its header.
     batch: Vec<u8>,
     position: u64,
@@ -129,6 +137,7 @@ impl Wal {
             salt,
             generation,
             garbage: Garbage::default(),
+            anchors: HashMap::new(),
             batch: vec![0; HEADER_BYTES],
             position: 0,
             writer: Arc::new(Mutex::new(writer)),
@@ -172,8 +181,7 @@ impl Wal {
             Change::Reset(start) => (RESET, *start),
         };
         self.batch.put_u8(kind);
-        self.batch.put_u32(shard.group);
-        self.batch.put_u32(shard.number);
+        encode_shard(&mut self.batch, shard);
         self.batch.put_u64(number);
         if let Change::Append(record) = change {
             self.batch.put_u64(record.time_ms);
@@ -183,17 +191,23 @@ impl Wal {
     }
 
     /// Must follow all other changes of its batch.
-    pub(super) fn push_commits(&mut self, commits: impl Iterator<Item = (ShardId, u64)>) {
-        let mut value = Vec::new();
+    pub(super) fn push_notes(&mut self, commits: impl Iterator<Item = (ShardId, u64)>) {
+        let mut ends = Vec::new();
         for (shard, end) in commits {
-            value.put_u32(shard.group);
-            value.put_u32(shard.number);
-            value.put_u64(end);
+            encode_shard(&mut ends, shard);
+            ends.put_u64(end);
         }
-        if !value.is_empty() {
-            self.push(COMMITS, &Change::Append(Record::new(0, 0, value)));
-            self.push(COMMITS, &Change::Reset(0));
+        let mut anchors = Vec::new();
+        for (shard, anchor) in self.anchors.drain() {
+            encode_shard(&mut anchors, shard);
+            anchors.extend(anchor.encode_length_delimited_to_vec());
         }
+        if ends.is_empty() && anchors.is_empty() {
+            return;
+        }
+        self.push(NOTES, &Change::Append(Record::new(COMMITS, 0, ends)));
+        self.push(NOTES, &Change::Append(Record::new(ANCHORS, 0, anchors)));
+        self.push(NOTES, &Change::Reset(0));
     }
 
     /// Returns the job that writes and syncs the changes so far.
@@ -279,47 +293,49 @@ pub(super) struct Replayed {
     bytes: Bytes,
     pub(super) changes: Vec<(ShardId, Change)>,
     pub(super) commits: Vec<(ShardId, u64)>,
+    pub(super) anchors: Vec<(ShardId, Anchor)>,
+    /// Batches before it are lost.
+    pub(super) follows_gap: bool,
     pub(super) ends_generation: bool,
 }
 
 /// Reads the generation of the manifest, and the next one if a checkpoint was cut short.
 pub(super) fn replay(directory: &Path, salt: u64, first: u64) -> io::Result<Replay> {
     let mut replay = Replay::default();
-    let mut is_reached = true;
+    let mut has_gap = false;
     let mut end = (first, 0);
+    let mut next = end;
     for generation in [first, first + 1] {
         // Segments are deleted on the strength of what is read here. A damaged file is read all the same.
         let _ = sync_path(&path(directory, generation));
         let file = salvage(&path(directory, generation), 0)?;
         replay.has_bad_sectors |= file.has_bad_sectors;
-        let mut rest = Bytes::from(file.bytes);
-        if rest.is_empty() {
-            return Ok(replay);
-        }
-        let mark = salt ^ generation;
-        let mut has_ended = false;
+        let file = Bytes::from(file.bytes);
+        has_gap |= file.is_empty();
         let mut position = 0;
-        while is_reached && let Some(changes) = batch_at(rest.clone(), mark) {
-            let bytes = rest.split_to(HEADER_BYTES + changes.len());
+        while let Some((start, changes)) = next_batch(&file, position, salt ^ generation) {
+            position = start + HEADER_BYTES + changes.len();
             let content = decode(changes)
                 .ok_or_else(|| corrupt("the write-ahead log has an unknown change"))?;
             let batch = Replayed {
                 generation,
-                position,
-                bytes,
+                position: start as u64,
+                bytes: file.slice(start..position),
+                follows_gap: (generation, start as u64) != next,
                 ..content
             };
-            position += batch.bytes.len() as u64;
-            end = (generation, position);
-            has_ended |= batch.ends_generation;
+            has_gap |= batch.follows_gap;
+            end = (generation, position as u64);
+            next = if batch.ends_generation {
+                (generation + 1, 0)
+            } else {
+                end
+            };
             replay.batches.push(batch);
         }
-        if memchr::memmem::find_iter(&rest, &mark.to_be_bytes())
-            .any(|start| batch_at(rest.slice(start..), mark).is_some())
-        {
-            return Ok(replay);
-        }
-        is_reached = has_ended;
+    }
+    if has_gap {
+        return Ok(replay);
     }
     let stamp = salvage(&directory.join(SYNCED_FILE), 0)?;
     replay.is_complete = match synced_end(stamp.bytes.into(), salt) {
@@ -337,12 +353,24 @@ fn synced_end(file: Bytes, salt: u64) -> Option<(u64, u64)> {
     stamp.try_get_u64().ok().zip(stamp.try_get_u64().ok())
 }
 
+/// The position and the changes of the first intact batch at or behind `from`.
+fn next_batch(file: &Bytes, from: usize, mark: u64) -> Option<(usize, Bytes)> {
+    memchr::memmem::find_iter(&file[from..], &mark.to_be_bytes())
+        .map(|distance| from + distance)
+        .find_map(|start| Some((start, batch_at(file.slice(start..), mark)?)))
+}
+
 /// The changes of the batch with which `bytes` begin, if it is intact.
 fn batch_at(mut bytes: Bytes, mark: u64) -> Option<Bytes> {
     bytes.try_get_u64().ok().filter(|found| *found == mark)?;
     let checksum = bytes.try_get_u32().ok()?;
     let end = size_of::<u32>() + (&bytes[..]).try_get_u32().ok()? as usize;
     (crc32c(bytes.get(..end)?) == checksum).then(|| bytes.slice(size_of::<u32>()..end))
+}
+
+fn encode_shard(bytes: &mut Vec<u8>, shard: ShardId) {
+    bytes.put_u32(shard.group);
+    bytes.put_u32(shard.number);
 }
 
 fn decode_shard(bytes: &mut Bytes) -> Option<ShardId> {
@@ -376,11 +404,17 @@ fn decode(mut bytes: Bytes) -> Option<Replayed> {
             RESET => Change::Reset(number),
             _ => return None,
         };
-        if shard != COMMITS {
+        if shard != NOTES {
             batch.changes.push((shard, change));
         } else if let Change::Append(Record { mut value, .. }) = change {
             while let Some(shard) = decode_shard(&mut value) {
-                batch.commits.push((shard, value.try_get_u64().ok()?));
+                match number {
+                    COMMITS => batch.commits.push((shard, value.try_get_u64().ok()?)),
+                    ANCHORS => batch
+                        .anchors
+                        .push((shard, Anchor::decode_length_delimited(&mut value).ok()?)),
+                    _ => break,
+                }
             }
         }
     }

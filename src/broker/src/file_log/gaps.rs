@@ -1,0 +1,77 @@
+//! Continues a shard behind lost batches of the write-ahead log. Their records become a missing segment, which is
+//! repaired like any other.
+
+use std::io;
+use std::path::Path;
+
+use super::segment::Segment;
+use super::shard::{EpochStart, ShardLog};
+use crate::clock;
+
+/// A shard's log before a batch.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Anchor {
+    #[prost(uint64, tag = "1")]
+    start: u64,
+    #[prost(uint64, tag = "2")]
+    end: u64,
+    #[prost(message, optional, tag = "3")]
+    last_epoch: Option<EpochStart>,
+    #[prost(uint64, optional, tag = "4")]
+    previous_epoch: Option<u64>,
+}
+
+impl ShardLog {
+    pub(super) fn anchor(&self) -> Anchor {
+        Anchor {
+            start: self.start,
+            end: self.end,
+            last_epoch: self.epochs.last().cloned(),
+            previous_epoch: self.epochs.iter().nth_back(1).map(|start| start.epoch),
+        }
+    }
+
+    /// Whether this log is a prefix of the anchor's, and the epochs of the records between them are known.
+    pub(super) fn leads_to(&self, anchor: &Anchor) -> bool {
+        let has_same_history = match (self.epochs.last(), &anchor.last_epoch) {
+            (own, None) => own.is_none() && self.end == anchor.end,
+            (None, Some(last)) => self.end == last.offset,
+            (Some(own), Some(last)) => {
+                own == last || anchor.previous_epoch == Some(own.epoch) && self.end <= last.offset
+            }
+        };
+        has_same_history && self.start <= anchor.start && self.end <= anchor.end
+    }
+
+    /// Makes the log end at an anchor that it leads to.
+    pub(super) fn bridge(
+        &mut self,
+        anchor: Anchor,
+        directory: &Path,
+        last_number: &mut u64,
+    ) -> io::Result<()> {
+        if self.end < anchor.end {
+            if let Some(chunk) = self.plan(last_number) {
+                chunk.write(directory)?.sync_data()?;
+            }
+            self.release_memory();
+            let earlier_ms = self.segments.last().map_or(0, |last| last.last_ms);
+            let time_ms = earlier_ms.max(clock::unix_ms());
+            *last_number += 1;
+            self.segments.push(Segment {
+                number: *last_number,
+                start: self.end,
+                end: anchor.end,
+                bytes: 0,
+                first_ms: time_ms,
+                last_ms: time_ms,
+                is_closed: true,
+            });
+            self.end = anchor.end;
+            self.epochs.extend(anchor.last_epoch);
+            self.epochs.dedup();
+        }
+        self.trim(anchor.start);
+        Ok(())
+    }
+}
