@@ -133,13 +133,13 @@ fn removed_broker_stops_its_processes_and_exits() -> Result<()> {
 
 /// The packaged unit restarts the agent after any other failure.
 #[test]
-fn registration_that_can_never_succeed_exits_with_2() -> Result<()> {
+fn only_an_invalid_configuration_exits_with_2() -> Result<()> {
     let mut fleet = Fleet::with_script(1, WORKER, "exec sleep 600")?;
     fleet.wait_for_text("node1.out", "registered as")?;
     fleet.process(1).kill()?;
     std::fs::rename(fleet.path("data1"), fleet.path("data2"))?;
     fleet.start_agent(2, &[])?;
-    assert_eq!(fleet.process(2).wait(DEADLINE)?.code(), Some(2));
+    assert_eq!(fleet.process(2).wait(DEADLINE)?.code(), Some(1));
     fleet.wait_for_text("node2.out", "belongs to broker 1")?;
 
     fleet.configure(&format!("{WORKER}listeners.External = \"localhost:1\""))?;

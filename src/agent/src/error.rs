@@ -4,8 +4,14 @@ use placement_client::Code;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Marks the invalid arguments that a new user, or the restore of the center's backup, makes valid.
-const CURED_AT_THE_CENTER: [&str; 3] = ["authentication failed", "auth store", "this center"];
+/// Marks the invalid arguments that a new user, a restore of the center or a late mount makes valid.
+const CURABLE: [&str; 5] = [
+    "authentication failed",
+    "auth store",
+    "this center",
+    "data directory",
+    "data belongs to",
+];
 
 /// Ends the agent.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +29,7 @@ pub enum Error {
          cluster, which a closed cluster requires (`placement-ctl team add`)"
     )]
     Access(placement_client::Error),
-    /// Only another configuration or data directory helps.
+    /// Only another configuration helps.
     #[error(transparent)]
     Inadmissible(placement_client::Error),
     #[error("the registration has ended: {0}")]
@@ -47,9 +53,7 @@ impl Error {
         // Like etcd, the center reports a missing login as an invalid argument.
         let text = error.to_string();
         let lacks_login = text.ends_with("user name is empty");
-        let may_pass = CURED_AT_THE_CENTER
-            .iter()
-            .any(|phrase| text.contains(phrase));
+        let may_pass = CURABLE.iter().any(|phrase| text.contains(phrase));
         match error.code() {
             Some(Code::Unimplemented) => Error::NotACenter,
             Some(Code::PermissionDenied) => Error::Access(error),
