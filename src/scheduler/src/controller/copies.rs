@@ -12,6 +12,8 @@ const WINDOW_MS: Millis = 8_000;
 const WINDOW_MIN_MS: Millis = 1_000;
 /// Work without a running copy for this long has ended, so the next drain of its broker counts from zero.
 const IDLE_MS: Millis = 10_000;
+/// A copy that reports the same size for this long is blocked.
+const STALL_MS: Millis = 30_000;
 const MS_PER_SECOND: u64 = 1_000;
 
 /// What a learner says about its copy.
@@ -36,6 +38,8 @@ pub(super) struct Copies {
     tallies: BTreeMap<Work, Tally>,
     /// When this member first looked. Bytes that were copied before that say nothing about the rate.
     since: Option<Millis>,
+    /// The time of the last update.
+    now: Millis,
 }
 
 #[derive(Debug)]
@@ -44,6 +48,8 @@ struct Running {
     shard: ShardId,
     progress: Option<CopyProgress>,
     is_inherited: bool,
+    /// When its size has last changed, or moves were last paused.
+    advanced: Millis,
 }
 
 #[derive(Debug, Default)]
@@ -148,6 +154,7 @@ impl Copies {
     }
 
     pub(super) fn update(&mut self, state: &State, observed: &Observations, now: Millis) {
+        self.now = now;
         let is_first = *self.since.get_or_insert(now) == now;
         self.reports.retain(|key, (epoch, _)| {
             state
@@ -169,6 +176,7 @@ impl Copies {
                 shard: operator.shard,
                 progress: None,
                 is_inherited: is_first,
+                advanced: now,
             });
             let tally = self.tallies.entry(work).or_default();
             tally.active = now;
@@ -189,6 +197,9 @@ impl Copies {
                 tally.bytes = tally
                     .bytes
                     .saturating_add(reported.copied_bytes.saturating_sub(counted));
+                if reported.copied_bytes != counted || state.are_moves_paused(work.0) {
+                    copy.advanced = now;
+                }
                 if std::mem::take(&mut copy.is_inherited) {
                     tally.samples.clear();
                 }
@@ -308,7 +319,10 @@ impl Copies {
                 )),
                 false => running
                     .iter()
-                    .map(|copy| copy.too_slow(state))
+                    .map(|copy| {
+                        copy.too_slow(state)
+                            .or_else(|| copy.stalled(state, self.now))
+                    })
                     .reduce(|first, other| other.and(first))
                     .flatten(),
             };
@@ -330,6 +344,21 @@ impl Running {
             .map(|progress| progress.total_bytes.saturating_sub(progress.copied_bytes))
     }
 
+    fn name(&self, state: &State) -> Option<String> {
+        let group = state.group(self.shard.group)?;
+        Some(format!("{}/{}", group.name, self.shard.number))
+    }
+
+    fn stalled(&self, state: &State, now: Millis) -> Option<(String, String)> {
+        self.progress.filter(|_| now >= self.advanced + STALL_MS)?;
+        let name = self.name(state)?;
+        let seconds = (now - self.advanced) / MS_PER_SECOND;
+        Some((
+            format!("the copy of {name} has not advanced for {seconds} s"),
+            "check the copy rate, the target's disk, and that it reaches the leader".to_owned(),
+        ))
+    }
+
     fn too_slow(&self, state: &State) -> Option<(String, String)> {
         let rate = ends(state, self.work.0, self.shard)
             .filter_map(|broker| state.copy_rate(broker))
@@ -338,11 +367,7 @@ impl Running {
             .progress?
             .write_rate
             .filter(|written| *written >= rate)?;
-        let name = format!(
-            "{}/{}",
-            state.group(self.shard.group)?.name,
-            self.shard.number
-        );
+        let name = self.name(state)?;
         Some((
             format!(
                 "the copy of {name} can never finish: the shard grows by {written} bytes a second, and the copy rate is {rate}"

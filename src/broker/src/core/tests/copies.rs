@@ -102,3 +102,17 @@ fn copy_below_the_write_rate_is_reported_and_delays_no_commit() {
     assert!(world.history.end(0) > before + 250);
     assert!(drain(&world).reason.unwrap().contains("never finish"));
 }
+
+#[test]
+fn copy_that_stands_still_is_blocked_until_it_goes_on() {
+    let mut world = draining(Some(TARGET), "10000");
+    world.run(5_000).unwrap();
+    let until_ms = world.now() + 40_000;
+    world
+        .cuts
+        .extend((1..TARGET).map(|leader| ((leader, TARGET), until_ms)));
+    world.run(39_000).unwrap();
+    assert!(drain(&world).reason.unwrap().contains("has not advanced"));
+    world.run(10_000).unwrap();
+    assert_eq!(drain(&world).state, IntentState::Progressing);
+}
