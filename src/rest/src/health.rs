@@ -90,7 +90,7 @@ pub struct Problem {
     pub severity: Open<Severity>,
     /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`, `suspect`,
     /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
-    /// `broker_warning`,
+    /// `broker_warning`, `brokers_unheard`,
     /// `starting`, `spread_broken`, `no_capacity`, `paused`, `not_split`, `retention_ignored`,
     /// `restarting` or `avoided`.
     pub code: String,

@@ -25,10 +25,13 @@ fn segment(fleet: &Fleet, node: u64) -> Result<PathBuf> {
 
 /// Corrupts a record of shard 0.
 pub fn flip_bit(fleet: &Fleet, node: u64, offset: usize) -> Result<()> {
-    let path = segment(fleet, node)?;
+    flip_record(segment(fleet, node)?, offset)
+}
+
+fn flip_record(path: PathBuf, index: usize) -> Result<()> {
     let mut bytes = fs::read(&path)?;
     let position = memchr::memmem::find_iter(&bytes, "record-")
-        .nth(offset)
+        .nth(index)
         .context("the record")?;
     bytes[position] ^= 1;
     Ok(fs::write(path, bytes)?)
@@ -114,5 +117,46 @@ fn broker_starts_with_bad_sectors_in_its_manifest_and_its_write_ahead_log() -> R
     let _bad_files = restart_with_bad_sectors(&mut fleet, 1, &paths, Errno::IO)?;
     fleet.has_printed(1, "must catch up before they lead")?;
     fleet.transfer_to(1)?;
+    client.check()
+}
+
+#[test]
+fn write_ahead_logs_that_are_all_corrupt_fill_each_others_gaps() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    (0..3).try_for_each(|_| client.writes_everywhere())?;
+    (1..=3).try_for_each(|node| fleet.kill(node))?;
+    for node in 1..=3 {
+        flip_record(
+            data.path().join(format!("{node}/logs/wal-0")),
+            node as usize,
+        )?;
+        fleet.spawn(node)?;
+    }
+    for node in 1..=3 {
+        fleet.has_registered(node)?;
+        fleet.shows(&format!("broker show {node}"), "serving")?;
+    }
+    fleet
+        .center
+        .ctl()
+        .retry("shard recover --all --accept-loss", DEADLINE)?;
+    client.check()?;
+    fleet.healthy()
+}
+
+#[test]
+fn lower_replica_count_keeps_the_last_good_copy() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    write_segments(&mut fleet, &client)?;
+    (1..=3).try_for_each(|node| flip_bit(&fleet, node, node as usize - 1))?;
+    fleet
+        .center
+        .ctl()
+        .run("group update orders --replicas 1 --min-isr 1")?;
+    wait::until("the removals", DEADLINE, || {
+        ((1..=3).flat_map(|node| segment(&fleet, node)).count() == 1).then_some(())
+    })?;
     client.check()
 }

@@ -6,6 +6,7 @@ mod corruption;
 mod disks;
 mod faults;
 mod in_process;
+mod restore;
 mod tiny;
 mod upgrade;
 

@@ -22,7 +22,7 @@ pub(super) struct Leader {
     pub(super) inherited: u64,
     /// No earlier leader has committed more. Below `inherited` if an eligible replica has less.
     pub(super) earlier_commit_max: u64,
-    /// What it has yet to read before a damaged follower may discard its log.
+    /// What it has yet to read before another replica may be discarded.
     pub(super) unverified: Option<Range<u64>>,
     pub(super) followers: Vec<Progress>,
     pub(super) proposals: Proposals,

@@ -13,6 +13,7 @@ mod copies;
 mod follower;
 mod isr;
 mod leader;
+mod limits;
 mod message;
 mod outbox;
 mod repair;
@@ -31,6 +32,7 @@ use bytes::Bytes;
 use placement_client::cluster::{IsrMember, Layout, NodeState, is_assignment_group};
 
 pub use isr::{Report, Verdict};
+pub(crate) use limits::Limits;
 pub(crate) use message::Envelope;
 pub use message::Message;
 pub use status::Status;
@@ -114,6 +116,8 @@ pub struct Core {
     scanned_ms: u64,
     /// Why the log would refuse records, although no replica may have tried.
     refusal: Option<String>,
+    pub(crate) limits: Limits,
+    limits_warning: Option<String>,
 }
 
 /// What the replicas have in common.
@@ -188,12 +192,15 @@ impl Core {
             sync_retry_ms: 0,
             scanned_ms: 0,
             refusal: None,
+            limits: Limits::default(),
+            limits_warning: None,
         }
     }
 
     /// Leads, follows and sets aside replicas as the broker's own view says. Afterwards, report its revision as
     /// applied.
     pub fn apply(&mut self, layout: &Layout) {
+        self.limits_warning = self.limits.update(layout);
         let shared = &mut self.shared;
         shared.peers = layout
             .nodes
@@ -210,23 +217,23 @@ impl Core {
                 )
             })
             .collect();
-        let min_isr = |id: &ShardId| {
+        let policy = |id: &ShardId| {
             let group = layout
                 .groups
                 .get(&id.group)
                 .filter(|group| !is_assignment_group(group))?;
-            Some(group.policy?.min_isr as usize)
+            group.policy
         };
-        for id in layout.shards.keys().filter(|id| min_isr(id).is_some()) {
+        for id in layout.shards.keys().filter(|id| policy(id).is_some()) {
             self.replicas
                 .entry(key(*id))
                 .or_insert_with(|| Replica::open(*id, shared));
         }
         for replica in self.replicas.values_mut() {
-            match layout.shards.get(&replica.id).zip(min_isr(&replica.id)) {
-                Some((shard, min_isr)) => {
-                    replica.configure(layout.settings.get(&replica.id.group), shared);
-                    replica.assign(shard, layout.lineages.get(&replica.id), min_isr, shared);
+            match layout.shards.get(&replica.id).zip(policy(&replica.id)) {
+                Some((shard, policy)) => {
+                    replica.configure(&self.limits, shared);
+                    replica.assign(shard, layout.lineages.get(&replica.id), policy, shared);
                 }
                 None => replica.set_aside(shared),
             }

@@ -3,7 +3,7 @@
 //! A follower asks its leader for the damaged range, and a leader asks all its followers. A leader that is asked for a
 //! range which it cannot read either thereby finds its own damage, so records reach any replica from any other.
 //!
-//! Only a log that cannot be patched is discarded, and only after the leader has read all of its own.
+//! A log that cannot be patched, or a surplus replica, is discarded only after the leader has read all of its own.
 
 use super::follower::LeaderStart;
 use super::message::{Entry, Patch};
@@ -199,13 +199,13 @@ impl Replica {
         }
     }
 
-    /// Reads a part of the leader's log, while a follower waits to discard its own.
+    /// Reads a part of the leader's log, while another replica waits to be discarded.
     fn verify_log(&mut self, shared: &mut Shared) -> Option<()> {
         let is_awaited = self.leader.as_ref()?.followers.iter().any(|progress| {
             progress.position.is_damaged && self.can_do_without(progress.member.node)
         });
         let unverified = self.leader.as_mut()?.unverified.take();
-        if !is_awaited || mistake!(DiscardsDamagedLog) {
+        if !(is_awaited || self.has_surplus()) || mistake!(DiscardsDamagedLog) {
             return None;
         }
         let mut rest = unverified.unwrap_or(0..self.tip.end);
@@ -221,13 +221,27 @@ impl Replica {
         Some(())
     }
 
-    pub(super) fn may_discard_log(&self, follower: u32) -> bool {
+    fn has_surplus(&self) -> bool {
+        self.shard.replicas.len() > self.replicas_wanted
+    }
+
+    fn is_verified(&self) -> bool {
         let unverified = self
             .leader
             .as_ref()
             .and_then(|leader| leader.unverified.as_ref());
-        let is_verified = unverified.is_some_and(|rest| rest.is_empty());
-        self.can_do_without(follower) && (is_verified || mistake!(DiscardsDamagedLog))
+        unverified.is_some_and(|rest| rest.is_empty()) || mistake!(DiscardsDamagedLog)
+    }
+
+    /// Whether this leader may yet need records from a replica that the center is about to remove.
+    pub(super) fn needs_surplus(&self) -> bool {
+        self.leader.is_some()
+            && self.has_surplus()
+            && (self.damage.is_some() || !self.is_verified())
+    }
+
+    pub(super) fn may_discard_log(&self, follower: u32) -> bool {
+        self.can_do_without(follower) && self.is_verified()
     }
 
     /// Below `min_isr`, the center also counts on replicas outside the ISR.

@@ -3,16 +3,16 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 
-use input::retention::{Limit, RETENTION};
+use input::retention::Limit;
 use placement_client::cluster::Lineage;
-use placement_client::cluster::{GroupSettings, Shard};
+use placement_client::cluster::{Policy, Shard};
 
 use super::follower::Follower;
 use super::leader::Leader;
 use super::repair::Damage;
 use super::retention::Sighting;
 use super::status::Traffic;
-use super::{Event, RETRY_MS, Shared, key, mistake};
+use super::{Event, Limits, RETRY_MS, Shared, key, mistake};
 use crate::storage::{bytes_of, corrupt};
 use crate::{Error, Log, Record, ShardId};
 
@@ -27,6 +27,7 @@ pub(super) struct Replica {
     pub(super) lineage: Option<Box<Lineage>>,
     pub(super) is_assigned: bool,
     pub(super) min_isr: usize,
+    pub(super) replicas_wanted: usize,
     pub(super) leader: Option<Box<Leader>>,
     pub(super) follower: Option<Follower>,
     pub(super) start: u64,
@@ -106,15 +107,18 @@ impl Replica {
         shared.unsynced.insert(key(self.id));
     }
 
-    pub(super) fn configure(&mut self, settings: Option<&GroupSettings>, shared: &mut Shared) {
-        let version = settings.map_or(0, |settings| settings.version);
+    pub(super) fn configure(&mut self, limits: &Limits, shared: &mut Shared) {
+        let (text, version) = limits.get(self.id.group);
         if std::mem::replace(&mut self.settings_version, version) == version {
             return;
         }
-        let text = settings.and_then(|settings| settings.values.get(RETENTION));
-        self.limit = text.and_then(|text| Limit::parse(text));
-        if let Some(text) = text.filter(|_| self.limit.is_none()) {
-            shared.events.push(Event::Warning(self.id, format!("all records are kept, because retention={text:?} is neither a time such as 7d nor a size such as 10GiB")));
+        self.limit = Limit::parse(text);
+        if self.limit.is_none() && !text.is_empty() {
+            let warning = format!(
+                "all records are kept, because retention={text:?} is neither a time such as 7d nor a \
+                 size such as 10GiB"
+            );
+            shared.events.push(Event::Warning(self.id, warning));
         }
     }
 
@@ -122,10 +126,11 @@ impl Replica {
         &mut self,
         shard: &Shard,
         lineage: Option<&Lineage>,
-        min_isr: usize,
+        policy: Policy,
         shared: &mut Shared,
     ) {
-        self.min_isr = min_isr;
+        self.min_isr = policy.min_isr as usize;
+        self.replicas_wanted = policy.replicas as usize;
         // The response to a proposal may arrive before the watch delivers the same change.
         if self.is_assigned && shard.shard_epoch <= self.shard.shard_epoch {
             if shard.shard_epoch == self.shard.shard_epoch {

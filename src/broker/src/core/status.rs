@@ -7,6 +7,9 @@ use super::replica::Replica;
 use super::{Core, key};
 use crate::ShardId;
 
+/// While a leader reports this detail, the center keeps its shard's surplus replicas.
+const VERIFYING: &str = "verifying";
+
 /// Counted since the last load report.
 #[derive(Default)]
 pub(super) struct Traffic {
@@ -72,6 +75,7 @@ impl Core {
         let refusal = self.refusal.as_deref().map(refused_writes);
         let mut warning = refusal
             .or(contacts.lost().next().map(broken_link))
+            .or(self.limits_warning.clone())
             .or(warning);
         let mut status = Status::default();
         for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
@@ -89,6 +93,7 @@ impl Core {
                 Some(cause) => (ShardState::Failing, cause.to_owned()),
                 None if copy.is_some() => (ShardState::Starting, "copying".to_owned()),
                 None if !replica.shard.isr.contains(&self.shared.me.node) => continue,
+                None if replica.needs_surplus() => (ShardState::Ready, VERIFYING.to_owned()),
                 None => match warning.take() {
                     Some(text) => (ShardState::Ready, format!("warning: {text}")),
                     None if replica.leader.is_some() => (ShardState::Ready, String::new()),

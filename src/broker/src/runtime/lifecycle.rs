@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::driver::{Calls, Driver, Inputs};
 use super::options::OnBroadcast;
 use super::tls::Identity;
-use super::{Broker, Handle, Options, REPLICATION_LISTENER, reports};
+use super::{Broker, Handle, Options, REPLICATION_LISTENER, limits, reports};
 use crate::core::Core;
 use crate::{Directory, Error, Log};
 
@@ -105,11 +105,10 @@ impl Broker {
         let opened = directory.clone();
         let core = blocking("remove the mark of the last shutdown", move || {
             opened.set_clean_shutdown(0)?;
-            Ok(Core::new(
-                me,
-                Box::new(log),
-                options.lag.as_millis().min(u32::MAX.into()) as u64,
-            ))
+            let lag_ms = options.lag.as_millis().min(u32::MAX.into()) as u64;
+            let mut core = Core::new(me, Box::new(log), lag_ms);
+            core.limits = limits::read(opened.path()).unwrap_or_default();
+            Ok(core)
         })
         .await?;
 
@@ -156,6 +155,7 @@ impl Broker {
         ));
         tasks.spawn(reports::extents(Arc::clone(&session), calls.clone()));
         tasks.spawn(reports::logs(Arc::clone(&session), calls.clone()));
+        tasks.spawn(limits::store(calls.clone(), directory.path().to_owned()));
         tasks.spawn(reports::load(
             Arc::clone(&session),
             calls,
@@ -189,7 +189,7 @@ impl Broker {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     action: impl std::fmt::Display,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Error> {

@@ -3,6 +3,7 @@
 
 mod driver;
 mod lifecycle;
+mod limits;
 pub(crate) mod options;
 mod peers;
 mod reports;

@@ -11,7 +11,7 @@
 
 use super::log_ends::{LogEnds, Position};
 use crate::entity::*;
-use crate::{Command, Session, State};
+use crate::{Command, Rejection, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The label by which an agent announces the mode.
@@ -43,13 +43,16 @@ struct Legacy {
 
 impl Legacy {
     /// Whatever the last leader began with, a replica has it if it has reached that leader's epoch.
-    fn of_earlier_term(shard: &Shard) -> Legacy {
+    fn of_earlier_term(shard: &Shard, policy: &Policy, until: Millis) -> Legacy {
         let last_epoch = shard
             .holder()
             .map_or(shard.leader_epoch.saturating_sub(1), |(_, epoch)| epoch);
+        // Otherwise the earlier leader has left so small an ISR that the last one stays eligible.
+        let may_forget_leader =
+            policy.min_isr < 2 || shard.slots().len() > usize::from(policy.min_isr) + 1;
         Legacy {
             position: Some(Position { last_epoch, end: 0 }),
-            exclusive_until: 0,
+            exclusive_until: if may_forget_leader { until } else { 0 },
         }
     }
 }
@@ -98,7 +101,7 @@ fn witnesses(shard: &Shard) -> impl Iterator<Item = NodeId> {
 impl Failsafe {
     /// Finds the shards that can be in failsafe mode, and returns the vacant ones.
     pub(super) fn survey(&mut self, state: &State, now: Millis) -> BTreeSet<ShardId> {
-        let is_new_term = now < *self.began.get_or_insert(now) + CATCH_UP_MS;
+        let new_until = *self.began.get_or_insert(now) + CATCH_UP_MS;
         self.leaders.clear();
         self.legacies.retain(|id, _| state.shard(*id).is_some());
         let mut before = std::mem::take(&mut self.vacancies);
@@ -138,10 +141,15 @@ impl Failsafe {
                     old_leader: holder,
                     stop_revision: shard.handover.as_ref().map(|_| state.revision()),
                     final_from: BTreeMap::new(),
-                    legacy: match self.legacies.get(&cursor.shard) {
-                        Some(legacy) => *legacy,
-                        None if is_new_term => Legacy::of_earlier_term(shard),
-                        None => Legacy::default(),
+                    legacy: match (
+                        self.legacies.get(&cursor.shard),
+                        state.group(cursor.shard.group),
+                    ) {
+                        (Some(legacy), _) => *legacy,
+                        (None, Some(group)) if now < new_until => {
+                            Legacy::of_earlier_term(shard, &group.policy, new_until)
+                        }
+                        (None, _) => Legacy::default(),
                     },
                 });
                 self.vacancies.insert(cursor.shard, vacancy);
@@ -154,6 +162,7 @@ impl Failsafe {
     pub(super) fn restrain(&mut self, inputs: &Inputs<'_>, commands: &mut Vec<Command>) {
         let state = inputs.state;
         self.hold_departures(inputs, commands);
+        commands.retain(|command| check_cancellation(state, command).is_ok());
         let mut fences = Vec::new();
         for (id, vacancy) in &mut self.vacancies {
             let Some(shard) = state.shard(*id) else {
@@ -221,6 +230,42 @@ fn fence_before_removal(state: &State, command: &Command, node: NodeKey) -> Opti
     let epoch = state.node(node).filter(|broker| broker.may_follow())?.epoch;
     (state.shard(id)?.slots().len() == wanted)
         .then_some(Command::FenceNode(Session { node, epoch }))
+}
+
+/// Checks a command that ends moves early, and so removes their new replicas without notice to the leaders.
+///
+/// # Errors
+/// If a leader may count on such a replica, because it is in sync and the replica count was raised meanwhile.
+pub fn check_cancellation(state: &State, command: &Command) -> Result<(), Rejection> {
+    let counts_on = |operator: &Operator| is_counted_on(state, operator) == Some(true);
+    let is_refused = match command {
+        Command::CancelOperator { operator, .. } | Command::ExpireOperator { operator } => {
+            state.operator(*operator).is_some_and(counts_on)
+        }
+        Command::CancelPlan { plan } => state
+            .running()
+            .filter(|operator| operator.plan == Some(*plan))
+            .any(counts_on),
+        _ => false,
+    };
+    if is_refused {
+        let reason = "a leader in failsafe mode may count on the new replica, which is in sync";
+        return Err(Rejection::Waiting(reason.to_owned()));
+    }
+    Ok(())
+}
+
+fn is_counted_on(state: &State, operator: &Operator) -> Option<bool> {
+    let group = state.group(operator.shard.group)?;
+    let shard = state.shard(operator.shard)?;
+    let node = shard
+        .adding()
+        .find(|node| operator.to == Some(*node) && shard.is_complete_on(*node))?;
+    let broker = state.node(NodeKey {
+        cluster: group.cluster,
+        node,
+    })?;
+    Some(is_failsafe(broker) && shard.slots().len() == usize::from(group.policy.replicas))
 }
 
 /// The broker that a command may take out of an ISR.

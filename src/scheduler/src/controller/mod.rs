@@ -18,10 +18,11 @@ mod pass;
 pub mod readiness;
 mod soak;
 mod succession;
+mod surplus;
 mod suspects;
 
 pub use extents::{Extent, Extents};
-pub use failsafe::FAILSAFE_LABEL;
+pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
@@ -132,6 +133,7 @@ pub struct Core<H> {
     unstable_since: Mutex<BTreeMap<ClusterId, u64>>,
     successions: Mutex<succession::Successions>,
     failsafe: Mutex<failsafe::Failsafe>,
+    removals: Mutex<surplus::Removals>,
     suspects: Mutex<suspects::Suspects>,
     /// Its timeouts and limits.
     pub settings: Settings,
@@ -156,6 +158,7 @@ impl<H: Host> Core<H> {
             unstable_since: Mutex::default(),
             successions: Mutex::default(),
             failsafe: Mutex::default(),
+            removals: Mutex::default(),
             suspects: Mutex::default(),
             settings,
         }

@@ -148,6 +148,9 @@ impl<H: Host> Core<H> {
             now,
         };
         failsafe.restrain(&inputs, &mut commands);
+        self.removals
+            .lock()
+            .restrain(state, &reports, &mut commands);
         let probes = findings.probes.into_iter().filter_map(|node| {
             let broker = state
                 .node(node)

@@ -89,6 +89,7 @@ pub(super) struct ShardReports {
 struct ReportedShards {
     epoch: NodeEpoch,
     received: Millis,
+    revision: u64,
     sequence: u64,
     shards: BTreeMap<ShardId, ShardStatus>,
     /// Those that are failing, so that a pass need not look at the others.
@@ -136,6 +137,7 @@ impl ShardReports {
                 ReportedShards {
                     epoch,
                     received: now,
+                    revision: report.revision,
                     sequence,
                     shards,
                     failing,
@@ -144,12 +146,20 @@ impl ShardReports {
         }
         let reported = self.brokers.get_mut(&node)?;
         reported.received = now;
+        reported.revision = reported.revision.max(report.revision);
         Some(reported)
     }
 
     fn of(&self, state: &State, id: ShardId, node: NodeId) -> Option<&ReportedShards> {
         let cluster = state.group(id.group)?.cluster;
         self.brokers.get(&NodeKey { cluster, node })
+    }
+
+    /// The revision that a broker had seen at its last report; 0 if there is none.
+    pub(super) fn revision(&self, broker: NodeKey) -> u64 {
+        self.brokers
+            .get(&broker)
+            .map_or(0, |reported| reported.revision)
     }
 
     /// The state of a shard on a broker in the current leader epoch; `None` if it is not reported.

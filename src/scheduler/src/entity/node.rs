@@ -138,6 +138,11 @@ impl Labels {
 }
 
 impl Node {
+    /// Whether it runs on the broker library, which registers with both of these abilities.
+    pub fn uses_library(&self) -> bool {
+        self.seals_shards && self.compares_logs
+    }
+
     /// The state shown to users.
     pub fn state(&self) -> NodeState {
         match self.liveness {

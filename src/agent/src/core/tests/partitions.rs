@@ -287,3 +287,15 @@ fn move_ends_failsafe_mode_although_the_replica_count_was_raised() -> Result<(),
     }
     Ok(())
 }
+
+#[test]
+fn cancelled_move_removes_no_replica_that_the_primary_counts_on() -> Result<(), String> {
+    for (seed, steps) in (0..4).flat_map(|seed| (0..30).map(move |steps| (seed, steps))) {
+        let mut world = World::new(seed, Mode::Failsafe)?;
+        world.center.change(Change::MoveFrom(seed as usize % HOSTS));
+        world.center.change(Change::Replicas(4));
+        world.play(&vec![(STEP * steps, Incident::Change(Change::CancelMove))])?;
+        world.settle()?;
+    }
+    Ok(())
+}

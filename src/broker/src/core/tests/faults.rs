@@ -11,8 +11,6 @@ use super::world::{BROKERS, CENTER, LOAD, World, WrongClock};
 const FAULTS: usize = 25;
 const RECOVERY_SECONDS: usize = 120;
 const DAY_MS: i64 = 86_400_000;
-/// Of one record. A change of the policy may leave only three replicas, and does not read them first.
-const CORRUPT_COPIES_MAX: usize = 2;
 
 impl World {
     pub(super) fn play(&mut self) -> Checked {
@@ -210,7 +208,7 @@ impl World {
             let victims = if is_basic {
                 1
             } else {
-                CORRUPT_COPIES_MAX.min(1 + self.random.index(nodes.len() - 1))
+                1 + self.random.index(nodes.len() - 1)
             };
             for node in &nodes[..victims] {
                 let mut platter = self.machines[node].disk.0.lock();

@@ -8,7 +8,7 @@ use state::placement::PlacementReader;
 use std::collections::BTreeSet;
 
 /// The problems that have a series while they are absent.
-const PROBLEMS: [&str; 22] = [
+const PROBLEMS: [&str; 23] = [
     "unavailable",
     "under_min_isr",
     "stalled",
@@ -23,6 +23,7 @@ const PROBLEMS: [&str; 22] = [
     "load_unknown",
     "failing",
     "broker_warning",
+    "brokers_unheard",
     "starting",
     "spread_broken",
     "no_capacity",

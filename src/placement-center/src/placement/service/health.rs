@@ -6,7 +6,7 @@ mod retention;
 
 use super::Result;
 use super::brokers::broker_status;
-use super::leader::{ExpiredLeases, Leader};
+use super::leader::{Contacts, ExpiredLeases, Leader};
 use super::load::Load;
 use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
@@ -39,15 +39,27 @@ struct Outages {
     frozen: Vec<NodeId>,
     /// Fenced or unresponsive without having asked to shut down.
     failed: Vec<NodeId>,
+    /// Serving only by the lease that a new Raft leader assumes.
+    unheard: Vec<NodeId>,
 }
 
 impl Outages {
-    fn of<'a>(nodes: impl Iterator<Item = &'a Node>, expired: &ExpiredLeases) -> Outages {
+    fn of<'a>(
+        nodes: impl Iterator<Item = &'a Node>,
+        expired: &ExpiredLeases,
+        contacts: &Contacts,
+    ) -> Outages {
         let mut outages = Outages::default();
         // Hidden brokers never serve, and ephemeral workers are not expected back.
         for node in nodes.filter(|node| !node.run.hidden && !node.is_ephemeral) {
             match broker_status(node, expired) {
-                BrokerStatus::Serving | BrokerStatus::Draining | BrokerStatus::Stopping => continue,
+                BrokerStatus::Serving | BrokerStatus::Draining => {
+                    outages
+                        .unheard
+                        .extend(contacts.of(node).is_none().then_some(node.id));
+                    continue;
+                }
+                BrokerStatus::Stopping => continue,
                 BrokerStatus::Stopped => outages.stopped.push(node.id),
                 BrokerStatus::Fenced | BrokerStatus::Unresponsive => outages.failed.push(node.id),
                 BrokerStatus::Registered | BrokerStatus::Removed => {}
@@ -132,12 +144,13 @@ impl Health<'_> {
         let cluster = self.store.cluster(cluster).await?;
         let expired = self.leader.expired_leases(cluster).await?;
         let readiness = self.leader.readiness(cluster, true).await?;
+        let contacts = self.leader.contacts(cluster).await?;
         let mut scan = Scan::new(cluster, None, None);
         let (mut counts, mut crowded) = (ShardCounts::default(), 0);
         let mut broken_spreads = BTreeMap::new();
         let placement = self.store.local();
         let (mut forecast, down, outages) = placement.read(|state| {
-            let outages = Outages::of(state.nodes(cluster), &expired);
+            let outages = Outages::of(state.nodes(cluster), &expired, &contacts);
             (
                 LossForecast::new(state, cluster),
                 expired.down(state).with(&readiness),

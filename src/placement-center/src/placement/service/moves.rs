@@ -6,6 +6,7 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::audit_change;
 use crate::raft::Caller;
+use scheduler::controller::check_cancellation;
 use scheduler::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
 use scheduler::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, State};
 
@@ -116,9 +117,11 @@ impl Moves<'_> {
                 };
                 self.store.read(admit).await?;
             }
+            let command = Command::CancelOperator { operator, reason };
             self.store
-                .change(Command::CancelOperator { operator, reason })
-                .await
+                .local()
+                .read(|state| check_cancellation(state, &command))?;
+            self.store.change(command).await
         };
         let of = cluster.map_or(String::new(), |cluster| format!(" of {cluster}"));
         audit_change(&format!("cancel operator {}{of}", operator.0), cancelling).await

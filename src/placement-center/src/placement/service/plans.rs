@@ -5,6 +5,7 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::audit::audit_change;
 use crate::error::ServiceError;
+use scheduler::controller::check_cancellation;
 use scheduler::entity::{ClusterId, Plan, PlanId};
 use scheduler::{Command, Missing, Rejection, State};
 
@@ -59,7 +60,11 @@ impl Plans<'_> {
         command: Command,
     ) -> Result<u64> {
         let what = format!("{verb} plan {} of {cluster}", id.0);
-        let command = |state: &State, cluster| find(state, cluster, id).map(|_| command);
+        let command = |state: &State, cluster| {
+            find(state, cluster, id)?;
+            check_cancellation(state, &command)?;
+            Ok(command)
+        };
         self.store.administer(what, cluster, command).await
     }
 

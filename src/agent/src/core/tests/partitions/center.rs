@@ -195,15 +195,19 @@ impl Center {
     pub(super) fn step(&mut self, now: Time) {
         self.core.host.now = now.as_millis() as u64;
         for command in self.core.pass(self.term).unwrap().commands {
-            let was_complete = self.is_complete();
-            let replicas = self.shard().slots().len();
-            self.apply(command);
-            assert!(
-                !was_complete || self.mode == Mode::Off || self.shard().slots().len() >= replicas,
-                "a replica is removed while the primary may count on it\n{}",
-                self.history
-            );
+            self.apply_checked(command);
         }
+    }
+
+    fn apply_checked(&mut self, command: Command) {
+        let was_complete = self.is_complete();
+        let replicas = self.shard().slots().len();
+        self.apply(command);
+        assert!(
+            !was_complete || self.mode == Mode::Off || self.shard().slots().len() >= replicas,
+            "a replica is removed while the primary may count on it\n{}",
+            self.history
+        );
     }
 
     /// Whether the shard has the replicas that its policy asks for, all serving and in sync.
@@ -237,7 +241,7 @@ impl Center {
         };
         let policy = self.policy().clone();
         let mut nodes = (0..HOSTS).map(|at| key(at).node);
-        self.apply(match change {
+        let command = match change {
             Change::MoveFrom(at) => Command::StartMove(MoveRequest {
                 shard: SHARD,
                 expected: self.shard().shard_epoch,
@@ -269,7 +273,10 @@ impl Center {
                 self.term += 1;
                 return self.core.promote(self.term);
             }
-        });
+        };
+        if controller::check_cancellation(self.state(), &command).is_ok() {
+            self.apply_checked(command);
+        }
     }
 
     /// Returns the lease.

@@ -96,6 +96,14 @@ pub(super) fn find(
             "start them; drain and remove those that will not return",
         ),
         (
+            (Warning, "brokers_unheard"),
+            brokers(
+                "the center's new leader has yet to hear from",
+                &outages.unheard,
+            ),
+            "wait for one lease, after which they count as down",
+        ),
+        (
             (Warning, "under_replicated"),
             shards(
                 counts.under_replicated.saturating_sub(waiting),

@@ -6,13 +6,9 @@ use rest::health::Problem;
 use scheduler::State;
 use scheduler::entity::ClusterId;
 
-/// Other brokers may read the setting in their own way. Those of the library register with both of these abilities.
+/// Other brokers may read the setting in their own way.
 pub(super) fn problem(state: &State, cluster: ClusterId) -> Option<Problem> {
-    let of_library = Vec::from_iter(
-        state
-            .nodes(cluster)
-            .filter(|broker| broker.seals_shards && broker.compares_logs),
-    );
+    let of_library = Vec::from_iter(state.nodes(cluster).filter(|broker| broker.uses_library()));
     let findings = state.groups_by_name(cluster, "").filter_map(|group| {
         let text = group.settings.values.get(RETENTION)?;
         let is_ignored = Limit::parse(text).is_none()

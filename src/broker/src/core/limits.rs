@@ -1,0 +1,105 @@
+//! The retention of each group. A restore of the center can bring back an older value, which must delete nothing.
+
+use std::collections::BTreeMap;
+
+use input::retention::{Limit, RETENTION};
+use placement_client::cluster::Layout;
+
+/// What this broker has seen of the groups that have settings. The runtime keeps it across restarts.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Limits {
+    #[prost(btree_map = "uint32, message", tag = "1")]
+    groups: BTreeMap<u32, Setting>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Setting {
+    /// The value in effect; empty if there is none.
+    #[prost(string, tag = "1")]
+    value: String,
+    /// Of the settings in which that value was first seen.
+    #[prost(uint64, tag = "2")]
+    version: u64,
+    /// The center's older value. It stays ignored when other settings change.
+    #[prost(string, optional, tag = "3")]
+    outdated: Option<String>,
+}
+
+fn may_delete_more(offered: &str, current: &str) -> bool {
+    match (Limit::parse(offered), Limit::parse(current)) {
+        (None, _) => false,
+        (Some(Limit::AgeMs(offered)), Some(Limit::AgeMs(current)))
+        | (Some(Limit::Bytes(offered)), Some(Limit::Bytes(current))) => offered < current,
+        (Some(_), _) => true,
+    }
+}
+
+impl Setting {
+    fn offer(&mut self, value: &str, version: u64) {
+        let is_older = version < self.version || self.outdated.as_deref() == Some(value);
+        self.outdated = (is_older && may_delete_more(value, &self.value)).then(|| value.to_owned());
+        if self.outdated.is_none() && (self.value != value || self.version == 0) {
+            self.value = value.to_owned();
+            self.version = version;
+        }
+    }
+}
+
+impl Limits {
+    /// Returns a warning if it ignores a value of the center.
+    pub(super) fn update(&mut self, layout: &Layout) -> Option<String> {
+        if layout.revision == 0 {
+            return None;
+        }
+        self.groups.retain(|id, _| layout.settings.contains_key(id));
+        for (id, settings) in &layout.settings {
+            let value = settings.values.get(RETENTION).map_or("", String::as_str);
+            self.groups
+                .entry(*id)
+                .or_default()
+                .offer(value, settings.version);
+        }
+        self.groups.iter().find_map(|(id, setting)| {
+            let outdated = setting.outdated.as_ref()?;
+            let name = &layout.groups.get(id)?.name;
+            let kept = if setting.value.is_empty() { "all records" } else { &setting.value };
+            Some(format!(
+                "group {name} has its older retention={outdated} again, so it still keeps {kept}; remedy: \
+                 change or remove that value with `placement-ctl group settings`"
+            ))
+        })
+    }
+
+    /// The value in effect for a group, and its version.
+    pub(super) fn get(&self, group: u32) -> (&str, u64) {
+        self.groups
+            .get(&group)
+            .map_or(("", 0), |setting| (&setting.value, setting.version))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restored_value_counts_only_if_it_deletes_no_more() {
+        for (newer, restored, in_effect) in [
+            ("7d", "1h", "7d"),
+            ("", "1h", ""),
+            ("1GiB", "30d", "1GiB"),
+            ("1h", "7d", "7d"),
+            ("1h", "", ""),
+        ] {
+            let mut setting = Setting::default();
+            setting.offer(newer, 20);
+            // The second version comes from a change of another setting.
+            for version in [10, 30] {
+                setting.offer(restored, version);
+                assert_eq!(setting.value, in_effect);
+            }
+            setting.offer("60m", 40);
+            assert_eq!((&*setting.value, setting.outdated), ("60m", None));
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Keeps the core's [`Limits`] in a file: `checksum: u32, message`. A broker works without it.
+
+use std::convert::Infallible;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crc32c::crc32c;
+use prost::Message;
+use tokio::time::sleep;
+
+use super::driver::Calls;
+use super::lifecycle::blocking;
+use crate::Error;
+use crate::core::Limits;
+use crate::storage::sync_path;
+
+/// With the prefix that a [`Directory`](crate::Directory) reserves.
+const FILE: &str = "placement-identity-retention";
+const INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) fn read(directory: &Path) -> Option<Limits> {
+    let bytes = fs::read(directory.join(FILE)).ok()?;
+    let (checksum, message) = bytes.split_first_chunk()?;
+    Limits::decode(message)
+        .ok()
+        .filter(|_| crc32c(message).to_be_bytes() == *checksum)
+}
+
+fn write(directory: &Path, message: &[u8]) -> io::Result<()> {
+    let path = directory.join(FILE);
+    let temporary = path.with_extension("new");
+    fs::write(
+        &temporary,
+        [&crc32c(message).to_be_bytes()[..], message].concat(),
+    )?;
+    sync_path(&temporary)?;
+    fs::rename(temporary, path)?;
+    sync_path(directory)
+}
+
+/// Writes each change. A failed write is repeated; the log reports the disk's faults.
+pub(super) async fn store(calls: Calls, directory: PathBuf) -> Result<Infallible, Error> {
+    let mut stored = Vec::new();
+    loop {
+        sleep(INTERVAL).await;
+        let message = calls.ask(|state| state.core.limits.encode_to_vec()).await?;
+        if message != stored {
+            let directory = directory.clone();
+            let writing = move || write(&directory, &message).map(|()| message);
+            stored = blocking("store the retentions", writing)
+                .await
+                .unwrap_or(stored);
+        }
+    }
+}

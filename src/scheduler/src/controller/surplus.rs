@@ -1,0 +1,58 @@
+//! A surplus replica may have the last readable copy of a record. It stays until a leader of the broker library has read
+//! its own log. A move needs no such check, because its copy reads that log.
+
+use super::readiness::{ShardReports, ShardState};
+use crate::entity::*;
+use crate::{Command, State};
+use std::collections::BTreeMap;
+
+/// The detail of a ready leader that is still reading.
+const VERIFYING: &str = "verifying";
+
+/// The revision at which each removal was first due.
+#[derive(Debug, Default)]
+pub(super) struct Removals(BTreeMap<OperatorId, u64>);
+
+impl Removals {
+    /// Takes the removals that have to wait out of a pass.
+    pub(super) fn restrain(
+        &mut self,
+        state: &State,
+        reports: &ShardReports,
+        commands: &mut Vec<Command>,
+    ) {
+        let before = std::mem::take(&mut self.0);
+        commands.retain(|command| {
+            let Some((operator, leader)) = checked_removal(state, command) else {
+                return true;
+            };
+            let revision = before
+                .get(&operator.id)
+                .copied()
+                .unwrap_or(state.revision());
+            self.0.insert(operator.id, revision);
+            reports.revision(leader) >= revision
+                && reports.state(state, operator.shard, leader.node) == Some(ShardState::Ready)
+                && reports.detail(state, operator.shard, leader.node) != VERIFYING
+        });
+    }
+}
+
+/// The operator and the leader, if the command removes an in-sync follower of a library broker without a replacement.
+fn checked_removal<'a>(state: &'a State, command: &Command) -> Option<(&'a Operator, NodeKey)> {
+    let Command::StepOperator { operator, .. } = command else {
+        return None;
+    };
+    let operator = state
+        .operator(*operator)
+        .filter(|operator| operator.to.is_none())?;
+    let shard = state.shard(operator.shard)?;
+    let leader = NodeKey {
+        cluster: state.group(operator.shard.group)?.cluster,
+        node: shard.leader?.node,
+    };
+    let removes_follower = shard
+        .isr()
+        .any(|node| Some(node) == operator.from && node != leader.node);
+    (removes_follower && state.node(leader)?.uses_library()).then_some((operator, leader))
+}
