@@ -61,13 +61,15 @@ impl Fleet {
         (1..=3).try_for_each(|node| brokers.add(node, ""))?;
         brokers.create_group(GROUP, shards)?;
         let fleet = Fleet { brokers, center };
-        fleet.ctl("cluster balance manual")?;
-        fleet.ctl("cluster health --check")?;
+        fleet
+            .center
+            .ctl(&[1])?
+            .retry("cluster balance manual", DEADLINE)?;
+        fleet
+            .center
+            .ctl(&[1])?
+            .retry("cluster health --check", DEADLINE)?;
         Ok(fleet)
-    }
-
-    fn ctl(&self, line: &str) -> Result<String> {
-        self.center.member(1)?.ctl().retry(line, DEADLINE)
     }
 
     /// Of the first three brokers.
@@ -115,15 +117,23 @@ impl Fleet {
 
     /// Moves everything from a broker to the empty one, and prints the rate.
     fn drain(&self, node: u32, limit: &str) -> Result<()> {
-        self.ctl(&format!("cluster limits --copy-rate {limit}"))?;
-        let (seconds, p99) =
-            self.beside_producers(|| self.ctl(&format!("broker drain {node} --wait")).map(drop))?;
+        self.center
+            .ctl(&[1])?
+            .retry(&format!("cluster limits --copy-rate {limit}"), DEADLINE)?;
+        let (seconds, p99) = self.beside_producers(|| {
+            self.center
+                .ctl(&[1])?
+                .retry(&format!("broker drain {node} --wait"), DEADLINE)
+                .map(drop)
+        })?;
         let mib = f64::from(DRAIN_SHARDS * DRAIN_RECORDS * DRAIN_RECORD_KIB) / 1024.0;
         println!(
             "| drain of {mib:.0} MiB with the limit {limit}: rate, producers' p99 | {:.1} MiB/s, {p99} |",
             mib / seconds
         );
-        self.ctl(&format!("broker undrain {node}"))?;
+        self.center
+            .ctl(&[1])?
+            .retry(&format!("broker undrain {node}"), DEADLINE)?;
         sleep(IDLE_TIME);
         Ok(())
     }
@@ -198,7 +208,10 @@ fn idle() -> Result<()> {
     let before = fleet.cpu()?;
     sleep(IDLE_TIME);
     let percent = (fleet.cpu()? - before).div_duration_f64(3 * IDLE_TIME) * 100.0;
-    fleet.ctl("cluster health --check")?;
+    fleet
+        .center
+        .ctl(&[1])?
+        .retry("cluster health --check", DEADLINE)?;
     println!(
         "| a broker with {IDLE_REPLICAS} idle replicas and {DESCRIPTORS} descriptors | {percent:.1} % of a core |"
     );
@@ -216,11 +229,14 @@ fn drains() -> Result<()> {
     fleet.drain(2, &format!("{RATE_MIB}MiB"))?;
 
     // Reports come about once a second. The bytes beyond the new rate show how late the change took effect.
-    fleet.ctl("broker drain 3")?;
+    fleet.center.ctl(&[1])?.retry("broker drain 3", DEADLINE)?;
     let began = Instant::now();
     sleep(IDLE_TIME / 3);
     let allowed = began.elapsed().as_secs_f64() * RATE_MIB;
-    fleet.ctl("cluster limits --copy-rate 1MiB")?;
+    fleet
+        .center
+        .ctl(&[1])?
+        .retry("cluster limits --copy-rate 1MiB", DEADLINE)?;
     sleep(IDLE_TIME / 3);
     let excess = fleet.copied_mib()? - allowed - (IDLE_TIME / 3).as_secs_f64();
     println!(

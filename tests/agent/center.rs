@@ -31,7 +31,7 @@ pub fn start(config: &str, agents: u32) -> Result<Fleet<Cluster>> {
     fleet.center.restart(second)?;
     (2..=agents).try_for_each(|node| fleet.start_agent(node, &[]))?;
     fleet.wait_serving(agents as usize)?;
-    fleet.ctl(&format!(
+    fleet.ctl().until_ok(&format!(
         "group create jobs --mode assignment --shards {agents}"
     ))?;
     fleet.wait_for_work(agents as usize, &[])?;

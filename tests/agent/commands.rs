@@ -18,7 +18,8 @@ fn wait_for_restart(fleet: &Fleet, holds: impl Fn(&Value) -> bool) -> Result<Val
 /// Whether `broadcast ask` has succeeded, and its table with single spaces.
 fn ask(fleet: &Fleet, question: &str) -> Result<(bool, String)> {
     let output = fleet
-        .ctl_command(&format!("broadcast ask {question}"))?
+        .ctl()
+        .command(&format!("broadcast ask {question}"))?
         .output()?;
     let text = String::from_utf8(output.stdout)?;
     Ok((
@@ -43,8 +44,10 @@ fn rolling_restart_restarts_every_program_and_passes_over_a_worker_that_leaves()
     fleet.wait_for_exactly(3)?;
 
     fleet.touch("slow")?;
-    fleet.ctl("broker config placement.restart_soak_ms=1000")?;
-    fleet.ctl("restart start")?;
+    fleet
+        .ctl()
+        .until_ok("broker config placement.restart_soak_ms=1000")?;
+    fleet.ctl().until_ok("restart start")?;
     fleet.wait_for_text("node1.out", "starting over")?;
     fleet.process(3).signal(Signal::Terminate)?;
     let held = wait_for_restart(&fleet, |restart| {
@@ -72,11 +75,13 @@ fn rolling_restart_stops_a_shared_program_unless_it_has_the_last_copy() -> Resul
         r#"["sh", "-c", "echo $$ >>runs; exec sleep 1800"]"#,
     );
     let fleet = Fleet::with_script(1, &hooks, "true")?;
-    fleet.ctl("restart start")?;
+    fleet.ctl().until_ok("restart start")?;
     wait_for_restart(&fleet, |restart| restart["state"] == "done")?;
-    fleet.ctl("group create cache --shards 1 --replicas 1")?;
+    fleet
+        .ctl()
+        .until_ok("group create cache --shards 1 --replicas 1")?;
     fleet.wait_for_state("cache/0", "ready", "")?;
-    fleet.ctl("restart start --force")?;
+    fleet.ctl().until_ok("restart start --force")?;
     fleet.wait_for_text("node1.out", "has the last copy")?;
     let running: Vec<bool> = fleet
         .read("runs")
@@ -96,8 +101,10 @@ fn configuration_is_applied_only_after_its_file_and_its_hook() -> Result<()> {
         &format!("{WORKER}{hook}"),
         "cp $PLACEMENT_CONFIG_FILE at-start; work",
     )?;
-    fleet.ctl("cluster create worker:main")?;
-    fleet.ctl("broker config retention=7d level=info")?;
+    fleet.ctl().until_ok("cluster create worker:main")?;
+    fleet
+        .ctl()
+        .until_ok("broker config retention=7d level=info")?;
     fleet.start_agent(1, &[])?;
     fleet.create_jobs(1, 1)?;
     fleet.wait_for_text("at-start", r#""retention": "7d""#)?;
@@ -105,7 +112,9 @@ fn configuration_is_applied_only_after_its_file_and_its_hook() -> Result<()> {
     fleet.wait_for("config", |config| config["pending"] == json!([1]))?;
 
     fleet.touch("accept")?;
-    fleet.ctl("broker config --broker 1 level=debug")?;
+    fleet
+        .ctl()
+        .until_ok("broker config --broker 1 level=debug")?;
     fleet.wait_for("config?node=1", |config| config["in_force"] == json!([1]))?;
     ensure!(
         serde_json::from_str::<Value>(&fleet.read("applied"))?
@@ -172,7 +181,7 @@ fn rust_example_obeys_all_commands_and_is_replaced_under_a_new_id() -> Result<()
         all["nodes"][0]["state"] == "serving"
     })?["nodes"][0]["id"]
         .take();
-    fleet.ctl("broker config retention=7d")?;
+    fleet.ctl().until_ok("broker config retention=7d")?;
     wait_for(&fleet, "config", &|config| {
         config["in_force"] == json!([first])
     })?;
@@ -187,7 +196,7 @@ fn rust_example_obeys_all_commands_and_is_replaced_under_a_new_id() -> Result<()
             .contains("failed declined")
     );
 
-    fleet.ctl("restart start")?;
+    fleet.ctl().until_ok("restart start")?;
     ensure!(fleet.process(1).wait(DEADLINE)?.success());
     wait_for(&fleet, "nodes", &|all| all["nodes"] == json!([]))?;
     wait_for(&fleet, "restarts", &|all| {
@@ -205,10 +214,12 @@ fn program_gets_the_settings_of_its_group_and_their_changes() -> Result<()> {
     let hook = "hooks.config = ['sh', '-c', 'cp $PLACEMENT_SETTINGS_FILE reloaded']";
     let script = "echo $PLACEMENT_SETTINGS >given; cp $PLACEMENT_SETTINGS_FILE found; work";
     let fleet = Fleet::with_script(1, &format!("{WORKER}{hook}"), script)?;
-    fleet.ctl("group create jobs --shards 1 --mode assignment --setting batch=seven")?;
+    fleet
+        .ctl()
+        .until_ok("group create jobs --shards 1 --mode assignment --setting batch=seven")?;
     fleet.wait_for_text("given", r#"{"batch":"seven"}"#)?;
     fleet.wait_for_text("found", "seven")?;
-    fleet.ctl("group settings jobs batch=nine")?;
+    fleet.ctl().until_ok("group settings jobs batch=nine")?;
     fleet.wait_for_text("reloaded", "nine").map(drop)
 }
 
@@ -220,7 +231,7 @@ fn hook_gets_the_copy_rate_but_not_in_the_file_of_its_program() -> Result<()> {
         ("limits --copy-rate 2KiB", "rate=2048 {}"),
         ("pause-moves", "rate=0 {}"),
     ] {
-        fleet.ctl(&format!("cluster {command}"))?;
+        fleet.ctl().until_ok(&format!("cluster {command}"))?;
         fleet.wait_for_text("given", given)?;
     }
     Ok(())

@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::Ctl;
 use harness::process::Process;
 use harness::{Cluster, Options, Server, binary, wait};
 use tempfile::TempDir;
@@ -222,14 +223,8 @@ impl<C: Center> Fleet<C> {
         self.processes.get_mut(&node).expect("it was started")
     }
 
-    /// `placement-ctl` with arguments that are separated by spaces.
-    pub fn ctl_command(&self, arguments: &str) -> Result<Command> {
-        self.center.members()[0].ctl().command(arguments)
-    }
-
-    /// Runs `placement-ctl` until it succeeds.
-    pub fn ctl(&self, arguments: &str) -> Result<String> {
-        self.center.members()[0].ctl().retry(arguments, DEADLINE)
+    pub fn ctl(&self) -> Ctl {
+        self.center.members()[0].ctl()
     }
 
     /// Waits for this many serving brokers.
@@ -252,10 +247,11 @@ impl<C: Center> Fleet<C> {
     /// Creates the assignment group `jobs` once `brokers` serve.
     pub fn create_jobs(&self, brokers: usize, shards: usize) -> Result<()> {
         self.wait_serving(brokers)?;
-        self.ctl(&format!(
-            "group create jobs --mode assignment --shards {shards}"
-        ))
-        .map(drop)
+        self.ctl()
+            .until_ok(&format!(
+                "group create jobs --mode assignment --shards {shards}"
+            ))
+            .map(drop)
     }
 
     pub fn read(&self, name: &str) -> String {

@@ -35,7 +35,10 @@ fn has_one_owner_after(event: impl FnOnce(&mut Fleet, u32, u32) -> Result<()>) -
 }
 
 fn drain(fleet: &Fleet, node: u32) -> Result<()> {
-    fleet.ctl(&format!("node drain {node}")).map(drop)
+    fleet
+        .ctl()
+        .until_ok(&format!("node drain {node}"))
+        .map(drop)
 }
 
 fn wait_gone(pid: u32) -> Result<()> {

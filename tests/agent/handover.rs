@@ -24,8 +24,10 @@ esac"#;
 /// Returns the leader of `logs/0`.
 fn start() -> Result<(Fleet, u32)> {
     let fleet = Fleet::with_script(2, &format!("{HOOKS}timing.lag_ms = 600000"), SCRIPT)?;
-    fleet.ctl("cluster balance manual")?;
-    fleet.ctl("group create logs --shards 1 --replicas 2 --min-isr 1")?;
+    fleet.ctl().until_ok("cluster balance manual")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 1 --replicas 2 --min-isr 1")?;
     let leader = fleet.wait_for_state("logs/0", "ready", "")?;
     fleet.wait_for(&format!("nodes/{}", 3 - leader), |broker| {
         broker["asynchronous"] == true
@@ -38,7 +40,8 @@ fn record_in_flight_does_not_fail_a_transfer() -> Result<()> {
     let (fleet, first) = start()?;
     for next in [3 - first, first] {
         let output = fleet
-            .ctl_command(&format!("shard transfer logs/0 --to {next}"))?
+            .ctl()
+            .command(&format!("shard transfer logs/0 --to {next}"))?
             .output()?;
         ensure!(
             fleet.wait_for_state("logs/0", "ready", "")? == next,
@@ -62,18 +65,18 @@ fn record_that_may_be_acknowledged_keeps_the_leader_and_blames_no_broker() -> Re
     // On a busy machine, the request can time out before the refusal.
     let refusal = harness::wait::until("the refusal", super::fleet::DEADLINE, || {
         let error =
-            String::from_utf8(fleet.ctl_command(&transfer).ok()?.output().ok()?.stderr).ok()?;
+            String::from_utf8(fleet.ctl().command(&transfer).ok()?.output().ok()?.stderr).ok()?;
         error.contains("did not catch up").then_some(error)
     })?;
     ensure!(refusal.contains("add `synchronous = true`"), "{refusal}");
     ensure!(fleet.wait_for_state("logs/0", "ready", "")? == leader);
-    let health = fleet.ctl("cluster health")?;
+    let health = fleet.ctl().until_ok("cluster health")?;
     ensure!(!health.contains("suspect"), "{health}");
 
     // Each attempt of the center would stop the writes again.
     let count_stops = || fleet.logs().matches("logs/0: stopped").count();
     let before = count_stops();
-    fleet.ctl(&format!("broker drain {leader}"))?;
+    fleet.ctl().until_ok(&format!("broker drain {leader}"))?;
     outlast(6);
     ensure!(count_stops() <= before + 1, "{}", fleet.logs());
     Ok(())
@@ -83,7 +86,7 @@ fn record_that_may_be_acknowledged_keeps_the_leader_and_blames_no_broker() -> Re
 fn fence_in_the_environment_holds_until_a_transfer() -> Result<()> {
     let (fleet, first) = start()?;
     let fences = fleet.read("fences");
-    let mut put = fleet.ctl_command("kv put offset 100 --fenced")?;
+    let mut put = fleet.ctl().command("kv put offset 100 --fenced")?;
     assert_eq!(put.output()?.status.code(), Some(2));
     put.envs(
         ["PLACEMENT_SESSION", "PLACEMENT_SHARD_FENCE"]
@@ -92,7 +95,9 @@ fn fence_in_the_environment_holds_until_a_transfer() -> Result<()> {
     );
     let output = put.output()?;
     ensure!(output.status.success(), "{output:?}");
-    fleet.ctl(&format!("shard transfer logs/0 --to {}", 3 - first))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("shard transfer logs/0 --to {}", 3 - first))?;
     fleet.wait_for_state("logs/0", "ready", "")?;
     let refusal = String::from_utf8(put.output()?.stderr)?;
     ensure!(refusal.contains("not applied"), "{refusal}");

@@ -38,14 +38,14 @@ fn survives(hook: &str, fault: &str, error: &str) -> Result<()> {
     let faulty = if hook == "lead" { 3 - owner } else { owner };
     fs::write(fleet.path(format!("data{faulty}/fault.{hook}")), fault)?;
     if hook != "status" {
-        fleet.ctl(&format!("node drain {owner}"))?;
+        fleet.ctl().until_ok(&format!("node drain {owner}"))?;
     }
     let log = format!("node{faulty}.out");
     fleet.wait_for_text(&log, error)?;
     if hook == "lead" {
         fleet.wait_for_text(&log, "giving up all shards")?;
-        fleet.ctl(&format!("node undrain {owner}"))?;
-        fleet.ctl(&format!("node drain {faulty}"))?;
+        fleet.ctl().until_ok(&format!("node undrain {owner}"))?;
+        fleet.ctl().until_ok(&format!("node drain {faulty}"))?;
     }
     fleet.wait_for_work(1, &[faulty])?;
     fleet.check_single_owner()
@@ -93,10 +93,10 @@ fn lead_hook_that_was_cut_off_stays_in_doubt_after_a_retry() -> Result<()> {
     let next = 3 - owner;
     let log = format!("node{next}.out");
     fs::write(fleet.path(format!("data{next}/fault.lead")), "hang-once")?;
-    fleet.ctl(&format!("node drain {owner}"))?;
+    fleet.ctl().until_ok(&format!("node drain {owner}"))?;
     fleet.wait_for_text(&log, "jobs/0: leading in epoch")?;
-    fleet.ctl(&format!("node undrain {owner}"))?;
-    fleet.ctl(&format!("node drain {next}"))?;
+    fleet.ctl().until_ok(&format!("node undrain {owner}"))?;
+    fleet.ctl().until_ok(&format!("node drain {next}"))?;
     fleet.wait_for_work(1, &[next])?;
     fleet.wait_for_text(&log, "may still act on a lead hook that did not finish")?;
     fleet.check_single_owner()
@@ -145,17 +145,21 @@ fn paused_agent_loses_its_program_before_another_leads() -> Result<()> {
 #[test]
 fn replica_is_dropped_before_its_name_is_reused() -> Result<()> {
     let (mut fleet, _) = start(1)?;
-    fleet.ctl("group create logs --shards 1 --replicas 1")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 1 --replicas 1")?;
     fleet.wait_for_text("data1/calls", "lead logs/0")?;
     fleet.process(1).signal(Signal::Terminate)?;
     ensure!(fleet.process(1).wait(DEADLINE)?.success());
-    fleet.ctl("group delete logs")?;
+    fleet.ctl().until_ok("group delete logs")?;
     fs::remove_file(fleet.path("data1/calls"))?;
     // Keeps the old replica until the new shard has been assigned.
     fs::write(fleet.path("data1/fault.drop"), "fail")?;
     fleet.start_agent(1, &[])?;
     fleet.wait_for_text("data1/calls", "drop logs/0")?;
-    fleet.ctl("group create logs --shards 1 --replicas 1")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 1 --replicas 1")?;
     let attempts = || fleet.read("data1/calls").matches("drop logs/0").count();
     let enough = attempts() + 2;
     wait::until("more attempts", DEADLINE, || {

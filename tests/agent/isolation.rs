@@ -47,17 +47,23 @@ fn slow_hooks_hold_up_neither_other_shards_nor_their_own_transfer() -> Result<()
         [[ $PLACEMENT_HOOK$PLACEMENT_GROUP != followlogs && $PLACEMENT_HOOK$PLACEMENT_SHARD != leadjobs/0 ]] ||
         { echo started >>slow$PLACEMENT_NODE; exec sleep 300; }"#;
     let fleet = Fleet::with_script(2, &format!("{HOOKS}timing.hook_ms = 600000"), script)?;
-    fleet.ctl("group create logs --shards 40 --replicas 2")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 40 --replicas 2")?;
     // Each broker follows half of the shards.
     for file in ["slow1", "slow2"] {
         fleet.wait_for_text(file, &"started\n".repeat(20))?;
     }
-    fleet.ctl("group create other --shards 2 --replicas 2")?;
+    fleet
+        .ctl()
+        .until_ok("group create other --shards 2 --replicas 2")?;
     fleet.wait_for_text("node1.out", ": following")?;
     fleet.create_jobs(2, 2)?;
     fleet.wait_for_state("jobs/1", "ready", "")?;
     let next = 3 - fleet.wait_for_state("jobs/0", "starting", "")?;
-    fleet.ctl(&format!("shard transfer jobs/0 --to {next}"))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("shard transfer jobs/0 --to {next}"))?;
     fleet.wait_for("shards/jobs/0", |it| it["leader"] == next)?;
     check_never_restarted(&fleet)
 }
@@ -65,13 +71,17 @@ fn slow_hooks_hold_up_neither_other_shards_nor_their_own_transfer() -> Result<()
 #[test]
 fn follower_without_status_is_restarted_only_when_it_has_to_lead() -> Result<()> {
     let fleet = Fleet::with_script(2, HOOKS, "[[ ! -e busy$PLACEMENT_NODE ]] || await never")?;
-    fleet.ctl("group create logs --shards 1 --replicas 2")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 1 --replicas 2")?;
     let follower = 3 - fleet.wait_for_state("logs/0", "ready", "")?;
     fleet.touch(&format!("busy{follower}"))?;
     outlast(8);
     check_never_restarted(&fleet)?;
     fleet.wait_for_state("logs/0", "starting", "the status hook")?;
-    fleet.ctl(&format!("shard transfer logs/0 --to {follower}"))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("shard transfer logs/0 --to {follower}"))?;
     fleet.wait_for_text(&format!("node{follower}.out"), "giving up all shards")
 }
 
@@ -80,7 +90,7 @@ fn status_hook_gets_more_names_than_one_variable_holds() -> Result<()> {
     let script = r#"[[ $PLACEMENT_HOOK == status ]] || exit 0; grep -o '/[0-9]*$' <<<"$PLACEMENT_SHARDS" >>names; true"#;
     let hooks = HOOKS.replace(r#"lead = ["./run.sh"]"#, r#"lead = ["true"]"#);
     let fleet = Fleet::with_script(1, &format!("{hooks}timing.failure_ms = 20000"), script)?;
-    fleet.ctl(&format!(
+    fleet.ctl().until_ok(&format!(
         "group create {} --shards 560 --mode assignment",
         "n".repeat(245)
     ))?;
@@ -95,7 +105,7 @@ fn slow_stop_is_honored_and_delays_only_its_own_shard() -> Result<()> {
     let fleet = Fleet::with_script(2, &format!("{WORKER}timing.stop_ms = 120000"), script)?;
     fleet.create_jobs(2, 4)?;
     let owner = fleet.wait_for_work(4, &[])?[0].node;
-    fleet.ctl(&format!("node drain {owner}"))?;
+    fleet.ctl().until_ok(&format!("node drain {owner}"))?;
     fleet.wait_for_work(3, &[owner])?;
     // Longer than the three leases after which a broker that confirms nothing is fenced.
     outlast(10);
@@ -114,7 +124,9 @@ fn failing_hooks_of_one_shard_leave_the_others_alone() -> Result<()> {
     let next = 3 - owner;
     fleet.touch(&format!("fail.stop{owner}"))?;
     fleet.touch(&format!("fail.lead{next}"))?;
-    fleet.ctl(&format!("shard transfer jobs/0 --to {next}"))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("shard transfer jobs/0 --to {next}"))?;
     ensure!(fleet.wait_for_state("jobs/0", "failing", "the cause")? == 0);
     std::fs::remove_file(fleet.path(format!("fail.stop{owner}")))?;
     ensure!(fleet.wait_for_state("jobs/0", "ready", "")? == owner);

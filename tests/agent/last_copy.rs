@@ -26,8 +26,8 @@ fn start_with(replicas: u32, timing: &str) -> Result<(Fleet, u32, u32)> {
         &format!("{hooks}{timing}timing.lag_ms = 2000"),
         SCRIPT,
     )?;
-    fleet.ctl("cluster balance manual")?;
-    fleet.ctl(&format!(
+    fleet.ctl().until_ok("cluster balance manual")?;
+    fleet.ctl().until_ok(&format!(
         "group create logs --shards 1 --replicas {replicas}"
     ))?;
     let leader = fleet.wait_for_state("logs/0", "ready", "")?;
@@ -101,7 +101,9 @@ fn nothing_is_adopted_from_a_program_that_reports_no_data() -> Result<()> {
     let fleet = Fleet::with_script(2, HOOKS, SCRIPT)?;
     let status = |has_data| format!(r#"{{"shards": {{"logs/0": {{"has_data": {has_data}}}}}}}"#);
     fs::write(fleet.path("status1"), status(false))?;
-    fleet.ctl("group create logs --shards 1 --replicas 2 --adopt-from 1")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 1 --replicas 2 --adopt-from 1")?;
     fleet.wait_for_state("logs/0", "failing", "its program reports none")?;
     ensure!(!fleet.logs().contains("leading"));
     fs::write(fleet.path("status1"), status(true))?;
@@ -117,7 +119,7 @@ fn start_slow(replicas: u32, on_signal: &str) -> Result<(Fleet, u32)> {
         &format!("{hooks}timing.shutdown_ms = 3000"),
         &script,
     )?;
-    fleet.ctl(&format!(
+    fleet.ctl().until_ok(&format!(
         "group create logs --shards 1 --replicas {replicas}"
     ))?;
     let leader = fleet.wait_for_state("logs/0", "ready", "")?;
@@ -170,7 +172,9 @@ fn panic_in_the_agent_keeps_the_program() -> Result<()> {
     agent.args(["--node=1", "--data=data1", "--address=127.0.0.1:1"]);
     agent.env("PLACEMENT_TEST_PANIC_FILE", "panic");
     fleet.start(1, agent)?;
-    fleet.ctl("group create logs --shards 1 --replicas 1")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 1 --replicas 1")?;
     fleet.wait_for_state("logs/0", "ready", "")?;
     let program = fleet.pid("pid1")?;
     fleet.touch("panic")?;

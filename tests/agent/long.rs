@@ -67,7 +67,7 @@ fn wait_writable(fleet: &Fleet, shards: u64) -> Result<()> {
 #[ignore = "takes minutes: make agent-test"]
 fn ten_thousand_replicas_are_served_again_after_a_crash() -> Result<()> {
     let mut fleet = Fleet::with_script(1, &format!("{HOOKS}durable = true"), "true")?;
-    fleet.ctl(&format!(
+    fleet.ctl().until_ok(&format!(
         "group create {} --shards 10000 --replicas 1",
         "n".repeat(245)
     ))?;

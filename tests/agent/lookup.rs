@@ -108,7 +108,7 @@ async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart
         })?;
         assert_eq!(found["replicas"][0]["address"], address);
         assert_eq!(
-            fleet.ctl("locate jobs a/+")?.trim(),
+            fleet.ctl().until_ok("locate jobs a/+")?.trim(),
             all[shard_of(b"a/+", 6).unwrap() as usize]
         );
         resolves_to(
@@ -140,7 +140,7 @@ async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart
             fleet.center.restart()?;
         }
     }
-    fleet.ctl("group delete jobs")?;
+    fleet.ctl().until_ok("group delete jobs")?;
     wait::until("an empty table", DEADLINE, || {
         table.locate("a").is_none().then_some(())
     })?;
@@ -175,7 +175,7 @@ fn drain_is_blocked_when_the_ports_run_out() -> Result<()> {
     fleet.start_agent(1, &["--address=127.0.0.1:61500-61509"])?;
     fleet.start_agent(2, &["--address=127.0.0.1:61510-61512"])?;
     fleet.create_jobs(2, 4)?;
-    fleet.ctl("broker drain 1")?;
+    fleet.ctl().until_ok("broker drain 1")?;
     fleet.wait_for("health", |it| it.to_string().contains("replica cap"))?;
     addresses(&fleet, 0).map(drop)
 }
@@ -196,7 +196,7 @@ fn dns_has_only_the_healthy_instances_of_a_service() -> Result<()> {
         ..Options::default()
     };
     let fleet = Fleet::under(Server::start(harness::Kind::Center, options)?)?;
-    fleet.ctl("cluster create worker:main")?;
+    fleet.ctl().until_ok("cluster create worker:main")?;
     let set = put_web(
         &fleet,
         "",
@@ -234,7 +234,9 @@ fn misspelled_check_is_explained() -> Result<()> {
 fn locate_names_its_limit_on_keys() -> Result<()> {
     let fleet = Fleet::with_script(1, WORKER, "work")?;
     fleet.create_jobs(1, 1)?;
-    fleet.ctl(&format!("locate jobs {}", "/".repeat(4096)))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("locate jobs {}", "/".repeat(4096)))?;
     let output = fleet
         .center
         .ctl()
@@ -256,7 +258,9 @@ fn first_address_waits_for_every_member_and_dns_for_a_quorum() -> Result<()> {
     fleet.start_agent(1, &[])?;
     fleet.wait_serving(1)?;
     // The first rules or assignment group of a center need every member too.
-    fleet.ctl("load settings --tolerance-percent 20")?;
+    fleet
+        .ctl()
+        .until_ok("load settings --tolerance-percent 20")?;
     fleet.center.kill(3)?;
     fleet.center.leader_among(&[1, 2], DEADLINE)?;
     fleet.create_jobs(1, 1)?;
@@ -367,10 +371,14 @@ fn health_checks_follow_the_role_and_the_lease() -> Result<()> {
     )?;
     fleet.start_agent(2, &["--address=127.0.0.1:2", &health(second)])?;
     fleet.wait_serving(2)?;
-    fleet.ctl("cluster balance manual")?;
-    fleet.ctl("group create secret --shards 1 --replicas 2")?;
+    fleet.ctl().until_ok("cluster balance manual")?;
+    fleet
+        .ctl()
+        .until_ok("group create secret --shards 1 --replicas 2")?;
     for (node, leader, follower) in [(2, second, first), (1, first, second)] {
-        fleet.ctl(&format!("shard transfer secret/0 --to {node}"))?;
+        fleet
+            .ctl()
+            .until_ok(&format!("shard transfer secret/0 --to {node}"))?;
         answers(leader, "OPTIONS /leader/secret/0", "", "200")?;
         assert!(
             http(follower, "GET /leader/secret/0", "")

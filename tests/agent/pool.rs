@@ -35,7 +35,8 @@ fn workers_need_no_id_and_register_anew_when_forgotten() -> Result<()> {
     fleet.create_jobs(4, 4)?;
     let host = fleet.wait_for("nodes", |_| true)?["nodes"][0]["alias"].clone();
     let refusal = fleet
-        .ctl_command(&format!(
+        .ctl()
+        .command(&format!(
             "broker cordon {}",
             host.as_str().unwrap_or_default()
         ))?
@@ -68,7 +69,9 @@ fn caps_and_port_ranges_hold_and_the_highest_priority_runs() -> Result<()> {
     let [port] = harness::ports::several()?;
     fleet.start_agent(1, &["--max-replicas=3"])?;
     fleet.create_jobs(1, 2)?;
-    fleet.ctl("group create urgent --mode assignment --shards 1 --priority 9")?;
+    fleet
+        .ctl()
+        .until_ok("group create urgent --mode assignment --shards 1 --priority 9")?;
     fleet.start_agent(2, &[&format!("--address=127.0.0.1:{port}-{port}")])?;
     fleet.wait_serving(2)?;
 
@@ -81,7 +84,7 @@ fn caps_and_port_ranges_hold_and_the_highest_priority_runs() -> Result<()> {
     ensure!(metric(&fleet, "placement_pool_utilization_ratio", "slots")? == 3.0);
     ensure!(!fleet.logs().contains("no port from"), "{}", fleet.logs());
 
-    fleet.ctl("group update jobs --shards 3")?;
+    fleet.ctl().until_ok("group update jobs --shards 3")?;
     fleet.start_worker(3, &["--max-replicas=2"])?;
     fleet.wait_for("health", |health| {
         health["writable"] == 3
@@ -98,7 +101,7 @@ fn a_deleted_temporary_directory_is_created_again() -> Result<()> {
     fleet.start_worker(1, &[])?;
     fleet.create_jobs(1, 1)?;
     fleet.wait_for_work(1, &[])?;
-    fleet.ctl("group update jobs --shards 2")?;
+    fleet.ctl().until_ok("group update jobs --shards 2")?;
     fleet.wait_for_work(2, &[]).map(drop)
 }
 
@@ -108,7 +111,10 @@ fn rack_and_labels_reach_the_rules() -> Result<()> {
     fleet.start_worker(1, &[])?;
     let plain = fleet.wait_for_exactly(1)?[0];
     fleet.start_worker(2, &["--rack=r2", "--zone=z2", "--label=gpu=yes"])?;
-    fleet.ctl("group create jobs --mode assignment --shards 2 --require rack=r2 --require zone=z2 --require gpu=yes")?;
+    fleet.ctl().until_ok(
+        "group create jobs --mode assignment --shards 2 --require rack=r2 --require zone=z2 \
+         --require gpu=yes",
+    )?;
     fleet.wait_for_work(2, &[plain as u32]).map(drop)
 }
 
@@ -126,8 +132,10 @@ fn cpu_and_memory_of_whole_process_trees_are_measured() -> Result<()> {
     let mut fleet = Fleet::with_script(0, WORKER, COSTLY)?;
     fleet.start_worker(1, &["--cpu=1500m", "--memory=1GiB"])?;
     fleet.create_jobs(1, 2)?;
-    fleet.ctl("load settings --report-interval-ms 1000")?;
-    fleet.ctl("cluster balance manual")?;
+    fleet
+        .ctl()
+        .until_ok("load settings --report-interval-ms 1000")?;
+    fleet.ctl().until_ok("cluster balance manual")?;
     fleet.start_agent(2, &[])?;
     let load = fleet.wait_for("load", |load| {
         let used = |name: &str, resource: &str| {
@@ -161,20 +169,26 @@ fn statuses_name_a_slow_stop_a_cap_and_a_pause() -> Result<()> {
     fleet.create_jobs(2, 1)?;
     let old = fleet.wait_for_state("jobs/0", "ready", "")?;
     let new = 3 - old;
-    let said = fleet.ctl(&format!("shard transfer jobs/0 --to {new}"))?;
+    let said = fleet
+        .ctl()
+        .until_ok(&format!("shard transfer jobs/0 --to {new}"))?;
     ensure!(
         said.contains(&format!("until broker {old} has stopped")),
         "{said}"
     );
     fleet.touch("released")?;
-    fleet.ctl(&format!("broker caps {old} --replicas 0"))?;
-    fleet.ctl(&format!("broker maintenance {new} --minutes 5"))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("broker caps {old} --replicas 0"))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("broker maintenance {new} --minutes 5"))?;
     fleet.wait_for("health", |health| {
         health
             .to_string()
             .contains(&format!("raise the replica cap of broker {old}"))
     })?;
-    fleet.ctl("cluster pause-moves")?;
+    fleet.ctl().until_ok("cluster pause-moves")?;
     fleet
         .wait_for("health", |health| {
             problems(health).iter().any(|code| *code == "paused")

@@ -16,7 +16,7 @@ fn crash_loop_moves_the_shard_and_shows_while_it_fails_everywhere() -> Result<()
         "{health}"
     );
     fleet.wait_for_state("jobs/0", "failing", "exit status: 7")?;
-    let listed = fleet.ctl("shard list")?;
+    let listed = fleet.ctl().until_ok("shard list")?;
     ensure!(
         listed.contains("STATE") && listed.contains("ready"),
         "{listed}"
@@ -33,7 +33,7 @@ fn drain_is_done_when_the_next_owner_is_ready() -> Result<()> {
     let owner = fleet.wait_for_state("jobs/0", "starting", "warming up")?;
     fleet.touch(&format!("ready{owner}"))?;
     fleet.wait_for("health", |it| it["healthy"] == true)?;
-    fleet.ctl(&format!("node drain {owner}"))?;
+    fleet.ctl().until_ok(&format!("node drain {owner}"))?;
     fleet.wait_for_work(1, &[owner])?;
     fleet.wait_for("intents", |it| it["intents"][0]["state"] == "progressing")?;
     fleet.touch(&format!("ready{}", 3 - owner))?;
@@ -46,8 +46,12 @@ fn drain_is_done_when_the_next_owner_is_ready() -> Result<()> {
 fn disk_holds_at_least_its_shards() -> Result<()> {
     let script = r#"echo '{"capacity": {"disk_bytes": 1000}, "shards": {"logs/0": {"load": {"disk_bytes": 950}}}}'"#;
     let fleet = Fleet::with_script(1, HOOKS, script)?;
-    fleet.ctl("load settings --report-interval-ms 500")?;
-    fleet.ctl("group create logs --shards 1 --replicas 1")?;
+    fleet
+        .ctl()
+        .until_ok("load settings --report-interval-ms 500")?;
+    fleet
+        .ctl()
+        .until_ok("group create logs --shards 1 --replicas 1")?;
     fleet
         .wait_for("load", |it| it["nodes"][0]["watermark"] == "high")
         .map(drop)
@@ -86,7 +90,7 @@ fn drain_is_blocked_when_its_target_dies_before_it_is_ready() -> Result<()> {
     let mut fleet = Fleet::with_script(2, &format!("{WORKER}hooks.ready = [\"false\"]"), "work")?;
     fleet.create_jobs(2, 1)?;
     let owner = fleet.wait_for_work(1, &[])?[0].node;
-    fleet.ctl(&format!("node drain {owner}"))?;
+    fleet.ctl().until_ok(&format!("node drain {owner}"))?;
     fleet.wait_for_work(1, &[owner])?;
     fleet.process(3 - owner).kill()?;
     fleet
@@ -100,16 +104,20 @@ fn drain_is_blocked_when_its_target_dies_before_it_is_ready() -> Result<()> {
 fn broken_worker_of_a_full_pool_is_drained_although_a_job_then_waits() -> Result<()> {
     let script = "while [[ ! -e broken$PLACEMENT_NODE ]]; do sleep 0.1; done; exit 7";
     let fleet = Fleet::with_script(2, &format!("{WORKER}max_replicas = 1"), script)?;
-    fleet.ctl("group create urgent --mode assignment --shards 1 --priority 9")?;
+    fleet
+        .ctl()
+        .until_ok("group create urgent --mode assignment --shards 1 --priority 9")?;
     fleet.create_jobs(2, 1)?;
     let broken = fleet.wait_for_state("urgent/0", "ready", "")?;
     fleet.wait_for_state("jobs/0", "ready", "")?;
     fleet.touch(&format!("broken{broken}"))?;
     fleet.wait_for("shards/urgent/0", |shard| shard["leader"] == 3 - broken)?;
     fleet.wait_for("shards/jobs/0", |shard| shard["leader"] == broken)?;
-    fleet.ctl(&format!("broker drain {broken}"))?;
+    fleet.ctl().until_ok(&format!("broker drain {broken}"))?;
     fleet.wait_for("shards/jobs/0", |shard| shard["leader"].is_null())?;
-    fleet.ctl(&format!("broker drain {broken} --wait"))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("broker drain {broken} --wait"))?;
     fleet
         .wait_for("health", |health| {
             health.to_string().contains("no_capacity")

@@ -21,9 +21,9 @@ fn roll_out_crash(condition: &str) -> Result<usize> {
     fleet.create_jobs(4, 8)?;
     fleet.wait_for("health", |health| health["writable"] == 8)?;
     fleet.touch("new")?;
-    let output = fleet.ctl_command("restart start --wait")?.output()?;
+    let output = fleet.ctl().command("restart start --wait")?.output()?;
     ensure!(output.status.code() == Some(1), "{output:?}");
-    let listed = fleet.ctl("restart list")?;
+    let listed = fleet.ctl().until_ok("restart list")?;
     ensure!(
         listed.contains("blocked")
             && listed.contains("has failed")
@@ -68,7 +68,7 @@ fn restart_goes_on_after_a_worker_is_scaled_in_during_its_turn() -> Result<()> {
     }
     fleet.create_jobs(3, 3)?;
     fleet.wait_for("health", |health| health["writable"] == 3)?;
-    fleet.ctl("restart start")?;
+    fleet.ctl().until_ok("restart start")?;
     fleet.wait_for_text("node1.out", "handing over")?;
     fleet.process(1).signal(Signal::Terminate)?;
     fleet.touch("released")?;
@@ -93,7 +93,7 @@ fn job_that_exits_after_every_long_run_is_counted_and_reported() -> Result<()> {
             "jobs/0 has failed 3 times in a row, last on broker 1",
         )
     })?;
-    ensure!(fleet.ctl("shard list")?.contains("RESTARTS"));
+    ensure!(fleet.ctl().until_ok("shard list")?.contains("RESTARTS"));
     Ok(())
 }
 
@@ -112,7 +112,7 @@ fn stopping_a_worker_whose_release_has_failed_does_not_pass_for_scaling_in() -> 
     fleet.create_jobs(3, 3)?;
     fleet.wait_for("health", |health| health["writable"] == 3)?;
     fleet.touch(&format!("new{first}"))?;
-    fleet.ctl("restart start")?;
+    fleet.ctl().until_ok("restart start")?;
     fleet.wait_for("restarts", |all| {
         all["restarts"][0]["blocked_by"]
             .to_string()

@@ -110,7 +110,9 @@ fn group_with_one_replica_gets_a_warning() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.configure(PER_SHARD)?;
     fleet.start_agent(1, &[])?;
-    fleet.ctl("group create jobs --shards 1 --replicas 1")?;
+    fleet
+        .ctl()
+        .until_ok("group create jobs --shards 1 --replicas 1")?;
     fleet.wait_for_work(1, &[])?;
     let log = fleet.read("node1.out");
     ensure!(log.contains("create it with `--mode assignment`"), "{log}");
@@ -124,7 +126,9 @@ fn removed_broker_stops_its_processes_and_exits() -> Result<()> {
     (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
     fleet.create_jobs(2, 1)?;
     let owner = fleet.wait_for_work(1, &[])?[0].node;
-    fleet.ctl(&format!("node remove {owner} --force"))?;
+    fleet
+        .ctl()
+        .until_ok(&format!("node remove {owner} --force"))?;
     ensure!(fleet.process(owner).wait(DEADLINE)?.code() == Some(1));
     fleet.wait_for_text(&format!("node{owner}.out"), "the registration has ended")?;
     fleet.wait_for_work(1, &[owner])?;

@@ -5,7 +5,6 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::Output;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -81,15 +80,12 @@ impl Certificates {
         )
     }
 
-    /// Runs `placement-ctl` as a client with this certificate.
-    fn ctl(&self, server: &Server, client: Option<&str>, arguments: &[&str]) -> Result<Output> {
-        let mut command = Ctl::of(&[server]).command("")?;
-        command.args(["--cacert", &self.text("client-ca.crt")]);
-        if let Some(client) = client {
-            command.args(["--cert", &self.text(&format!("{client}.crt"))]);
-            command.args(["--key", &self.text(&format!("{client}.key"))]);
+    fn flags(&self, client: Option<&str>) -> Vec<String> {
+        let mut flags = vec![format!("--cacert={}", self.text("client-ca.crt"))];
+        if let Some(stem) = client.map(|client| self.text(client)) {
+            flags.extend([format!("--cert={stem}.crt"), format!("--key={stem}.key")]);
         }
-        Ok(command.args(arguments).output()?)
+        flags
     }
 
     async fn connect(&self, endpoint: &str) -> Result<Channel> {
@@ -126,7 +122,13 @@ fn invalid_certificates_are_rejected_on_both_ports() -> Result<()> {
     let put = ["kv", "put", "color", "blue"];
     let members = ["member", "list"];
     let is_served = |client: Option<&str>| -> Result<[bool; 2]> {
-        let answered = |arguments: &[&str]| certificates.ctl(&server, client, arguments);
+        let answered = |arguments: &[&str]| {
+            server
+                .ctl()
+                .flags(certificates.flags(client))
+                .with_args(arguments)
+                .output()
+        };
         Ok([
             answered(&put)?.status.success(),
             answered(&members)?.status.success(),
@@ -156,7 +158,13 @@ fn invalid_certificates_are_rejected_on_both_ports() -> Result<()> {
     };
     wait::until("the new list", DEADLINE, || taken().then_some(()))?;
     let is_served = |client: &str| -> Result<[bool; 2]> {
-        let answered = |arguments: &[&str]| certificates.ctl(&server, Some(client), arguments);
+        let answered = |arguments: &[&str]| {
+            server
+                .ctl()
+                .flags(certificates.flags(Some(client)))
+                .with_args(arguments)
+                .output()
+        };
         Ok([
             answered(&put)?.status.success(),
             answered(&members)?.status.success(),
@@ -245,7 +253,11 @@ fn certificate_authenticates_user_by_common_name() -> Result<()> {
     ];
     for (client, line, is_allowed) in steps {
         let arguments: Vec<&str> = line.split(' ').collect();
-        let output = certificates.ctl(&server, Some(client), &arguments)?;
+        let output = server
+            .ctl()
+            .flags(certificates.flags(Some(client)))
+            .with_args(&arguments)
+            .output()?;
         let is_right = output.status.success() == is_allowed;
         ensure!(is_right, "{client}: {line}: {output:?}");
     }

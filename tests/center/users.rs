@@ -1,7 +1,6 @@
 //! Users and roles with real processes: the documented procedure, a cluster, and a login flood.
 
 use std::path::Path;
-use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -25,24 +24,9 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn ctl(&self, line: &str, input: &str) -> Result<Output> {
-        let mut command = self.server.ctl().command(line)?;
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        let mut child = command.spawn().context("start placement-ctl")?;
-        if let Some(mut stdin) = child.stdin.take() {
-            use std::io::Write;
-            // A command with invalid arguments exits without reading its input.
-            let _ = stdin.write_all(input.as_bytes());
-        }
-        child.wait_with_output().context("wait for placement-ctl")
-    }
-
     /// Runs a command line that must exit with `code`, and returns its output.
     fn expect(&self, code: i32, line: &str, input: &str) -> Result<String> {
-        let output = self.ctl(line, input)?;
+        let output = self.server.ctl().output_with(line, input)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::administration::Server;
 use super::brokers::{CLUSTER, NODE};
+use super::process::run;
 use super::process::text;
 
 /// A center with open access and these brokers in the second of its clusters; `null` makes the node list fail.
@@ -61,7 +62,7 @@ fn script_is_warned_about_brokers_at_risk_and_continues() {
         { "id": 6, "state": "serving", "user": "root" },
         { "id": 7, "state": "fenced", "user": null },
     ]));
-    let output = server.ctl(&["access", "restrict"]);
+    let output = run(&mut server.ctl().with_args(&["access", "restrict"]));
     let rows = text(&output.stderr)
         .lines()
         .filter(|line| line.starts_with("a:"));

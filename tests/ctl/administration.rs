@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
+use harness::Ctl;
+
 use super::process::{Sandbox, TIMEOUT, run, run_with_input, text, write};
 
 /// Maximum number of unread requests.
@@ -44,9 +46,8 @@ impl Server {
         }
     }
 
-    pub fn ctl(&self, arguments: &[&str]) -> Output {
-        let endpoint = self.address.to_string();
-        run(ctl(arguments).env("PLACEMENT_CTL_HTTP_ENDPOINT", endpoint))
+    pub fn ctl(&self) -> Ctl {
+        Sandbox::new().ctl().http(self.address.to_string())
     }
 
     /// Runs a command on a pseudo-terminal, where `input` is typed. Both outputs arrive as the standard output.
@@ -119,11 +120,6 @@ fn serve_connection(
     // The client may have disconnected.
     let _ = reader.get_mut().write_all(response.as_bytes());
     true
-}
-
-fn ctl(arguments: &[&str]) -> Command {
-    let sandbox = Sandbox::new();
-    sandbox.ctl(arguments)
 }
 
 const MEMBER: &str = r#"{"id":2,"alias":"two","role":"voter","peer_address":"h:1","client_urls":["http://h:2"],
@@ -207,22 +203,25 @@ fn commands_send_expected_requests_and_print_responses() {
         ),
     ];
     for (arguments, request, shown) in cases {
-        let output = server.ctl(arguments);
+        let output = run(&mut server.ctl().with_args(arguments));
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
         assert_eq!(server.next_request(), *request);
         assert_eq!(text(&output.stdout), *shown, "{arguments:?}");
     }
-    let json = server.ctl(&["member", "list", "--output", "json"]).stdout;
+    let json = run(&mut server
+        .ctl()
+        .with_args(&["member", "list", "--output", "json"]))
+    .stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     assert_eq!(json["members"][0]["alias"], "two");
-    let all = server.ctl(&["status", "--all"]);
+    let all = run(&mut server.ctl().with_args(&["status", "--all"]));
     assert!(text(&all.stdout).contains("connection refused"), "{all:?}");
 }
 
 #[test]
 fn unsafe_restart_check_exits_with_failure() {
     let server = Server::start(api);
-    let output = server.ctl(&["member", "check", "3"]);
+    let output = run(&mut server.ctl().with_args(&["member", "check", "3"]));
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stdout).starts_with("may restart: no\n"));
     assert_eq!(
@@ -281,7 +280,7 @@ fn error_responses_are_reported_with_their_outcome() {
             format!("unexpected response from {address}: status 302"),
         ),
     ] {
-        let output = server.ctl(&["member", "remove", member]);
+        let output = run(&mut server.ctl().with_args(&["member", "remove", member]));
         assert_eq!(output.status.code(), Some(exit_code));
         let stderr = text(&output.stderr);
         assert!(
@@ -298,10 +297,16 @@ fn http_fails_over_to_next_endpoint() {
     let free = down.local_addr().expect("bound");
     drop(down);
     let both = format!("{free},{}", server.address);
-    let output = run(&mut ctl(&["member", "list", "--http-endpoint", &both]));
+    let output =
+        run(&mut Sandbox::new()
+            .ctl()
+            .with_args(&["member", "list", "--http-endpoint", &both]));
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let neither = format!("{free},{free}");
-    let output = run(&mut ctl(&["leader", "show", "--http-endpoint", &neither]));
+    let output =
+        run(&mut Sandbox::new()
+            .ctl()
+            .with_args(&["leader", "show", "--http-endpoint", &neither]));
     assert_eq!(output.status.code(), Some(1));
     let stderr = text(&output.stderr);
     let expected = format!(
@@ -315,7 +320,7 @@ fn http_fails_over_to_next_endpoint() {
 fn with_profiles(sandbox: &Sandbox, profiles: &str, arguments: &[&str]) -> Command {
     let file = sandbox.path("config.toml");
     write(&file, profiles);
-    let mut command = sandbox.ctl(arguments);
+    let mut command = sandbox.ctl().with_args(arguments);
     command
         .env_remove("PLACEMENT_CTL_ENDPOINT")
         .env("PLACEMENT_CTL_CONFIG", file)
@@ -386,7 +391,11 @@ fn unresponsive_server_times_out() {
         (["member", "list"].as_slice(), false),
         (&["member", "remove", "2"], true),
     ] {
-        let output = run(ctl(arguments).args(["--timeout=0.2", "--http-endpoint", &address]));
+        let output = run(Sandbox::new().ctl().with_args(arguments).args([
+            "--timeout=0.2",
+            "--http-endpoint",
+            &address,
+        ]));
         assert_eq!(output.status.code(), Some(1));
         let stderr = text(&output.stderr);
         assert!(stderr.contains("no response from"), "{stderr}");
@@ -409,7 +418,7 @@ fn invalid_usage_fails_before_any_request() {
         &["status", "--watch"],
         &["member", "list", "--http-endpoint", "nowhere"],
     ] {
-        let output = run(&mut ctl(arguments));
+        let output = run(&mut Sandbox::new().ctl().with_args(arguments));
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
     }
 }

@@ -6,7 +6,7 @@ use super::process::{Running, Sandbox, run, run_with_input, serving, text};
 fn keys_are_written_read_listed_and_deleted() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &[]);
-    let ctl = |arguments: &[&str]| run(&mut sandbox.ctl(arguments));
+    let ctl = |arguments: &[&str]| run(&mut sandbox.ctl().with_args(arguments));
 
     let put = ctl(&["kv", "put", "color", "blue"]);
     assert_eq!(
@@ -61,10 +61,19 @@ fn values_are_bytes() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &[]);
     let value: Vec<u8> = (0..=255).chain(*b"\r\n\0").collect();
-    let put = run_with_input(&mut sandbox.ctl(&["kv", "put", "all", "-"]), &value);
+    let put = run_with_input(
+        &mut sandbox.ctl().with_args(&["kv", "put", "all", "-"]),
+        &value,
+    );
     assert_eq!(put.status.code(), Some(0), "{}", text(&put.stderr));
-    assert_eq!(run(&mut sandbox.ctl(&["kv", "get", "all"])).stdout, value);
-    let json = run(&mut sandbox.ctl(&["kv", "get", "all", "--output", "json"])).stdout;
+    assert_eq!(
+        run(&mut sandbox.ctl().with_args(&["kv", "get", "all"])).stdout,
+        value
+    );
+    let json = run(&mut sandbox
+        .ctl()
+        .with_args(&["kv", "get", "all", "--output", "json"]))
+    .stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     assert!(
         json.get("value").is_none(),
@@ -75,7 +84,10 @@ fn values_are_bytes() {
             .as_str()
             .is_some_and(|base64| base64.starts_with("AAECAwQF"))
     );
-    let table = run(&mut sandbox.ctl(&["kv", "get", "all", "--output=table"])).stdout;
+    let table = run(&mut sandbox
+        .ctl()
+        .with_args(&["kv", "get", "all", "--output=table"]))
+    .stdout;
     assert!(
         text(&table).contains("\\u{1}") && text(&table).contains("\\xff\\r\\n"),
         "{}",
@@ -88,11 +100,14 @@ fn watched_values_are_bytes_too() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &[]);
     for value in [&b"a\\b\n"[..], b"\xff\0"] {
-        run_with_input(&mut sandbox.ctl(&["kv", "put", "k\t", "-"]), value);
+        run_with_input(
+            &mut sandbox.ctl().with_args(&["kv", "put", "k\t", "-"]),
+            value,
+        );
     }
-    run(&mut sandbox.ctl(&["kv", "del", "k\t"]));
+    run(&mut sandbox.ctl().with_args(&["kv", "del", "k\t"]));
     let arguments = ["kv", "watch", "--from=2", "--output=json"];
-    let mut watching = Running::start(&mut sandbox.ctl(&arguments));
+    let mut watching = Running::start(&mut sandbox.ctl().with_args(&arguments));
     let mut change = || -> serde_json::Value {
         let change: serde_json::Value = serde_json::from_str(&watching.line()).expect("JSON");
         assert_eq!(change["key"], "k\t", "{change}");
@@ -118,9 +133,14 @@ fn long_lists_come_in_pages_of_one_revision() {
         let url = format!("http://{}:8971/v1/kv/page%2F{number:03}", sandbox.address);
         agent.put(&url).send("v").expect("the key is written");
     }
-    let json =
-        run(&mut sandbox.ctl(&["kv", "list", "--prefix=page/", "--limit=0", "--output=json"]))
-            .stdout;
+    let json = run(&mut sandbox.ctl().with_args(&[
+        "kv",
+        "list",
+        "--prefix=page/",
+        "--limit=0",
+        "--output=json",
+    ]))
+    .stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     let items = json["items"].as_array().expect("a list");
     let keys: Vec<&str> = items
@@ -130,9 +150,14 @@ fn long_lists_come_in_pages_of_one_revision() {
     let expected: Vec<String> = (0..250).map(|number| format!("page/{number:03}")).collect();
     assert_eq!(keys, expected);
     assert_eq!(json["more"], false);
-    let some =
-        run(&mut sandbox.ctl(&["kv", "list", "--limit=120", "--keys-only", "--output=json"]))
-            .stdout;
+    let some = run(&mut sandbox.ctl().with_args(&[
+        "kv",
+        "list",
+        "--limit=120",
+        "--keys-only",
+        "--output=json",
+    ]))
+    .stdout;
     let some: serde_json::Value = serde_json::from_slice(&some).expect("JSON");
     assert_eq!(
         (some["items"].as_array().map(Vec::len), &some["more"]),
@@ -144,7 +169,7 @@ fn long_lists_come_in_pages_of_one_revision() {
 fn status_shows_the_member_and_its_cluster() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &["--node-alias=alpha"]);
-    let table = run(&mut sandbox.ctl(&["status"]));
+    let table = run(&mut sandbox.ctl().with_args(&["status"]));
     assert_eq!(table.status.code(), Some(0), "{}", text(&table.stderr));
     for expected in ["leader", "alpha", "in use", "8192.0 MiB"] {
         assert!(
@@ -153,7 +178,7 @@ fn status_shows_the_member_and_its_cluster() {
             text(&table.stdout)
         );
     }
-    let json = run(&mut sandbox.ctl(&["status", "--output", "json"])).stdout;
+    let json = run(&mut sandbox.ctl().with_args(&["status", "--output", "json"])).stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     assert_eq!(json["members"][0]["name"], "alpha");
     assert_eq!(json["leader"], json["member_id"]);
@@ -163,7 +188,9 @@ fn status_shows_the_member_and_its_cluster() {
 fn server_errors_are_passed_on() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &[]);
-    let future = run(&mut sandbox.ctl(&["kv", "get", "a", "--revision", "99"]));
+    let future = run(&mut sandbox
+        .ctl()
+        .with_args(&["kv", "get", "a", "--revision", "99"]));
     assert_eq!(future.status.code(), Some(1));
     let message = text(&future.stderr);
     assert!(
@@ -175,7 +202,7 @@ fn server_errors_are_passed_on() {
 #[test]
 fn unreachable_endpoint_error_suggests_a_remedy() {
     let sandbox = Sandbox::new();
-    let output = run(&mut sandbox.ctl(&["status"]));
+    let output = run(&mut sandbox.ctl().with_args(&["status"]));
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(
         text(&output.stderr),
@@ -196,7 +223,7 @@ fn unresponsive_server_times_out() {
         &["--timeout=0.2", "kv", "put", "a", "b"][..],
         &["--timeout=0.2", "status"],
     ] {
-        let output = run(&mut sandbox.ctl(arguments));
+        let output = run(&mut sandbox.ctl().with_args(arguments));
         assert_eq!(output.status.code(), Some(1));
         let message = text(&output.stderr);
         assert!(message.contains("within 200ms"), "{message}");
@@ -225,7 +252,7 @@ fn invalid_usage_exits_with_code_2() {
         &["--output", "xml", "status"],
     ];
     for arguments in table {
-        let output = run(&mut sandbox.ctl(arguments));
+        let output = run(&mut sandbox.ctl().with_args(arguments));
         assert_eq!(
             output.status.code(),
             Some(2),
@@ -235,7 +262,8 @@ fn invalid_usage_exits_with_code_2() {
         assert_ne!(output.stderr, b"", "{arguments:?}");
     }
     let output = run(sandbox
-        .ctl(&["status"])
+        .ctl()
+        .with_args(&["status"])
         .env("PLACEMENT_CTL_ENDPOINT", "a b"));
     assert_eq!(output.status.code(), Some(2));
 }
@@ -246,6 +274,13 @@ fn grpc_fails_over_to_next_endpoint() {
     let _server = serving(&sandbox, &[]);
     // Nothing listens on port 1.
     let endpoints = format!("{0}:1,{0}:8871", sandbox.address);
-    let put = run(&mut sandbox.ctl(&["--endpoint", &endpoints, "kv", "put", "color", "blue"]));
+    let put = run(&mut sandbox.ctl().with_args(&[
+        "--endpoint",
+        &endpoints,
+        "kv",
+        "put",
+        "color",
+        "blue",
+    ]));
     assert_eq!(put.status.code(), Some(0), "{}", text(&put.stderr));
 }

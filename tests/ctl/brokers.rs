@@ -2,6 +2,7 @@
 //! release lacks, unless a test needs them.
 
 use super::administration::{Canned, Server};
+use super::process::run;
 use super::process::text;
 
 pub const NODE: &str = r#"{"id":3,"alias":"three","state":"serving","cordoned":true,"labels":{"rack":"a","zone":""},
@@ -138,7 +139,7 @@ fn commands_send_expected_requests_and_print_responses() {
         let server = Server::start(api);
         let mut arguments: Vec<&str> = command.split(' ').collect();
         arguments.extend(["--cluster", "log:main"]);
-        let output = server.ctl(&arguments);
+        let output = run(&mut server.ctl().with_args(&arguments));
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
         assert_eq!(server.next_request(), format!("{method} {base}{request}"));
         assert_eq!(text(&output.stdout), shown, "{command}");
@@ -150,7 +151,7 @@ fn only_cluster_is_the_default_and_lists_are_paged() {
     let server = Server::start(api);
     let arguments = "shard list --limit 0 --node 3 --only under-replicated --output json";
     let arguments: Vec<&str> = arguments.split(' ').collect();
-    let output = server.ctl(&arguments);
+    let output = run(&mut server.ctl().with_args(&arguments));
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     assert_eq!(server.next_request(), "GET /v1/clusters");
     let shards: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -161,7 +162,10 @@ fn only_cluster_is_the_default_and_lists_are_paged() {
 #[test]
 fn broker_is_found_by_alias() {
     let server = Server::start(api);
-    let drained = server.ctl(&["node", "drain", "three", "--cluster", "log:main"]);
+    let drained =
+        run(&mut server
+            .ctl()
+            .with_args(&["node", "drain", "three", "--cluster", "log:main"]));
     let expected = format!("broker three is draining\n{BLOCKED}");
     assert_eq!(text(&drained.stdout), expected);
     assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");
@@ -169,7 +173,10 @@ fn broker_is_found_by_alias() {
         server.next_request(),
         "POST /v1/clusters/log%3Amain/nodes/3/drain"
     );
-    let wrong = server.ctl(&["node", "drain", "thre", "--cluster", "log:main"]);
+    let wrong =
+        run(&mut server
+            .ctl()
+            .with_args(&["node", "drain", "thre", "--cluster", "log:main"]));
     assert_eq!(wrong.status.code(), Some(3));
     assert!(
         text(&wrong.stderr).contains("did you mean three?"),
@@ -184,7 +191,7 @@ fn recover_requires_accepting_the_loss() {
     let base = "/v1/clusters/log%3Amain/shards/lost/0";
     let arguments = "shard recover lost/0 --copy 3 --cluster log:main";
     let mut arguments: Vec<&str> = arguments.split(' ').collect();
-    let refused = server.ctl(&arguments);
+    let refused = run(&mut server.ctl().with_args(&arguments));
     assert_eq!(refused.status.code(), Some(2));
     let message = text(&refused.stderr);
     assert!(message.contains("\n1       cannot take over"), "{message}");
@@ -192,7 +199,7 @@ fn recover_requires_accepting_the_loss() {
     assert_eq!(server.next_request(), format!("GET {base}/explain"));
     assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");
     arguments.push("--accept-loss");
-    let done = server.ctl(&arguments);
+    let done = run(&mut server.ctl().with_args(&arguments));
     assert_eq!(done.status.code(), Some(0), "{}", text(&done.stderr));
     assert_eq!(server.next_request(), format!("GET {base}/explain"));
     assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");
@@ -232,7 +239,7 @@ fn invalid_usage_gives_a_hint_before_any_request() {
     ] {
         let server = Server::start(|_| (500, "", String::new()));
         let arguments: Vec<&str> = arguments.split(' ').collect();
-        let output = server.ctl(&arguments);
+        let output = run(&mut server.ctl().with_args(&arguments));
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
         assert!(
             text(&output.stderr).contains(hint),

@@ -33,7 +33,7 @@ fn names_stay_text_in_tables_messages_and_json() {
         &[NAME],
     ];
     for arguments in commands {
-        let output = run(&mut sandbox.ctl(arguments));
+        let output = run(&mut sandbox.ctl().with_args(arguments));
         assert_escaped(text(&[output.stdout, output.stderr].concat()));
     }
 }
@@ -50,6 +50,10 @@ fn text_from_the_server_stays_text() {
             (409, "", failure.to_string())
         }
     });
-    assert_escaped(text(&server.ctl(&["member", "check", "2"]).stdout));
-    assert_escaped(text(&server.ctl(&["cluster", "list"]).stderr));
+    assert_escaped(text(
+        &run(&mut server.ctl().with_args(&["member", "check", "2"])).stdout,
+    ));
+    assert_escaped(text(
+        &run(&mut server.ctl().with_args(&["cluster", "list"])).stderr,
+    ));
 }

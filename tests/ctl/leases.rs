@@ -7,7 +7,7 @@ use super::process::{Running, Sandbox, run, serving, text};
 /// Runs a command that must succeed, and parses its output.
 fn json(sandbox: &Sandbox, line: &str) -> Value {
     let arguments: Vec<&str> = line.split(' ').chain(["-o", "json"]).collect();
-    let output = run(&mut sandbox.ctl(&arguments));
+    let output = run(&mut sandbox.ctl().with_args(&arguments));
     assert!(output.status.success(), "{line}: {}", text(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
@@ -35,7 +35,7 @@ fn key_is_deleted_with_its_lease() {
         &["lease", "renew", id][..],
         &["kv", "put", "a", "1", "--lease", id],
     ] {
-        let output = run(&mut sandbox.ctl(arguments));
+        let output = run(&mut sandbox.ctl().with_args(arguments));
         assert_eq!(output.status.code(), Some(3));
         assert!(
             text(&output.stderr).contains("lease not found"),
@@ -46,7 +46,11 @@ fn key_is_deleted_with_its_lease() {
     json(&sandbox, "kv put brief/other 1");
     let put = json(&sandbox, "kv put brief 1 --ttl 1");
     assert!(put["lease"].is_string(), "{put}");
-    let mut watch = Running::start(&mut sandbox.ctl(&["kv", "watch", "brief", "--from", "1"]));
+    let mut watch = Running::start(
+        &mut sandbox
+            .ctl()
+            .with_args(&["kv", "watch", "brief", "--from", "1"]),
+    );
     assert_eq!(watch.line(), format!("{} put brief 1", put["revision"]));
     assert!(watch.line().ends_with(" delete brief"));
 }
@@ -69,7 +73,7 @@ fn del_takes_a_prefix_and_needs_all_for_everything() {
         &["kv", "watch", "a", "--prefix", "b"],
     ];
     for arguments in wrong {
-        let output = run(&mut sandbox.ctl(arguments));
+        let output = run(&mut sandbox.ctl().with_args(arguments));
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
     }
     assert_eq!(json(&sandbox, "kv delete --prefix a/")["deleted"], 2);

@@ -71,12 +71,8 @@ impl Sandbox {
         command
     }
 
-    /// The client command, pointed at this sandbox.
-    pub fn ctl(&self, arguments: &[&str]) -> Command {
-        let ctl = Ctl::default().grpc(format!("{}:8871", self.address));
-        let mut command = ctl.command("").expect("it builds");
-        command.args(arguments);
-        command
+    pub fn ctl(&self) -> Ctl {
+        Ctl::default().grpc(format!("{}:8871", self.address))
     }
 }
 

@@ -4,7 +4,7 @@ use super::process::{Running, Sandbox, run, run_with_input, serving, text, write
 
 /// Runs the client with profiles as the only source of endpoints.
 fn by_profile(sandbox: &Sandbox, arguments: &[&str]) -> std::process::Command {
-    let mut command = sandbox.ctl(arguments);
+    let mut command = sandbox.ctl().with_args(arguments);
     command.env_remove("PLACEMENT_CTL_ENDPOINT");
     command.env("PLACEMENT_CTL_CONFIG", sandbox.path("config.toml"));
     command
@@ -53,14 +53,14 @@ fn a_watched_command_is_repeated_and_plain_in_a_pipe() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &[]);
     let arguments = ["watch", "--interval", "0.01", "kv", "list", "--limit", "5"];
-    let mut watching = Running::start(&mut sandbox.ctl(&arguments));
+    let mut watching = Running::start(&mut sandbox.ctl().with_args(&arguments));
     let first = watching.line();
     assert_eq!(first, "KEY  VALUE  VERSION  MODIFIED", "nothing but text");
     assert_eq!((watching.line(), watching.line()), (String::new(), first));
     watching.signal("INT");
     assert!(!watching.wait().success());
 
-    let removal = run(&mut sandbox.ctl(&["watch", "kv", "del", "a"]));
+    let removal = run(&mut sandbox.ctl().with_args(&["watch", "kv", "del", "a"]));
     assert_eq!(removal.status.code(), Some(2), "{}", text(&removal.stderr));
 }
 
@@ -69,7 +69,7 @@ fn the_shell_reads_commands() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &[]);
     let shell = |input: &str| {
-        let mut command = sandbox.ctl(&["shell"]);
+        let mut command = sandbox.ctl().with_args(&["shell"]);
         run_with_input(
             command.env("XDG_STATE_HOME", sandbox.path("state")),
             input.as_bytes(),
@@ -87,7 +87,9 @@ fn the_shell_reads_commands() {
         "a script stops at its first error"
     );
     assert_eq!(
-        run(&mut sandbox.ctl(&["kv", "get", "late"])).status.code(),
+        run(&mut sandbox.ctl().with_args(&["kv", "get", "late"]))
+            .status
+            .code(),
         Some(3)
     );
     assert_eq!(shell("kv 'put\n").status.code(), Some(2));
@@ -112,7 +114,7 @@ fn shell_on_a_terminal_completes_and_runs_every_pasted_line() {
     let output = run_with_input(&mut script, b"kv get absent\nkv pu\tcolor blue\nexit\n");
     assert!(output.status.success(), "{}", text(&output.stdout));
     assert_eq!(
-        run(&mut sandbox.ctl(&["kv", "get", "color"])).stdout,
+        run(&mut sandbox.ctl().with_args(&["kv", "get", "color"])).stdout,
         b"blue"
     );
     let history = std::fs::read_to_string(sandbox.path("state/placement-ctl/history"));
@@ -130,7 +132,8 @@ fn doctor_reports_healthy_and_stopped_center() {
     let doctor = |arguments: &[&str]| {
         let arguments = [&["doctor", "--conf", "node.toml"], arguments].concat();
         run(sandbox
-            .ctl(&arguments)
+            .ctl()
+            .with_args(&arguments)
             .current_dir(sandbox.directory.path()))
     };
     let found = doctor(&[]);
@@ -191,7 +194,7 @@ fn bench_reports_latencies_and_deletes_its_keys() {
             "--output",
             "json",
         ];
-        let output = run(&mut sandbox.ctl(&[&common, arguments].concat()));
+        let output = run(&mut sandbox.ctl().with_args(&[&common, arguments].concat()));
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
         serde_json::from_slice::<serde_json::Value>(&output.stdout).expect("JSON")
     };
@@ -211,7 +214,7 @@ fn bench_reports_latencies_and_deletes_its_keys() {
         (&closed["load"], closed["reads"].is_null()),
         (&"closed".into(), true)
     );
-    let left = run(&mut sandbox.ctl(&["kv", "list", "--keys-only"]));
+    let left = run(&mut sandbox.ctl().with_args(&["kv", "list", "--keys-only"]));
     assert_eq!(text(&left.stdout), "KEY\n");
 }
 
@@ -219,7 +222,7 @@ fn bench_reports_latencies_and_deletes_its_keys() {
 fn members_are_started_and_stopped_on_this_machine() {
     let sandbox = Sandbox::new();
     let folder = sandbox.path("cluster").display().to_string();
-    let ctl = |arguments: &[&str]| run(&mut sandbox.ctl(arguments));
+    let ctl = |arguments: &[&str]| run(&mut sandbox.ctl().with_args(arguments));
     let nothing = ctl(&["cluster", "stop", "--folder", &folder]);
     assert_eq!(nothing.status.code(), Some(1), "{}", text(&nothing.stderr));
     // The server rejects unknown flags, and its message is passed on.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::administration::Server;
 use super::brokers::{CLUSTER, NODE};
+use super::process::run;
 use super::process::{TIMEOUT, text};
 
 /// The fields whose values are enums.
@@ -76,7 +77,7 @@ fn proxy(center: &Cluster, rewrite: Rewrite) -> Result<Server> {
 
 #[track_caller]
 fn printed(server: &Server, line: &str) -> String {
-    let output = server.ctl(&line.split(' ').collect::<Vec<_>>());
+    let output = run(&mut server.ctl().with_args(&line.split(' ').collect::<Vec<_>>()));
     server.requests();
     assert!(output.status.success(), "{line}: {}", text(&output.stderr));
     text(&output.stdout).to_owned()
@@ -129,7 +130,7 @@ fn older_and_newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
     assert!(!printed(&older, "cluster health").contains("writable"));
 
     let wrong = proxy(&center, |fields| _ = fields.remove("cordoned"))?;
-    let output = wrong.ctl(&["broker", "list"]);
+    let output = run(&mut wrong.ctl().with_args(&["broker", "list"]));
     assert!(!output.status.success());
     assert!(
         text(&output.stderr).contains("nodes[0]: missing field `cordoned`"),
@@ -163,7 +164,7 @@ fn edits_replace_all_values_only_on_an_older_center() {
             (200, "", body.to_owned())
         });
         let arguments: Vec<_> = line.split(' ').chain(["--cluster", "log:main"]).collect();
-        let output = server.ctl(&arguments);
+        let output = run(&mut server.ctl().with_args(&arguments));
         assert_eq!(
             output.status.success(),
             replacement.is_some(),

@@ -24,7 +24,8 @@ fn certificates_passwords_profiles_and_scripts_are_read_in_every_form() {
         let ctl = |line: &str, input: &[u8]| {
             let output = run_with_input(
                 sandbox
-                    .ctl(&Vec::from_iter(line.split(' ')))
+                    .ctl()
+                    .with_args(&Vec::from_iter(line.split(' ')))
                     .current_dir(sandbox.path("")),
                 input,
             );

@@ -155,7 +155,7 @@ fn cluster_script_enables_tls_on_every_port() -> Result<()> {
     ensure!(started.contains("Clients: https://127.0.0.1"), "{started}");
     let shown = encrypted(&["status"])?;
     ensure!(shown.contains("  leader  "), "{shown}");
-    let plaintext = ctl(&ports[..3], &["kv", "get", "color"])?;
+    let plaintext = members_at(&ports[..3]).output("kv get color")?;
     ensure!(plaintext.status.code() == Some(1), "{plaintext:?}");
     let certs = |file: &str| dir.join("run/certs").join(file).display().to_string();
     let admin = [
@@ -172,25 +172,23 @@ fn cluster_script_enables_tls_on_every_port() -> Result<()> {
         "color",
         "blue",
     ];
-    printed(ctl(&ports[..3], &[&admin[..], &put].concat())?)?;
+    printed(
+        members_at(&ports[..3])
+            .with_args(&[&admin[..], &put].concat())
+            .output()?,
+    )?;
     Ok(())
 }
 
-/// Runs placement-ctl against the members with these ports.
-fn ctl(ports: &[u16], arguments: &[&str]) -> Result<Output> {
+/// Connects to the members with these ports.
+fn members_at(ports: &[u16]) -> Ctl {
     let endpoints = |at: usize| -> String {
         let addresses = ports
             .chunks(3)
             .map(|ports| format!("127.0.0.1:{}", ports[at]));
         addresses.collect::<Vec<_>>().join(",")
     };
-    Ctl::default()
-        .grpc(endpoints(0))
-        .http(endpoints(1))
-        .command("")?
-        .args(arguments)
-        .output()
-        .context("run placement-ctl")
+    Ctl::default().grpc(endpoints(0)).http(endpoints(1))
 }
 
 /// Checks that a command succeeded and returns its standard output.
@@ -206,23 +204,23 @@ fn documented_member_add_and_remove_works() -> Result<()> {
     let ports = write_configs(dir)?;
     let _stop = StopAtEnd(dir);
     printed(cluster_script(dir, &["start"])?)?;
-    printed(ctl(&ports, &["kv", "put", "color", "blue"])?)?;
+    printed(members_at(&ports).output("kv put color blue")?)?;
 
     printed(cluster_script(dir, &["start", "4"])?)?;
     // Returns when all members have caught up and are voters.
-    printed(ctl(&ports, &["status", "--all", "--watch"])?)?;
-    let list = printed(ctl(&ports, &["member", "list"])?)?;
+    printed(members_at(&ports).output("status --all --watch")?)?;
+    let list = printed(members_at(&ports).output("member list")?)?;
     ensure!(list.contains("node-4  voter"), "{list}");
-    printed(ctl(&ports[9..], &["leader", "transfer", "--to", "node-4"])?)?;
+    printed(members_at(&ports[9..]).output("leader transfer --to node-4")?)?;
     // A newly elected leader must first hear from the followers.
     let checked = || {
-        let check = ctl(&ports, &["member", "check", "node-1"]).ok()?;
+        let check = members_at(&ports).output("member check node-1").ok()?;
         check.status.success().then_some(())
     };
     wait::until("node-1 may be restarted", START_DEADLINE, checked)?;
     // It is the leader, so it transfers leadership before it is removed.
-    printed(ctl(&ports, &["member", "remove", "node-4"])?)?;
-    let list = printed(ctl(&ports, &["member", "list"])?)?;
+    printed(members_at(&ports).output("member remove node-4")?)?;
+    let list = printed(members_at(&ports).output("member list")?)?;
     ensure!(
         !list.contains("node-4") && list.contains("leader"),
         "{list}"
@@ -233,9 +231,9 @@ fn documented_member_add_and_remove_works() -> Result<()> {
         (!status.status.success()).then_some(())
     };
     wait::until("the end of the removed node", START_DEADLINE, ended)?;
-    let again = ctl(&ports, &["member", "remove", "node-4"])?;
+    let again = members_at(&ports).output("member remove node-4")?;
     ensure!(again.status.code() == Some(3), "{again:?}");
-    let reused = ctl(&ports, &["member", "add", "4", "127.0.0.1:1"])?;
+    let reused = members_at(&ports).output("member add 4 127.0.0.1:1")?;
     ensure!(
         reused.status.code() == Some(1),
         "a number is used once: {reused:?}"
@@ -260,13 +258,13 @@ fn documented_quorum_loss_recovery_works() -> Result<()> {
     let ports = write_configs(dir)?;
     let _stop = StopAtEnd(dir);
     printed(cluster_script(dir, &["start"])?)?;
-    printed(ctl(&ports[..9], &["kv", "put", "color", "blue"])?)?;
+    printed(members_at(&ports[..9]).output("kv put color blue")?)?;
     let survivor = &ports[6..9];
-    let before = printed(ctl(survivor, &["kv", "get", "color"])?)?;
+    let before = printed(members_at(survivor).output("kv get color")?)?;
     lose(dir, 1)?;
     lose(dir, 2)?;
     // Status works without a quorum.
-    let status = printed(ctl(survivor, &["status", "--all"])?)?;
+    let status = printed(members_at(survivor).output("status --all")?)?;
     ensure!(status.contains("node-3"), "{status}");
     printed(cluster_script(dir, &["stop", "3"])?)?;
 
@@ -282,20 +280,20 @@ fn documented_quorum_loss_recovery_works() -> Result<()> {
         .env("RUN_DIR", dir.join("run/node3"))
         .output()?;
     printed(recovered)?;
-    ensure!(printed(ctl(survivor, &["kv", "get", "color"])?)? == before);
+    ensure!(printed(members_at(survivor).output("kv get color")?)? == before);
     printed(cluster_script(dir, &["stop", "3"])?)?;
     printed(cluster_script(dir, &["start", "3"])?)?;
-    let list = printed(ctl(survivor, &["member", "list"])?)?;
+    let list = printed(members_at(survivor).output("member list")?)?;
     ensure!(
         list.lines().count() == 2 && list.contains("node-3  leader"),
         "{list}"
     );
 
     printed(cluster_script(dir, &["start", "4"])?)?;
-    printed(ctl(&ports[6..], &["status", "--all", "--watch"])?)?;
-    let list = printed(ctl(&ports[9..], &["member", "list"])?)?;
+    printed(members_at(&ports[6..]).output("status --all --watch")?)?;
+    let list = printed(members_at(&ports[9..]).output("member list")?)?;
     ensure!(list.contains("node-4  voter"), "{list}");
-    ensure!(printed(ctl(&ports[9..], &["kv", "get", "color"])?)? == before);
+    ensure!(printed(members_at(&ports[9..]).output("kv get color")?)? == before);
     Ok(())
 }
 
@@ -306,21 +304,21 @@ fn documented_member_replacement_works() -> Result<()> {
     let ports = write_configs(dir)?;
     let _stop = StopAtEnd(dir);
     printed(cluster_script(dir, &["start"])?)?;
-    printed(ctl(&ports[..9], &["kv", "put", "color", "blue"])?)?;
+    printed(members_at(&ports[..9]).output("kv put color blue")?)?;
     lose(dir, 2)?;
 
-    printed(ctl(&ports[..9], &["member", "remove", "node-2"])?)?;
+    printed(members_at(&ports[..9]).output("member remove node-2")?)?;
     printed(cluster_script(dir, &["start", "4"])?)?;
-    printed(ctl(&ports, &["status", "--all", "--watch"])?)?;
-    let list = printed(ctl(&ports, &["member", "list"])?)?;
+    printed(members_at(&ports).output("status --all --watch")?)?;
+    let list = printed(members_at(&ports).output("member list")?)?;
     ensure!(
         list.contains("node-4  voter") && !list.contains("node-2"),
         "{list}"
     );
     // The new member votes: the cluster survives stopping another one.
     printed(cluster_script(dir, &["stop", "1"])?)?;
-    printed(ctl(&ports[6..], &["kv", "put", "color", "green"])?)?;
-    let color = printed(ctl(&ports[9..], &["kv", "get", "color"])?)?;
+    printed(members_at(&ports[6..]).output("kv put color green")?)?;
+    let color = printed(members_at(&ports[9..]).output("kv get color")?)?;
     ensure!(color.contains("green"), "{color}");
     printed(cluster_script(dir, &["start", "1"])?)?;
     Ok(())
@@ -340,17 +338,21 @@ async fn documented_rolling_restart_works_under_load() -> Result<()> {
         .collect();
     let load = Load::start(&Plan::of_cluster(&urls, "manual")).await?;
     load.reached(500, START_DEADLINE).await?;
-    printed(ctl(ports, &["status", "--all", "--watch"])?)?;
+    printed(members_at(ports).output("status --all --watch")?)?;
     // Followers first.
-    let list = printed(ctl(ports, &["member", "list"])?)?;
+    let list = printed(members_at(ports).output("member list")?)?;
     let mut names = ["node-1", "node-2", "node-3"];
     names.sort_by_key(|name| list.contains(&format!("{name}  leader")));
     for name in names {
-        printed(ctl(ports, &["member", "check", name])?)?;
+        printed(
+            members_at(ports)
+                .with_args(&["member", "check", name])
+                .output()?,
+        )?;
         let id = &name["node-".len()..];
         printed(cluster_script(dir, &["stop", id])?)?;
         printed(cluster_script(dir, &["start", id])?)?;
-        printed(ctl(ports, &["status", "--all", "--watch"])?)?;
+        printed(members_at(ports).output("status --all --watch")?)?;
     }
     let acknowledged = load.acknowledged();
     load.reached(acknowledged + 500, START_DEADLINE).await?;

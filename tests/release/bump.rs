@@ -12,13 +12,13 @@ use harness::{Cluster, Server, binary, wait};
 use serde_json::{Value, json};
 
 use crate::pinned::{DEADLINE, agent, run};
-use crate::requests::{DEFAULT_BUMP, ctl, http, put, read_at, revision, watch_from};
+use crate::requests::{DEFAULT_BUMP, http, put, read_at, revision, watch_from};
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 fn save(server: &Server) -> Result<String> {
     let file = server.dir().join("backup.snap").display().to_string();
-    run(ctl(server)?.args(["snapshot", "save", &file]))?;
+    run(server.ctl().command("")?.args(["snapshot", "save", &file]))?;
     Ok(file)
 }
 
@@ -26,7 +26,9 @@ fn save(server: &Server) -> Result<String> {
 fn replace_data(server: &mut Server, file: &str, flags: &str) -> Result<Value> {
     server.kill()?;
     fs::remove_dir_all(server.data())?;
-    let output = run(ctl(server)?
+    let output = run(server
+        .ctl()
+        .command("")?
         .args(["snapshot", "restore", file, "--cluster-name", "test"])
         .args(["--output", "json", "--data-path"])
         .arg(server.data())
@@ -158,7 +160,7 @@ fn the_flags_choose_the_revision_and_the_history() -> Result<()> {
     for wrong in ["-1", "many", "9223372036854775807"] {
         let restore = ["snapshot", "restore", &file, "--data-path", "unused"];
         let flag = format!("--bump-revision={wrong}");
-        let output = ctl(&server)?.args(restore).arg(flag).output()?;
+        let output = server.ctl().command("")?.args(restore).arg(flag).output()?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.code() == Some(2) && errors.contains("--bump-revision"));
     }

@@ -60,11 +60,8 @@ impl Fixture {
         })
     }
 
-    pub fn ctl(&self, arguments: &str) -> Result<()> {
-        Ctl::default()
-            .in_directory(&self.directory)
-            .run(arguments)
-            .map(drop)
+    pub fn ctl(&self) -> Ctl {
+        Ctl::default().in_directory(&self.directory)
     }
 
     /// Starts or restarts the server with every released configuration key set.

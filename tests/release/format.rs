@@ -13,7 +13,7 @@ use harness::{Cluster, Server, binary, wait};
 use serde_json::{Value, json};
 
 use crate::pinned::{DEADLINE, run};
-use crate::requests::{ctl, http, put, read_at};
+use crate::requests::{http, put, read_at};
 
 /// The time in which an idle server acts on a cause to raise the format.
 pub const RAISE_TIME: Duration = Duration::from_secs(1);
@@ -129,7 +129,9 @@ fn format_is_raised_on_all_members_or_on_none() -> Result<()> {
     })??;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     assert_eq!(formats(&cluster)?, [2, 2, 2]);
-    let shown = run(ctl(server)?
+    let shown = run(server
+        .ctl()
+        .command("")?
         .args(["--http-endpoint", &server.http_endpoint()])
         .args(["-o", "json", "data-format", "show"]))?;
     let shown: Value = serde_json::from_slice(&shown)?;
@@ -182,12 +184,14 @@ fn backups_and_restored_directories_have_the_format_of_the_state() -> Result<()>
     for format in [1, 2, 3] {
         raise(&server, format)?;
         let (file, data) = (format!("{format}.snap"), format!("restored{format}"));
-        run(ctl(&server)?.args(["snapshot", "save", &file]))?;
+        run(server.ctl().command("")?.args(["snapshot", "save", &file]))?;
         let backup = fs::read(server.dir().join(&file))?;
         // The header's version, and that of the first chunk, which members check when they receive a snapshot.
         assert_eq!((backup[16], backup[57]), (format, format));
         let restore = "--node-id 1 --cluster-name restored --nodes 1=127.0.0.1:1";
-        run(ctl(&server)?
+        run(server
+            .ctl()
+            .command("")?
             .args(["snapshot", "restore", &file, "--data-path", &data])
             .args(restore.split(' ')))?;
         assert_eq!(directory_format(&server.dir().join(data))?, format);

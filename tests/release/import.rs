@@ -9,10 +9,10 @@ use harness::{Kind, Options, Server, wait};
 use serde_json::{Value, json};
 
 use crate::pinned::{DEADLINE, run};
-use crate::requests::{DEFAULT_BUMP, ctl, http, put, read_at, revision, watch_from};
+use crate::requests::{DEFAULT_BUMP, http, put, read_at, revision, watch_from};
 
 fn import(source: &Server, target: &Server, flags: &str) -> Result<Command> {
-    let mut command = ctl(target)?;
+    let mut command = target.ctl().command("")?;
     command.args(["import", "etcd", "--endpoints", &source.endpoint()]);
     command.args(flags.split_whitespace());
     Ok(command)
@@ -102,7 +102,7 @@ fn restrict_access(server: &Server) -> Result<()> {
 }
 
 fn as_root(server: &Server, arguments: &str) -> Result<String> {
-    let mut command = ctl(server)?;
+    let mut command = server.ctl().command("")?;
     command.args(["--http-endpoint", &server.http_endpoint()]);
     command.args(["--user", "root:secret"]);
     let output = run(command.args(arguments.split(' ')))?;

@@ -1,26 +1,17 @@
 //! Blocking requests to a running server, mostly through etcd's JSON gateway.
 
 use std::io::{BufRead, BufReader};
-use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use harness::{Ctl, Server};
+use harness::Server;
 use serde_json::{Value, json};
 
 use crate::pinned::agent;
 
 /// The documented default of `--bump-revision`.
 pub const DEFAULT_BUMP: i64 = 1_000_000_000_000;
-
-/// `placement-ctl` for this server.
-pub fn ctl(server: &Server) -> Result<Command> {
-    Ctl::default()
-        .grpc(server.endpoint())
-        .in_directory(server.dir())
-        .command("")
-}
 
 /// Sends JSON and returns the JSON response. An error response becomes an error with the server's message.
 pub fn http(server: &Server, method: &str, path: &str, body: Value) -> Result<Value> {

@@ -157,7 +157,7 @@ fn a_cleanly_stopped_data_directory_gives_the_released_responses() -> Result<()>
 fn a_restored_backup_gives_the_released_responses() -> Result<()> {
     pinned::each(|release| {
         let fixture = Fixture::unpack(release, "backup.tar.gz")?;
-        fixture.ctl(
+        fixture.ctl().run(
             "snapshot restore backup.snap --data-path data --node-id 1 --cluster-name bar \
              --nodes 1=127.0.0.1:17871 --bump-revision 0",
         )?;
@@ -221,8 +221,8 @@ fn released_metrics_keep_their_names_types_and_labels() -> Result<()> {
 fn exports_released_metrics(release: Release) -> Result<()> {
     // Some metrics exist only with learners, brokers or certificates.
     let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
-    fixture.ctl("cert init --dir certs")?;
-    fixture.ctl("cert issue --dir certs member 1")?;
+    fixture.ctl().run("cert init --dir certs")?;
+    fixture.ctl().run("cert issue --dir certs member 1")?;
     fixture.start(
         "--tls-peer-cert certs/node-1-peer.crt --tls-peer-key certs/node-1-peer.key \
          --tls-peer-ca certs/peer-ca.crt --tls-peer-crl certs/peer-ca.crl",

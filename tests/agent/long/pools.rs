@@ -51,11 +51,11 @@ fn unequal_jobs_are_balanced_within_two_minutes_and_then_stay() -> Result<()> {
     let by_load = peak_percent(&balanced);
     println!(
         "the peak went from {by_count} % to {by_load} %\n{}",
-        fleet.ctl("load show")?
+        fleet.ctl().until_ok("load show")?
     );
     ensure!((60..=69).contains(&by_load) && by_load < by_count);
     outlast(630);
-    ensure!(owners()? == balanced, "{}", fleet.ctl("events")?);
+    ensure!(owners()? == balanced, "{}", fleet.ctl().until_ok("events")?);
     Ok(())
 }
 

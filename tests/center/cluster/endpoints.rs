@@ -8,13 +8,6 @@ use harness::{Cluster, Ctl, Server, client, wait};
 
 use super::helpers::DEADLINE;
 
-fn ctl(cluster: &Cluster, members: &[u64], arguments: &str) -> Result<Command> {
-    cluster
-        .ctl(members)?
-        .in_directory(cluster.member(1)?.dir())
-        .command(arguments)
-}
-
 fn succeeds(mut command: Command) -> Result<String> {
     let output = command.output()?;
     ensure!(output.status.success(), "{command:?}: {output:?}");
@@ -40,25 +33,36 @@ fn commands_pass_over_a_member_that_is_cut_off_or_hangs() -> Result<()> {
             .is_none()
             .then_some(())
     })?;
-    succeeds(ctl(&cluster, &all[1..], "kv put late value")?)?;
-    let saved = succeeds(ctl(
-        &cluster,
-        &all,
-        "--output json snapshot save current.snap",
-    )?)?;
+    succeeds(
+        cluster
+            .ctl(&all[1..])?
+            .in_directory(cluster.member(1)?.dir())
+            .command("kv put late value")?,
+    )?;
+    let saved = succeeds(
+        cluster
+            .ctl(&all)?
+            .in_directory(cluster.member(1)?.dir())
+            .command("--output json snapshot save current.snap")?,
+    )?;
     ensure!(
         serde_json::from_str::<serde_json::Value>(&saved)?["keys"] == 1,
         "{saved}"
     );
 
-    let refused = ctl(&cluster, &all[..1], "snapshot save stale.snap")?.output()?;
+    let refused = cluster
+        .ctl(&all[..1])?
+        .in_directory(cluster.member(1)?.dir())
+        .command("snapshot save stale.snap")?
+        .output()?;
     let names_flag = String::from_utf8_lossy(&refused.stderr).contains("--allow-stale");
     ensure!(!refused.status.success() && names_flag, "{refused:?}");
-    succeeds(ctl(
-        &cluster,
-        &all[..1],
-        "snapshot save --allow-stale stale.snap",
-    )?)?;
+    succeeds(
+        cluster
+            .ctl(&all[..1])?
+            .in_directory(cluster.member(1)?.dir())
+            .command("snapshot save --allow-stale stale.snap")?,
+    )?;
     wait::until("a warning about the stale backup", DEADLINE, || {
         let logged = cluster.member(all[0]).ok()?.everything_logged();
         logged.contains("sending a backup").then_some(())
@@ -75,7 +79,12 @@ fn commands_pass_over_a_member_that_is_cut_off_or_hangs() -> Result<()> {
             "member list",
             "lease grant 60",
         ] {
-            succeeds(ctl(&cluster, &all, arguments)?)?;
+            succeeds(
+                cluster
+                    .ctl(&all)?
+                    .in_directory(cluster.member(1)?.dir())
+                    .command(arguments)?,
+            )?;
         }
     }
     Ok(())
@@ -85,7 +94,10 @@ fn commands_pass_over_a_member_that_is_cut_off_or_hangs() -> Result<()> {
 async fn watch_and_import_go_on_when_their_member_dies() -> Result<()> {
     let (mut cluster, target) = (Cluster::three()?, Server::center()?);
     let all = order(&cluster)?;
-    let watch = ctl(&cluster, &all, "kv watch --from 1")?;
+    let watch = cluster
+        .ctl(&all)?
+        .in_directory(cluster.member(1)?.dir())
+        .command("kv watch --from 1")?;
     let watch = Process::spawn("watch", watch, &target.dir().join("watch"))?;
     let sources = all
         .iter()

@@ -1,10 +1,9 @@
 //! Certificates that etcd and etcdctl accept are accepted; others are rejected with the cause.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Ctl, Kind, Server};
+use harness::{Kind, Server};
 use placement_client::{Options, Outcome, Tls};
 
 use super::members::Members;
@@ -46,18 +45,6 @@ impl TlsClient<'_> {
             .collect()
     }
 
-    fn ctl(&self, server: &Server, command: &[&str]) -> Result<Command> {
-        let mut ctl = Ctl::default().command("")?;
-        ctl.args([
-            "--endpoint",
-            &server.endpoint(),
-            "--http-endpoint",
-            &server.http_endpoint(),
-        ]);
-        ctl.args(self.flags()).args(command);
-        Ok(ctl)
-    }
-
     /// Writes a key with the Rust client.
     fn put(
         &self,
@@ -85,7 +72,7 @@ impl TlsClient<'_> {
         self.pki
             .openssl(&format!("s_client -tls1_2 -connect {address} {identity}"))?;
         for command in COMMANDS {
-            run(&mut self.ctl(server, command)?)?;
+            run(&mut server.ctl().flags(self.flags()).with_args(command))?;
         }
         self.put(server, super::DEADLINE)?.context(own).map(drop)
     }
@@ -93,7 +80,8 @@ impl TlsClient<'_> {
     /// Checks that `placement-ctl` and the Rust client both report `cause` and know that nothing was written.
     fn ensure_rejected(&self, server: &Server, cause: &str) -> Result<()> {
         for command in COMMANDS {
-            let (succeeded, printed) = outcome(&mut self.ctl(server, command)?)?;
+            let (succeeded, printed) =
+                outcome(&mut server.ctl().flags(self.flags()).with_args(command))?;
             let is_clear =
                 printed.contains(cause) && !printed.contains("may still have been applied");
             ensure!(

@@ -6,7 +6,7 @@ use anyhow::Result;
 use harness::server::START_DEADLINE;
 use harness::wait;
 
-use super::host::{Host, stop, succeed};
+use super::host::{Host, stop};
 
 fn await_age(host: &Host, is_expected: impl Fn(f64) -> bool) -> Result<()> {
     wait::until("the age of the backup", START_DEADLINE, || {
@@ -23,7 +23,7 @@ fn await_age(host: &Host, is_expected: impl Fn(f64) -> bool) -> Result<()> {
 
 /// One line for each intact backup, oldest first.
 fn intact(host: &Host) -> Result<Vec<String>> {
-    let listed = succeed(&mut host.ctl("snapshot scan backups"))?;
+    let listed = host.ctl().run("snapshot scan backups")?;
     Ok(listed
         .lines()
         .filter(|line| line.contains("  cluster "))
@@ -46,10 +46,13 @@ fn schedule_survives_a_restart_and_rotates_only_intact_backups_of_its_cluster() 
     let of_first_cluster = intact(&host)?;
     assert_eq!(of_first_cluster.len(), 1);
 
-    host.configure("node_id = 2\ndata_path = 'other'\n[backup]\npath = 'backups'\ninterval_ms = '1s'\nkeep = 2")?;
+    host.configure(
+        "node_id = 2\ndata_path = 'other'\n[backup]\npath = 'backups'\ninterval_ms = \
+         '1s'\nkeep = 2",
+    )?;
     let _server = host.serve()?;
     await_age(&host, f64::is_finite)?;
-    succeed(&mut host.ctl("kv put color blue"))?;
+    host.ctl().run("kv put color blue")?;
     let is_rotated = |lines: &Vec<String>| {
         lines.len() == 3 && lines[1..].iter().all(|line| line.ends_with("keys 1"))
     };
@@ -62,7 +65,7 @@ fn schedule_survives_a_restart_and_rotates_only_intact_backups_of_its_cluster() 
     // A directory that cannot be written shows in the age, and the member keeps serving.
     host.volume("backups", 0o2555)?;
     await_age(&host, |age| age >= 3.0)?;
-    succeed(&mut host.ctl("kv put color red"))?;
+    host.ctl().run("kv put color red")?;
     host.volume("backups", 0o2775).map(drop)
 }
 
@@ -71,12 +74,13 @@ fn empty_successor_with_the_same_cluster_id_displaces_no_backup() -> Result<()> 
     let host = Host::new()?;
     host.volume("backups", 0o2775)?;
     let server = host.serve()?;
-    succeed(&mut host.ctl("kv put color blue"))?;
-    succeed(&mut host.ctl("snapshot save backups/prod-20000101T000000Z.snap"))?;
+    host.ctl().run("kv put color blue")?;
+    host.ctl()
+        .run("snapshot save backups/prod-20000101T000000Z.snap")?;
     stop(server)?;
     fs::remove_dir_all(host.path("data"))?;
     let _server = host.serve()?;
-    succeed(&mut host.ctl("snapshot rotate backups prod 1"))?;
+    host.ctl().run("snapshot rotate backups prod 1")?;
     assert_eq!(intact(&host)?.len(), 2);
     Ok(())
 }

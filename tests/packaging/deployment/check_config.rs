@@ -12,7 +12,7 @@ fn ensure_rejected(host: &Host, lines: &str, cause: &str) -> Result<()> {
     host.configure(lines)?;
     let checks = [
         (host.server().arg("--check-config").output()?, 2),
-        (host.ctl("doctor --here --conf node.toml").output()?, 1),
+        (host.ctl().output("doctor --here --conf node.toml")?, 1),
     ];
     for (output, code) in checks {
         let text = printed(&output);
@@ -40,7 +40,7 @@ fn doctor_detects_client_port_in_join_list() -> Result<()> {
     let ports = [other.grpc_port, other.http_port, other.peer_port];
     let join = ports.map(|port| format!("127.0.0.1:{port}"));
     host.configure(&format!("node_id = 2\njoin = {join:?}"))?;
-    let found = printed(&host.ctl("doctor --conf node.toml").output()?);
+    let found = printed(&host.ctl().output("doctor --conf node.toml")?);
     let named = join.map(|address| found.contains(&format!("{address}, which is a gRPC or HTTP")));
     ensure!(named == [true, true, false], "{found}");
     Ok(())
@@ -83,7 +83,7 @@ fn port_in_use_is_warning_and_running_server_is_undisturbed() -> Result<()> {
     drop(taken);
     let server = host.serve()?;
     succeed(host.server().arg("--check-config"))?;
-    succeed(&mut host.ctl("kv put color blue"))?;
+    host.ctl().run("kv put color blue")?;
     stop(server).map(drop)
 }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::{Result, ensure};
+use harness::Ctl;
 use harness::process::{Process, Signal};
 use harness::server::STOP_DEADLINE;
 use harness::{binary, launch, ports};
@@ -97,13 +98,11 @@ impl Host {
         command
     }
 
-    /// `placement-ctl` with the words of `line`, for the server of this host.
-    pub fn ctl(&self, line: &str) -> Command {
-        let mut command = self.command("placement-ctl");
-        command.arg(format!("--endpoint=127.0.0.1:{}", self.grpc_port));
-        command.arg(format!("--http-endpoint=127.0.0.1:{}", self.http_port));
-        command.args(line.split_whitespace());
-        command
+    pub fn ctl(&self) -> Ctl {
+        Ctl::default()
+            .grpc(format!("127.0.0.1:{}", self.grpc_port))
+            .http(format!("127.0.0.1:{}", self.http_port))
+            .installed(self.directory.path(), self.is_root.then_some(NOBODY))
     }
 
     /// Starts the server and waits until it serves.

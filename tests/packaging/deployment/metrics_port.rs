@@ -3,13 +3,13 @@
 use anyhow::{Result, ensure};
 use harness::ports;
 
-use super::host::{Host, stop, succeed};
+use super::host::{Host, stop};
 
 #[test]
 fn metrics_port_serves_only_health_and_metrics_without_tls() -> Result<()> {
     let host = Host::new()?;
-    succeed(&mut host.ctl("cert init"))?;
-    succeed(&mut host.ctl("cert issue member 1"))?;
+    host.ctl().run("cert init")?;
+    host.ctl().run("cert issue member 1")?;
     let [port] = ports::several()?;
     host.configure(&format!(
         "metrics_port = {port}\n[tls]\ncert = 'certs/node-1.crt'\nkey = 'certs/node-1.key'\n\

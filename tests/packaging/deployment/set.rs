@@ -9,7 +9,7 @@ use harness::server::START_DEADLINE;
 use harness::wait;
 use serde_json::Value;
 
-use super::host::{Host, printed, stop, succeed};
+use super::host::{Host, printed, stop};
 
 const TLS: &str = "[tls]\npeer_cert = 'certs/set-peer.crt'\npeer_key = 'certs/set-peer.key'\n\
                    peer_ca = 'certs/peer-ca.crt'\npeer_name = 'node-{id}.set.internal'";
@@ -45,8 +45,8 @@ impl Machines {
         wait::until("three voters", START_DEADLINE, || {
             let listed = self
                 .0
-                .ctl(&format!("{login} -o json member list"))
-                .output()
+                .ctl()
+                .output(&format!("{login} -o json member list"))
                 .ok()?;
             let mut members = serde_json::from_slice::<Value>(&listed.stdout).ok()?["members"]
                 .as_array()?
@@ -60,11 +60,6 @@ impl Machines {
                     .collect()
             })
         })
-    }
-
-    /// Retries a command on the first machine until it succeeds.
-    fn ctl(&self, line: &str) -> Result<String> {
-        wait::until(line, START_DEADLINE, || succeed(&mut self.0.ctl(line)).ok())
     }
 }
 
@@ -82,20 +77,30 @@ fn set_bootstraps_with_authentication_and_replaces_a_wiped_member() -> Result<()
     ))?;
     fs::write(machines.0.path("password"), "secret\n")?;
     machines.0.share(&machines.0.path("password"), 0o640)?;
-    machines.ctl("cert init")?;
-    machines.ctl("cert issue set --host 127.0.0.1")?;
+    machines.0.ctl().until_ok("cert init")?;
+    machines
+        .0
+        .ctl()
+        .until_ok("cert issue set --host 127.0.0.1")?;
     let [mut first, _second, _third] = machines.start_all()?;
     let login = "--user ann:secret";
     let before = machines.voters(login, None)?;
-    machines.ctl(&format!("{login} kv put color blue"))?;
-    assert!(printed(&machines.0.ctl("kv get color").output()?).contains("--user"));
+    machines
+        .0
+        .ctl()
+        .until_ok(&format!("{login} kv put color blue"))?;
+    assert!(printed(&machines.0.ctl().output("kv get color")?).contains("--user"));
 
     first.kill()?;
     fs::remove_dir_all(machines.0.path("1"))?;
     let _first = machines.start(1, "")?;
     assert_eq!(machines.voters(login, Some(before[0]))?[1..], before[1..]);
     assert_eq!(
-        machines.ctl(&format!("{login} kv get color"))?.trim(),
+        machines
+            .0
+            .ctl()
+            .until_ok(&format!("{login} kv get color"))?
+            .trim(),
         "blue"
     );
     Ok(())
@@ -138,7 +143,7 @@ fn set_takes_the_initial_format_of_its_last_server() -> Result<()> {
     ];
     machines.voters("", None)?;
     wait::until("format 3", START_DEADLINE, || {
-        let shown = machines.ctl("data-format show").ok()?;
+        let shown = machines.0.ctl().until_ok("data-format show").ok()?;
         let rows = shown.lines().filter(|row| row.trim_end().ends_with(" 3"));
         (rows.count() == 3).then_some(())
     })
@@ -150,10 +155,10 @@ fn stop_waits_until_the_others_are_a_quorum() -> Result<()> {
     let [_first, mut second, mut third] = machines.start_all()?;
     machines.voters("", None)?;
     second.kill()?;
-    machines.ctl("kv put color red")?;
+    machines.0.ctl().until_ok("kv put color red")?;
     third.signal(Signal::Terminate)?;
     await_output(&third, "not stopping until")?;
-    machines.ctl("kv put color blue")?;
+    machines.0.ctl().until_ok("kv put color blue")?;
     let _second = machines.start(2, "")?;
     assert!(third.wait(START_DEADLINE)?.success());
     Ok(())
@@ -163,19 +168,22 @@ fn stop_waits_until_the_others_are_a_quorum() -> Result<()> {
 fn set_gathers_around_a_restored_backup_and_a_removed_member_joins_again() -> Result<()> {
     let source = Host::new()?;
     let _server = source.serve()?;
-    succeed(&mut source.ctl("kv put color blue"))?;
-    succeed(&mut source.ctl("snapshot save backup.snap"))?;
+    source.ctl().run("kv put color blue")?;
+    source.ctl().run("snapshot save backup.snap")?;
     let machines = Machines::new("")?;
     machines.0.volume("2", 0o2775)?;
-    machines.ctl(&format!(
+    machines.0.ctl().until_ok(&format!(
         "snapshot restore {} --data-path 2/data",
         source.path("backup.snap").display()
     ))?;
     let _servers = machines.start_all()?;
     let before = machines.voters("", None)?;
-    assert_eq!(machines.ctl("kv get color")?.trim(), "blue");
+    assert_eq!(machines.0.ctl().until_ok("kv get color")?.trim(), "blue");
 
-    machines.ctl(&format!("member remove {}", before[2]))?;
+    machines
+        .0
+        .ctl()
+        .until_ok(&format!("member remove {}", before[2]))?;
     machines.voters("", Some(before[2]))?;
     assert!(machines.0.path("3/retired/identity").exists());
     Ok(())

@@ -11,14 +11,14 @@ use super::host::{Host, printed, stop, succeed};
 
 fn put_and_stop(host: &Host) -> Result<()> {
     let server = host.serve()?;
-    succeed(&mut host.ctl("kv put color blue"))?;
+    host.ctl().run("kv put color blue")?;
     stop(server).map(drop)
 }
 
 /// Starts the server, finds the key of [`put_and_stop`], and returns what the server printed.
 fn get_and_stop(host: &Host) -> Result<String> {
     let server = host.serve()?;
-    ensure!(succeed(&mut host.ctl("kv get color"))?.contains("blue"));
+    ensure!(host.ctl().run("kv get color")?.contains("blue"));
     stop(server)
 }
 
@@ -41,8 +41,8 @@ fn server_runs_with_root_owned_volumes_and_secrets() -> Result<()> {
     // A Secret is a read-only directory of links into a directory that is replaced as a whole.
     host.volume("secret", 0o2775)?;
     let current = host.volume("secret/..data", 0o2775)?;
-    succeed(&mut host.ctl("cert init --dir secret/..data"))?;
-    succeed(&mut host.ctl("cert issue --dir secret/..data member 1"))?;
+    host.ctl().run("cert init --dir secret/..data")?;
+    host.ctl().run("cert issue --dir secret/..data member 1")?;
     fs::write(current.join("token"), "0123456789abcdef\n")?;
     let settings = [
         ("cluster_token_file", "token"),
@@ -59,7 +59,7 @@ fn server_runs_with_root_owned_volumes_and_secrets() -> Result<()> {
 
     succeed(host.server().arg("--check-config"))?;
     put_and_stop(&host)?;
-    let found = printed(&host.ctl("doctor --here --conf node.toml").output()?);
+    let found = printed(&host.ctl().output("doctor --here --conf node.toml")?);
     ensure!(found.contains("node.toml is valid"), "{found}");
     get_and_stop(&host).map(drop)
 }
@@ -79,8 +79,8 @@ fn world_writable_directory_is_fixed_or_warned_about() -> Result<()> {
 fn backup_restores_into_mount_point() -> Result<()> {
     let host = Host::new()?;
     let server = host.serve()?;
-    succeed(&mut host.ctl("kv put color blue"))?;
-    succeed(&mut host.ctl("snapshot save backup"))?;
+    host.ctl().run("kv put color blue")?;
+    host.ctl().run("snapshot save backup")?;
     stop(server)?;
     let backup = fs::read(host.path("backup"))?;
     fs::write(host.path("cut"), &backup[..backup.len() - 1])?;
@@ -90,15 +90,18 @@ fn backup_restores_into_mount_point() -> Result<()> {
     host.volume("mnt/volume/lost+found", 0o700)?;
     host.volume("mnt", 0o555)?;
     let inode = volume.metadata()?.ino();
-    let restore = |file| host.ctl(&format!("snapshot restore {file} --data-path mnt/volume"));
-    let (failed, left) = (restore("cut").output()?, fs::read_dir(&volume)?.count());
-    let restored = succeed(&mut restore("backup"));
+    let restore = |file| {
+        host.ctl()
+            .command(&format!("snapshot restore {file} --data-path mnt/volume"))
+    };
+    let (failed, left) = (restore("cut")?.output()?, fs::read_dir(&volume)?.count());
+    let restored = succeed(&mut restore("backup")?);
     // So that the temporary directory can be removed.
     host.volume("mnt", 0o755)?;
     restored?;
     ensure!(!failed.status.success() && left == 1, "{failed:?}, {left}");
     ensure!(volume.metadata()?.ino() == inode && volume.join("lost+found").is_dir());
-    ensure!(printed(&restore("backup").output()?).contains("not empty"));
+    ensure!(printed(&restore("backup")?.output()?).contains("not empty"));
 
     host.configure("data_path = \"mnt/volume\"")?;
     get_and_stop(&host).map(drop)

@@ -15,7 +15,8 @@ const READERS: &str = "billing";
 impl Rig {
     fn elastic(brokers: u32, flags: &str) -> Result<Rig> {
         let rig = Rig::start(1, brokers, 1, &[])?;
-        rig.ctl(&format!("group create events --shards 1 --elastic {flags}"))?;
+        rig.ctl()
+            .run(&format!("group create events --shards 1 --elastic {flags}"))?;
         Ok(rig)
     }
 
@@ -41,7 +42,7 @@ impl Rig {
                 && is_sealed_right(shards["sealed"].as_u64()?))
             .then_some(())
         });
-        found.with_context(|| self.ctl("shard list").unwrap_or_default())
+        found.with_context(|| self.ctl().run("shard list").unwrap_or_default())
     }
 
     fn check_consumed(&self) -> Result<()> {
@@ -60,7 +61,11 @@ impl Rig {
                 .ok()
                 .filter(|output| !String::from_utf8_lossy(&output.stderr).contains("not consumed"))
         })
-        .with_context(|| self.ctl("consumer show events billing").unwrap_or_default())?;
+        .with_context(|| {
+            self.ctl()
+                .run("consumer show events billing")
+                .unwrap_or_default()
+        })?;
         ensure!(output.status.success(), "{output:?}");
         Ok(())
     }
@@ -104,7 +109,7 @@ fn group_follows_its_load_and_retention_deletes_the_sealed_shards() -> Result<()
         3,
         "--target-rate 500B --max-shards 4 --merge-after 1s --setting retention=1GiB",
     )?;
-    rig.ctl("load settings --report-interval-ms 500")?;
+    rig.ctl().run("load settings --report-interval-ms 500")?;
     rig.expect(
         "group settings events placement.max_shard=8",
         1,
@@ -118,11 +123,11 @@ fn group_follows_its_load_and_retention_deletes_the_sealed_shards() -> Result<()
     )?;
     rig.expect("shard explain events/1", 0, &["% of the target"])?;
     rig.get("/shards/events/0")?;
-    rig.ctl("group settings events retention=2KiB")?;
+    rig.ctl().run("group settings events retention=2KiB")?;
     rig.await_shards(4, |sealed| sealed == 0)?;
     drop(load);
     rig.await_shards(1, |sealed| sealed >= 4)?;
-    rig.ctl("group settings events retention=1s")?;
+    rig.ctl().run("group settings events retention=1s")?;
     rig.await_shards(1, |sealed| sealed == 0)?;
     rig.healthy()
 }
@@ -136,7 +141,7 @@ enum Holder {
 fn check_children_wait_for_the_holder(deletion: &str, holder: Holder) -> Result<()> {
     let rig = Rig::elastic(3, "")?;
     rig.load(TOPIC)?.stop()?;
-    rig.ctl("shard split events/0")?;
+    rig.ctl().run("shard split events/0")?;
     let runtime = Runtime::new()?;
     let join = || {
         runtime.block_on(async {
@@ -191,17 +196,17 @@ fn health_reports_a_retention_that_the_brokers_ignore() -> Result<()> {
         health.contains("retention_ignored") && health.contains("write 10GiB"),
         "{health}"
     );
-    rig.ctl("group settings events retention=10GiB")?;
+    rig.ctl().run("group settings events retention=10GiB")?;
     rig.healthy()
 }
 
 #[test]
 fn refused_split_names_the_broker_that_cannot_take_a_child() -> Result<()> {
     let rig = Rig::elastic(3, "")?;
-    rig.ctl("broker cordon 2")?;
+    rig.ctl().run("broker cordon 2")?;
     rig.until("shard split events/0", &["broker 2 is cordoned"])?;
-    rig.ctl("broker uncordon 2")?;
-    rig.ctl("broker caps 3 --replicas 2")?;
+    rig.ctl().run("broker uncordon 2")?;
+    rig.ctl().run("broker caps 3 --replicas 2")?;
     rig.expect(
         "shard split events/0",
         1,
@@ -235,7 +240,8 @@ fn backup_has_the_lineage_and_offsets_and_later_shards_are_recovered() -> Result
     load.stop()?;
     rig.restore(4)?;
     assert_eq!(stored(&rig)?, before);
-    rig.ctl("group create events --elastic --shards 6 --recover-id 2")?;
+    rig.ctl()
+        .run("group create events --elastic --shards 6 --recover-id 2")?;
     let _member = rig.brokers.consume(TOPIC, READERS)?;
     rig.check_consumed()
 }
@@ -262,14 +268,14 @@ fn consumers_skip_no_record_that_is_written_after_an_unclean_election() -> Resul
     );
     std::fs::remove_file(rig.brokers.acknowledged(TOPIC))?;
     rig.load(TOPIC)?.stop()?;
-    rig.ctl("shard split events/0")?;
+    rig.ctl().run("shard split events/0")?;
     rig.check_consumed()
 }
 
 #[tokio::test]
 async fn released_clients_cannot_compute_a_wrong_shard() -> Result<()> {
     let rig = Rig::elastic(3, "")?;
-    rig.ctl("shard split events/0 --into 3")?;
+    rig.ctl().run("shard split events/0 --into 3")?;
     let name = cluster("example", "test");
     let center = placement_client::Client::new(rig.center.urls())?;
     let leaders = center.leaders(name.clone(), TOPIC).await?;

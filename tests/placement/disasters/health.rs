@@ -78,7 +78,7 @@ async fn health_matches_the_writes_while_repairs_are_frozen() -> Result<()> {
         ],
     )?;
     rig.expect("doctor", 1, &[frozen, "have no live leader"])?;
-    let nodes = rig.ctl("node list")?;
+    let nodes = rig.ctl().run("node list")?;
     ensure!(
         !nodes.contains("serving") && nodes.matches("fenced,fencing-frozen").count() == 3,
         "{nodes}"
@@ -97,7 +97,8 @@ async fn health_matches_the_writes_while_repairs_are_frozen() -> Result<()> {
 #[tokio::test]
 async fn health_matches_the_writes_under_min_isr_and_tells_a_stop_from_a_crash() -> Result<()> {
     let mut rig = Rig::start(1, 3, 3, &[])?;
-    rig.ctl("group create pairs --shards 18 --replicas 2")?;
+    rig.ctl()
+        .run("group create pairs --shards 18 --replicas 2")?;
     rig.brokers.kill(3)?;
     ensure!(rig.compare("pairs", 18).await? == 6);
     ensure!(rig.compare(GROUP, 3).await? == 3);
@@ -136,17 +137,18 @@ fn doctor_checks_the_brokers_while_a_member_hangs() -> Result<()> {
 #[test]
 fn relabelling_that_breaks_a_strict_spread_is_reported() -> Result<()> {
     let rig = Rig::start(1, 3, 3, &[])?;
-    rig.ctl("group update orders --strictness strict")?;
+    rig.ctl().run("group update orders --strictness strict")?;
     rig.healthy()?;
-    let warning = rig.ctl("broker labels 2 rack=a")?;
-    rig.ctl("broker labels 3 rack=a")?;
+    let warning = rig.ctl().run("broker labels 2 rack=a")?;
+    rig.ctl().run("broker labels 3 rack=a")?;
     rig.expect(
         "cluster health --check",
         1,
         &["3 shards of group orders break"],
     )?;
     ensure!(warning.contains("racks (2)"), "{warning}");
-    rig.ctl("group update orders --strictness preferred")?;
+    rig.ctl()
+        .run("group update orders --strictness preferred")?;
     rig.healthy()
 }
 
@@ -155,7 +157,7 @@ fn every_status_shows_a_lost_quorum() -> Result<()> {
     let mut rig = Rig::start(3, 3, 3, &[])?;
     let lines = ["status", "status --all", "alarm list"];
     for line in lines {
-        ensure!(!rig.ctl(line)?.contains("no quorum"), "{line}");
+        ensure!(!rig.ctl().run(line)?.contains("no quorum"), "{line}");
     }
     rig.center.kill(2)?;
     rig.center.kill(3)?;

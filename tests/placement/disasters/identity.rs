@@ -40,11 +40,11 @@ fn an_empty_center_and_a_wrong_cluster_are_refused() -> Result<()> {
     rig.center.kill(1)?;
     fs::rename(&data, &aside)?;
     rig.center.restart(1)?;
-    rig.ctl("cluster health --check")?;
+    rig.ctl().run("cluster health --check")?;
     (1..=3).try_for_each(|node| rig.refused(node, &[&uuid, "does not exist"]))?;
     rig.expect("cluster health --check", 3, &["lost its data"])?;
     rig.expect("broker list", 3, &["there is no cluster yet"])?;
-    rig.ctl("cluster create example:test")?;
+    rig.ctl().run("cluster create example:test")?;
     rig.refused(1, &[&uuid, &rig.text("", "uuid")?])?;
     rig.center.kill(1)?;
     fs::remove_dir_all(&data)?;
@@ -53,7 +53,7 @@ fn an_empty_center_and_a_wrong_cluster_are_refused() -> Result<()> {
 
     rig.brokers.cluster = "tset".to_owned();
     rig.refused(1, &[&uuid, "example:tset does not exist"])?;
-    ensure!(!rig.ctl("cluster list")?.contains("tset"));
+    ensure!(!rig.ctl().run("cluster list")?.contains("tset"));
     rig.brokers.cluster = "test".to_owned();
     (1..=3).try_for_each(|node| rig.brokers.start(node))?;
     rig.recovered(&before)?;
@@ -102,7 +102,7 @@ fn a_center_from_an_older_backup_loses_no_record() -> Result<()> {
     rig.brokers.check(GROUP)?;
 
     rig.printed(4, &format!("keeping 6 replicas of group id {newer}"))?;
-    rig.ctl(&format!(
+    rig.ctl().run(&format!(
         "group create newer --shards 6 --recover-id {newer}"
     ))?;
     rig.healthy()?;
@@ -114,7 +114,7 @@ fn a_group_that_was_deleted_while_a_broker_was_down_is_deleted_there() -> Result
     let mut rig = Rig::start(1, 3, 6, &[])?;
     rig.load(GROUP)?.stop()?;
     rig.brokers.stop(3, DEADLINE)?;
-    rig.ctl("group delete orders")?;
+    rig.ctl().run("group delete orders")?;
     rig.brokers.start(3)?;
     rig.printed(3, "deleted 6 replicas that the center has removed")
 }
@@ -122,7 +122,7 @@ fn a_group_that_was_deleted_while_a_broker_was_down_is_deleted_there() -> Result
 #[test]
 fn a_cluster_is_deleted_when_it_is_empty_or_by_force() -> Result<()> {
     let mut rig = Rig::start(1, 3, 3, &[])?;
-    rig.ctl("cluster create example:typo")?;
+    rig.ctl().run("cluster create example:typo")?;
     rig.expect("node list", 2, &["--cluster"])?;
     for line in [
         "cluster health",
@@ -131,15 +131,15 @@ fn a_cluster_is_deleted_when_it_is_empty_or_by_force() -> Result<()> {
         "rebalance",
         "node list",
     ] {
-        rig.ctl(&format!("--cluster test {line}"))?;
-        rig.ctl(&format!("{line} --cluster test"))?;
+        rig.ctl().run(&format!("--cluster test {line}"))?;
+        rig.ctl().run(&format!("{line} --cluster test"))?;
     }
-    rig.ctl("cluster delete typo")?;
-    rig.ctl("broadcast send reload")?;
+    rig.ctl().run("cluster delete typo")?;
+    rig.ctl().run("broadcast send reload")?;
     rig.expect("cluster delete test", 1, &["3 brokers and 1 group"])?;
-    rig.ctl("cluster delete test --force")?;
+    rig.ctl().run("cluster delete test --force")?;
     ensure!(!rig.brokers.process(1)?.wait(DEADLINE)?.success());
-    rig.ctl("cluster health --check")?;
+    rig.ctl().run("cluster health --check")?;
     rig.center.kill(1)?;
     rig.center.restart(1)?;
     rig.expect("node list", 3, &["there is no cluster yet"])

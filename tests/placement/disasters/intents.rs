@@ -26,7 +26,7 @@ fn a_blocked_drain_says_why_everywhere_and_finishes_with_the_remedy() -> Result<
         0,
         &["blocked, 24 replicas left", "undrain broker 3"],
     )?;
-    rig.ctl("node undrain 3")?;
+    rig.ctl().run("node undrain 3")?;
     rig.expect("group update orders --replicas 4 --wait", 0, &["\ndone"])?;
     rig.expect("node maintenance 1 --minutes 5 --wait", 0, &["\ndone"])?;
     ensure!(rig.get("/nodes/1")?["leaders"] == 0);
@@ -36,7 +36,7 @@ fn a_blocked_drain_says_why_everywhere_and_finishes_with_the_remedy() -> Result<
 #[test]
 fn rebalance_gives_a_new_broker_its_share() -> Result<()> {
     let mut rig = Rig::start(1, 3, 12, &[])?;
-    rig.ctl("cluster balance manual")?;
+    rig.ctl().run("cluster balance manual")?;
     rig.brokers.add(4, "a")?;
     rig.until("node show 4", &["serving"])?;
     rig.expect("rebalance --dry-run", 0, &["plan approve"])?;
@@ -49,17 +49,18 @@ fn rebalance_gives_a_new_broker_its_share() -> Result<()> {
 #[test]
 fn example_brokers_take_part_in_broadcasts_and_rolling_restarts() -> Result<()> {
     let mut rig = Rig::start(1, 3, 12, &[])?;
-    rig.ctl("broadcast send reload certificates")?;
+    rig.ctl().run("broadcast send reload certificates")?;
     rig.until("broadcast list", &["yes", "1,2,3"])?;
     rig.printed(1, "\"reload\" \"certificates\"")?;
 
     let (load, before) = (rig.load(GROUP)?, rig.get("/nodes")?);
-    rig.ctl("broker config placement.restart_soak_ms=1000")?;
+    rig.ctl()
+        .run("broker config placement.restart_soak_ms=1000")?;
     rig.expect("restart start --wait", 0, &["\ndone"])?;
     rig.recovered(&before)?;
     load.finish()?;
 
-    rig.ctl("group update orders --replicas 4")?;
+    rig.ctl().run("group update orders --replicas 4")?;
     rig.expect(
         "restart start --wait",
         1,

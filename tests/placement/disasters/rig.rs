@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::Ctl;
 use harness::cluster::Plan;
 use harness::{Brokers, Cluster, wait};
 use serde_json::Value;
@@ -51,16 +52,9 @@ impl Rig {
         Ok(rig)
     }
 
-    /// The exit code of `placement-ctl`, and all that it printed.
-    pub fn try_ctl(&self, line: &str) -> Result<(i32, String)> {
-        let output = self.center.ctl(&self.center.ids())?.output(line)?;
-        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
-        Ok((output.status.code().context("an exit code")?, printed))
-    }
-
     /// Runs `placement-ctl`, which must exit with `code` and print all of `parts`.
     pub fn expect(&self, line: &str, code: i32, parts: &[&str]) -> Result<String> {
-        let (exited, printed) = self.try_ctl(line)?;
+        let (exited, printed) = self.ctl().outcome(line)?;
         let has_all = parts.iter().all(|part| printed.contains(part));
         ensure!(
             exited == code && has_all,
@@ -69,15 +63,17 @@ impl Rig {
         Ok(printed)
     }
 
-    pub fn ctl(&self, line: &str) -> Result<String> {
-        self.expect(line, 0, &[])
+    pub fn ctl(&self) -> Ctl {
+        self.center
+            .ctl(&self.center.ids())
+            .expect("its own members")
     }
 
     /// Repeats a command until it prints all of `parts`.
     pub fn until(&self, line: &str, parts: &[&str]) -> Result<String> {
         let mut last = String::new();
         let found = wait::until(&format!("{line} prints {parts:?}"), DEADLINE, || {
-            last = self.try_ctl(line).ok()?.1;
+            last = self.ctl().outcome(line).ok()?.1;
             parts.iter().all(|part| last.contains(part)).then_some(())
         });
         found.with_context(|| last.clone())?;
@@ -120,7 +116,7 @@ impl Rig {
 
     /// Saves a backup of a center of one member.
     pub fn back_up(&self) -> Result<String> {
-        self.ctl(&format!(
+        self.ctl().run(&format!(
             "snapshot save {}.backup",
             self.center.member(1)?.data().display()
         ))
@@ -135,7 +131,10 @@ impl Rig {
         self.center.kill(1)?;
         std::fs::remove_dir_all(&data)?;
         let data = data.display();
-        self.ctl(&format!("snapshot restore {data}.backup --data-path {data} --cluster-name test --nodes 1=127.0.0.1:{peer}"))?;
+        self.ctl().run(&format!(
+            "snapshot restore {data}.backup --data-path {data} --cluster-name test --nodes \
+             1=127.0.0.1:{peer}"
+        ))?;
         self.center.restart(1)?;
         (1..=brokers).try_for_each(|node| self.brokers.start(node))?;
         self.recovered(&before)

@@ -8,7 +8,7 @@ use super::rig::{DEADLINE, GROUP, Rig};
 #[test]
 fn shards_leave_a_broker_whose_address_is_unreachable() -> Result<()> {
     let mut rig = Rig::start(1, 3, 3, &[])?;
-    rig.ctl("cluster balance manual")?;
+    rig.ctl().run("cluster balance manual")?;
     let [closed] = ports::several()?;
     rig.brokers.flags = vec![format!("--advertise=127.0.0.1:{closed}")];
     rig.brokers.add(4, "d")?;
@@ -31,7 +31,7 @@ fn shards_leave_a_broker_whose_address_is_unreachable() -> Result<()> {
     rig.expect("events", 0, &["broker 4 is suspect"])?;
     rig.expect("broker list", 0, &["serving,suspect"])?;
     rig.expect("api get /metrics", 0, &["symptom=\"unreachable\"} 1"])?;
-    rig.ctl("group create wide --shards 4 --replicas 4")?;
+    rig.ctl().run("group create wide --shards 4 --replicas 4")?;
     ensure!(rig.get("/nodes/4")?["leaders"] == 0);
     rig.expect("shard transfer wide/0 --to 4", 1, &["is suspect"])?;
 
@@ -44,12 +44,13 @@ fn shards_leave_a_broker_whose_address_is_unreachable() -> Result<()> {
 #[test]
 fn shards_that_cannot_leave_an_unreachable_broker_are_unavailable() -> Result<()> {
     let mut rig = Rig::start(1, 3, 3, &[])?;
-    rig.ctl("cluster balance manual")?;
+    rig.ctl().run("cluster balance manual")?;
     let [closed] = ports::several()?;
     rig.brokers.flags = vec![format!("--advertise=127.0.0.1:{closed}")];
     rig.brokers.add(4, "d")?;
     rig.until("broker show 4", &["serving"])?;
-    rig.ctl("group create events --shards 8 --min-isr 1")?;
+    rig.ctl()
+        .run("group create events --shards 8 --min-isr 1")?;
     rig.until(
         "cluster health",
         &["have no live leader", "fix the unreachable broker"],
@@ -61,7 +62,7 @@ fn shards_that_cannot_leave_an_unreachable_broker_are_unavailable() -> Result<()
     )?;
     rig.brokers.kill(4)?;
     wait::until("the recovery", DEADLINE, || {
-        rig.ctl("shard recover --all --accept-loss").ok()?;
+        rig.ctl().run("shard recover --all --accept-loss").ok()?;
         rig.brokers
             .probe("events")
             .ok()
@@ -94,7 +95,7 @@ fn a_broker_that_keeps_losing_its_lease_gets_a_growing_probation() -> Result<()>
         &["broker 3 is suspect", "lost its lease", "uncordon 3"],
     )?;
     ensure!(rig.get("/nodes/3")?["leaders"] == 0);
-    rig.ctl("broker uncordon 3")?;
+    rig.ctl().run("broker uncordon 3")?;
     ensure!(rig.get("/nodes/3")?["suspect"].is_null());
     wait::until("its share", DEADLINE, || {
         rig.get("/nodes/3")
@@ -117,7 +118,7 @@ fn a_suspect_raises_no_data_format_while_a_member_is_down() -> Result<()> {
     ensure!(rig.get("/nodes/3")?["suspect"].is_null());
     rig.center.restart(3)?;
     wait::until("format 3", DEADLINE, || {
-        rig.ctl("data-format raise 3 --yes").ok()
+        rig.ctl().run("data-format raise 3 --yes").ok()
     })?;
     rig.until("cluster health", &["broker 3 is suspect"])
         .map(drop)
@@ -149,7 +150,7 @@ fn planned_work_waits_while_a_broker_is_down() -> Result<()> {
     rig.brokers.kill(3)?;
     rig.until("broker list", &["fenced"])?;
     rig.expect("restart start --force --wait", 0, &["\ndone"])?;
-    rig.ctl("broker maintenance 1 --minutes 10")?;
+    rig.ctl().run("broker maintenance 1 --minutes 10")?;
     rig.until("cluster health", &["for maintenance: blocked", reason])
         .map(drop)
 }

@@ -164,7 +164,9 @@ impl Fleet {
     }
 
     pub fn leader(&self) -> Result<u64> {
-        serde_json::from_str::<Value>(&self.center.ctl().run("shard show orders/0 -o json")?)?["leader"].as_u64().context("a leader")
+        let shard: Value =
+            serde_json::from_str(&self.center.ctl().run("shard show orders/0 -o json")?)?;
+        shard["leader"].as_u64().context("a leader")
     }
 
     pub fn shows(&self, command: &str, text: &str) -> Result<()> {
