@@ -186,10 +186,13 @@ install_packages() {
     as_root=(sudo)
   fi
 
+  # Suites that run side by side take turns, because apt-get would fail.
+  exec 9<"$(command -v apt-get)"
+  flock 9
   say "installing $*"
   "${as_root[@]}" apt-get update --quiet --quiet
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
-    apt-get install --yes --quiet --quiet --no-install-recommends "$@"
+    apt-get install --yes --quiet --quiet --no-install-recommends "$@" 9<&-
 
   # These packages start a server. The tests need only the binaries.
   for service in nginx etcd haproxy mosquitto postgresql prometheus{,-redis-exporter} redis-server redis-sentinel; do

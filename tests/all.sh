@@ -1,6 +1,7 @@
 #!/bin/bash
-# Runs every test suite, one after the other, and prints a table of the results. A suite that this machine cannot run is
+# Runs every test suite, and prints a table of the results with their commits. A suite that this machine cannot run is
 # reported as skipped, with the reason. Fails if a suite fails.
+# Unless it is named, a suite is not repeated if it has passed on this commit, or with RESUME=1 on any.
 # Usage: tests/all.sh LOG_DIRECTORY [SUITE...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -8,6 +9,8 @@ cd "$(dirname "$0")/.."
 suites=(check test stress-test test-long corruption-test upgrade-test semver-test console-test installation-test
   api-test compat-test chart-test agent-test redis-test postgres-test lookup-test dns-test workflow-test deny
   advisories systemd-test manual fuzz)
+# These mostly wait, each in namespaces of its own. The rows run side by side.
+lanes=("redis-test" "postgres-test lookup-test dns-test" "systemd-test chart-test")
 logs=${1:?usage: tests/all.sh LOG_DIRECTORY [SUITE...]}
 for suite in "${@:2}"; do
   if [[ " ${suites[*]} " != *" $suite "* ]]; then
@@ -15,10 +18,9 @@ for suite in "${@:2}"; do
     exit 2
   fi
 done
-[[ $# -eq 1 ]] || suites=("${@:2}")
+named=$(($# - 1))
+((named == 0)) || suites=("${@:2}")
 make=("${MAKE:-make}" ARGS=)
-declare -A counts=([passed]=0 [failed]=0 [skipped]=0)
-rows=()
 
 has_history() {
   git cat-file -e "c568056^{commit}" 2>/dev/null || echo "needs a clone with the history of the releases"
@@ -53,35 +55,67 @@ obstacle() {
   esac
 }
 
-# record SUITE RESULT SECONDS NOTE
+commit() {
+  local hash
+  hash=$(git rev-parse --short HEAD 2>/dev/null) || hash=unknown
+  [[ -z $(git status --porcelain 2>&1) ]] || hash+=+dirty
+  echo "$hash"
+}
+
+is_due() {
+  local result tested
+  ((named == 0)) && read -r _ result tested _ 2>/dev/null <"$logs/$1.result" || return 0
+  [[ $result == passed ]] || return 0
+  [[ -z ${RESUME:-} && ($tested != "$(commit)" || $tested == *+dirty) ]]
+}
+
+# record SUITE RESULT COMMIT SECONDS NOTE
 record() {
-  counts[$2]=$((counts[$2] + 1))
-  rows+=("$(printf '%-18s %-8s %3d:%02d  %s' "$1" "$2" $(($3 / 60)) $(($3 % 60)) "$4")")
-  echo "test-all: ${rows[-1]}" >&2
+  printf '%-18s %-8s %-14s %3d:%02d  %s\n' "$1" "$2" "$3" $(($4 / 60)) $(($4 % 60)) "$5" | tee -a "$logs/$1.result" >&2
+}
+
+run() {
+  local log=$logs/$1.log start=$SECONDS tested reason
+  [[ " ${suites[*]} " == *" $1 "* ]] && is_due "$1" || return 0
+  rm -f "$logs/$1.result"
+  tested=$(commit)
+  reason=$(obstacle "$1")
+  if [[ -n $reason ]]; then
+    record "$1" skipped "$tested" 0 "${reason//$'\n'/ }"
+    return
+  fi
+  echo "test-all: running make $1; output in $log" >&2
+  if "${make[@]}" "$1" >"$log" 2>&1 </dev/null; then
+    record "$1" passed "$tested" $((SECONDS - start)) ""
+  else
+    record "$1" failed "$tested" $((SECONDS - start)) "see $log"
+  fi
+  # The lines of tests/privileges.sh.
+  while read -r reason; do
+    record "$1" skipped "$tested" 0 "$reason"
+  done < <(sed -n 's/^skipping //p' "$log")
+}
+
+run_lane() {
+  local suite
+  for suite in ${1:-}; do
+    run "$suite"
+  done
+}
+
+# A pipeline and not background jobs, which would ignore Ctrl-C.
+run_lanes() {
+  (($# == 0)) || run_lane "$1" | run_lanes "${@:2}"
 }
 
 mkdir -p "$logs"
 for suite in "${suites[@]}"; do
-  reason=$(obstacle "$suite")
-  if [[ -n $reason ]]; then
-    record "$suite" skipped 0 "$reason"
-    continue
-  fi
-  log=$logs/$suite.log
-  echo "test-all: running make $suite; output in $log" >&2
-  start=$SECONDS
-  if "${make[@]}" "$suite" >"$log" 2>&1 </dev/null; then
-    record "$suite" passed $((SECONDS - start)) ""
-  else
-    record "$suite" failed $((SECONDS - start)) "see $log"
-  fi
-  # The lines of tests/privileges.sh.
-  while read -r reason; do
-    record "$suite" skipped 0 "$reason"
-  done < <(sed -n 's/^skipping //p' "$log")
+  [[ " ${lanes[*]} " == *" $suite "* ]] || run "$suite"
 done
+run_lanes "${lanes[@]}"
 
-printf '\n%-18s %-8s %6s\n' SUITE RESULT TIME
-printf '%s\n' "${rows[@]}"
-echo "${counts[passed]} passed, ${counts[failed]} failed, ${counts[skipped]} skipped"
-[[ ${counts[failed]} -eq 0 ]]
+printf '\n%-18s %-8s %-14s %6s\n' SUITE RESULT COMMIT TIME
+cd "$logs"
+awk '{ print; count[$2]++ }
+  END { printf "%d passed, %d failed, %d skipped\n", count["passed"], count["failed"], count["skipped"]
+        exit count["failed"] > 0 }' "${suites[@]/%/.result}"
