@@ -27,7 +27,7 @@ build_rocksdb() {
     say "RocksDB is profiled only with GCC on x86-64"
     return
   fi
-  CXXFLAGS="${CXXFLAGS:-} $2" bin/rocksdb.sh "$objects"
+  CXXFLAGS="-O2 ${CXXFLAGS:-} $2" bin/rocksdb.sh "$objects"
   rm -rf "$work/rocksdb-$1"-*
   # Cargo would not notice a new library at an old path.
   mv "$objects" "$work/rocksdb-$1-$(sha256sum <"$objects/librocksdb.a" | cut -c 1-16)"
