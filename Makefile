@@ -11,21 +11,21 @@ MAKEFLAGS += --no-print-directory --no-builtin-rules
 CARGO ?= cargo
 TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 FLAGS := --release --locked --workspace
-# `make test PROFILE=release` tests the optimized build. Otherwise only the intermediate files are shared with it, so
-# that an unoptimized binary never lands in target/release.
+# Running, testing and the demos use the quick build, unless PROFILE=release. Only intermediate files are shared with
+# the optimized one, so that a quick binary never lands in target/release.
 ifeq ($(PROFILE),release)
-TEST_FLAGS := $(FLAGS)
-TEST_BINARIES := $(TARGET_DIR)/release
+RUN_FLAGS := $(FLAGS)
+BINARIES := $(TARGET_DIR)/release
 else
-UNOPTIMIZED := $(FLAGS) --config .config/unoptimized.toml --config 'build.build-dir="$(TARGET_DIR)"'
-TEST_FLAGS := $(UNOPTIMIZED) --target-dir "$(TARGET_DIR)/test"
-TEST_BINARIES := $(TARGET_DIR)/test/release
+QUICK := $(FLAGS) --config .config/quick.toml --config 'build.build-dir="$(TARGET_DIR)"'
+RUN_FLAGS := $(QUICK) --target-dir "$(TARGET_DIR)/quick"
+BINARIES := $(TARGET_DIR)/quick/release
 endif
-SERVER := $(TARGET_DIR)/release/placement-center
 # The commits of the releases, oldest first.
 RELEASES := 3e66a85 c568056 2cd13bd 754ee18 ccab9fd
 PUBLIC_CRATES := placement-client placement-broker protocol consensus storage replica
-TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center/tools
+CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center
+TOOLS := $(CACHE)/tools
 export PATH := $(PATH):$(TOOLS)/bin
 PROGRAMS := placement-center placement-ctl placement-agent
 PREFIX ?= $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
@@ -33,16 +33,17 @@ PREFIX ?= $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
 BINDIR = $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX)/bin)
 CONF ?= config/placement-center.toml
 FUZZ_SECONDS ?= 60
+# The releases whose samples run side by side.
+SAMPLE_JOBS ?= 3
 # Rustdoc output is for contributors: it includes private items and may link to them.
 RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
-CARGO_TEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) test $(TEST_FLAGS)
-NEXTEST = PLACEMENT_BINARIES="$(TEST_BINARIES)" $(CARGO) nextest run $(TEST_FLAGS) --status-level pass --color never
+CARGO_TEST = PLACEMENT_BINARIES="$(BINARIES)" $(CARGO) test $(RUN_FLAGS)
+NEXTEST = PLACEMENT_BINARIES="$(BINARIES)" $(CARGO) nextest run $(RUN_FLAGS) --status-level pass --color never
 # grpc would log each certificate that a test has refused as "Corruption detected".
-UNITTEST = GRPC_VERBOSITY=NONE PLACEMENT_BINARIES="$(TEST_BINARIES)" \
+UNITTEST = GRPC_VERBOSITY=NONE PLACEMENT_BINARIES="$(BINARIES)" \
     bin/python.sh python tests/harness/parallel.py tests/clients/python
 quote = '$(subst ','\'',$(1))'
-SUITES = skips=$$(tests/privileges.sh) && export skips \
-    $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,PLACEMENT_SERVER_BIN="$(SERVER)") && python3 tests/harness/suites.py
+SUITES = skips=$$(tests/privileges.sh) && export skips && python3 tests/harness/suites.py
 # $(call rust_suite,TESTS_PER_CPU,SELECTION) is a command for SUITES.
 rust_suite = $(call quote,$(NEXTEST) --test-threads $$(($(1) * $$(nproc))) --run-ignored all $(2) -- $$skips)
 STRESS_TESTS = test(/$(shell grep -Ex '[^ ]+' .config/stress-tests.txt | paste -sd '|' -)/)
@@ -51,14 +52,14 @@ SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
 SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
 PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py src/python/*/*.py)
 # The tests of the examples run the binaries of PROFILE.
-EXAMPLE_TESTS = BINARIES="$(TEST_BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
+EXAMPLE_TESTS = BINARIES="$(BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
-	python-stubs test-tools stress-test bench-broker bench-elastic
+	python-stubs test-tools stress-test bench-broker bench-elastic programs
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -102,38 +103,42 @@ release: needs-pgo build ## like dist, with a profile-guided server and the cont
 	@bin/image.sh
 
 server: setup
-	@$(CARGO) build $(FLAGS) --no-default-features --bin placement-center
+	@$(CARGO) build $(RUN_FLAGS) --no-default-features --bin placement-center
+
+programs: setup
+	@$(CARGO) build $(RUN_FLAGS) --bins --examples
 
 run: server ## start one server; ARGS="--grpc-port=9000" adds flags, CONF=FILE selects the configuration
-	@exec "$(SERVER)" --conf=$(CONF) $(ARGS)
+	@$(if $(QUICK),echo "run: this is the quick build; measure and deploy that of make build" >&2)
+	@exec "$(BINARIES)/placement-center" --conf=$(CONF) $(ARGS)
 
-cluster: build ## start a local three-member cluster in the background
+cluster: programs ## start a local three-member cluster in the background
 	@bin/cluster.sh start
 
 cluster-stop: ## stop the local cluster and keep its data
 	@bin/cluster.sh stop
 
-demo: build examples ## start three members and six example brokers in three racks, to try out placement
+demo: programs ## start three members and six example brokers in three racks, to try out placement
 	@bin/demo.sh start
 
 demo-stop: ## stop the demo
 	@bin/demo.sh stop
 
-demo-workers: needs-python build ## start three members and four workers, and balance twelve jobs by their CPU load
+demo-workers: needs-python programs ## start three members and four workers, and balance twelve jobs by their CPU load
 	@example/workers/demo.sh start
 
 demo-workers-stop: ## stop the demo of the workers
 	@example/workers/demo.sh stop
 
 demo-redis: ## start three members and three Redis servers under the agent, and show a failover; installs Redis
-demo-redis: needs-redis build
+demo-redis: needs-redis programs
 	@bin/python.sh true
 	@example/redis/demo.sh start
 
 demo-redis-stop: ## stop the Redis demo
 	@example/redis/demo.sh stop
 
-demo-mqtt: needs-mqtt build ## start three members and three agents with one Mosquitto per shard; installs Mosquitto
+demo-mqtt: needs-mqtt programs ## start three members and three agents with one Mosquitto per shard; installs Mosquitto
 	@example/mqtt/demo.sh start
 
 demo-mqtt-stop: ## stop the MQTT demo
@@ -141,16 +146,15 @@ demo-mqtt-stop: ## stop the MQTT demo
 
 # The programs that the system tests start. With the test binaries, so that both have the same features.
 test-programs: needs-test setup
-	@$(CARGO) build $(TEST_FLAGS) --bins --examples --tests
+	@$(CARGO) build $(RUN_FLAGS) --bins --examples --tests
 
 # Writing them below src/ makes Cargo link the programs again, which must not happen while tests run.
 python-stubs:
 	@bin/python.sh true
 
-# A full run starts the optimized server of `make run`, which needs less CPU. For a selection, the unoptimized one is
-# ready sooner. The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
+# The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
 # PLACEMENT_SERVER_BIN names another server, such as a packaged one.
-test-tools: needs-test $(if $(ARGS)$(PLACEMENT_SERVER_BIN),,server) python-stubs test-programs
+test-tools: needs-test python-stubs test-programs
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
 
 test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
@@ -161,7 +165,7 @@ test: test-tools ## run the unit, system and Python tests; ARGS=name selects by 
 stress-test: test-tools ## run the sweeps and the tests of scale and memory pressure, which make test leaves out
 	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(STRESS_TESTS)' $(ARGS))
 
-test-all: ## run every suite and print a table of the results; ARGS="suite ..." selects some
+test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
@@ -182,18 +186,18 @@ console-test: needs-browser test-programs
 installation-test: ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
 installation-test: needs-installation test-programs
 	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
-	@$(if $(ARGS),,PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/clients/python/installation.py)
+	@$(if $(ARGS),,PLACEMENT_BINARIES="$(BINARIES)" bin/python.sh python tests/clients/python/installation.py)
 
 systemd-test: ## run the package and its guides on machines with a live systemd, as root; installs systemd-nspawn
 	@reason=$$(tests/systemd/run.sh 2>&1) || { echo "systemd-test: skipped: $$reason"; exit; }; \
 	$(MAKE) needs-systemd test-programs; \
-	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(TEST_BINARIES)" $(lastword $(RELEASES)) $(addprefix -k ,$(ARGS))
+	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(BINARIES)" $(lastword $(RELEASES)) $(addprefix -k ,$(ARGS))
 
 # The flags of a release tell which tests apply to it.
 upgrade-test: ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
 upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	@for release in $(or $(OLD),$(RELEASES)); do \
-	    old=$$(tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
+	    old=$$(tests/release/server.sh "$(CACHE)/releases" $$release $(or $(QUICK),$(FLAGS))); \
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
 	    format=1; [[ $$("$$old" --help) != *--storage-large-values-raise-format* ]] || format=2; \
 	    [[ $$("$$old" --help) != *--placement-failover-raises-format* ]] || format=3; \
@@ -203,14 +207,16 @@ upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
 	        $(or $(ARGS),upgrade::); \
 	    [[ $$format -ge 4 && -z "$(filter-out library::%,$(ARGS))" ]] || continue; \
-	    broker=$$(EXAMPLE=tiny_broker tests/release/server.sh "$(TARGET_DIR)/releases" $$release $(or $(UNOPTIMIZED),$(FLAGS))); \
+	    broker=$$(EXAMPLE=tiny_broker tests/release/server.sh "$(CACHE)/releases" $$release $(or $(QUICK),$(FLAGS))); \
 	    OLD_BROKER="$$broker" $(CARGO_TEST) --test system -- --ignored --nocapture $(or $(ARGS),library::upgrade::); \
 	done
 	@for commit in $(if $(ARGS),,$(RELEASES)); do \
 	    git cat-file -e $$commit || { echo "skipping the samples of $$commit, which need the git history"; continue; }; \
-	    tests/release/examples.sh $$commit $(TEST_FLAGS); \
-	    bin/python.sh tests/release/samples.sh $$commit "$(TEST_BINARIES)"; \
-	done
+	    tests/release/examples.sh $$commit $(RUN_FLAGS); \
+	    built+=" $$commit"; \
+	done; \
+	echo $${built:-} | bin/python.sh xargs --no-run-if-empty --max-args 1 --max-procs $(SAMPLE_JOBS) \
+	    sh -c 'tests/release/samples.sh "$$1" "$$0"' "$(BINARIES)"
 
 # As a minor release: between versions 0.x the tool would allow every break. It skips hidden modules, so the
 # baseline gets that mark on the two that are not public. A crate that the release lacks is not compared.
@@ -237,7 +243,7 @@ chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
 chart-test: ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
 chart-test: needs-conda needs-chart test-programs
 	@tests/packaging/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
-	@tests/packaging/kubernetes/run.sh "$(CHART_TOOLS)" "$(TEST_BINARIES)" $(addprefix -k ,$(ARGS))
+	@tests/packaging/kubernetes/run.sh "$(CHART_TOOLS)" "$(BINARIES)" $(addprefix -k ,$(ARGS))
 
 redis-tools: needs-redis needs-redis-clients
 	@bin/conda.sh "$(TOOLS)/redis8" redis-server=8
@@ -252,7 +258,7 @@ redis-test: redis-tools test-programs
 	    $(EXAMPLE_TESTS) tests/redis/$$suite.py $(ARGS) && status=0 || (($$? == no_tests)); \
 	done; \
 	exit $$status
-	@$(if $(ARGS),,tests/redis/demo.sh "$(TEST_BINARIES)")
+	@$(if $(ARGS),,tests/redis/demo.sh "$(BINARIES)")
 
 postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
 postgres-test: needs-postgres test-programs
@@ -281,7 +287,7 @@ manual: ## build the manual as a site in target/manual/site and check its links;
 	@PATH="$(TARGET_DIR)/mdbook/bin:$$PATH" bin/manual.sh "$(TARGET_DIR)"
 
 reference: test-programs ## regenerate the manual's pages of commands and settings from the programs' help
-	@PLACEMENT_BINARIES="$(TEST_BINARIES)" bin/python.sh python tests/clients/python/reference.py
+	@PLACEMENT_BINARIES="$(BINARIES)" bin/python.sh python tests/clients/python/reference.py
 
 fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/internals/testing.md
 	@bin/cargo-tool.sh "$(TOOLS)" fuzz
@@ -295,8 +301,9 @@ fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects 
 check: ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
 check: needs-lint setup
 	@$(CARGO) fmt --all --check
-	@$(CARGO) clippy $(TEST_FLAGS) --all-targets -- -D warnings
-	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(TEST_FLAGS) --no-deps --document-private-items --quiet
+	@python3 tests/tidy/unformatted.py
+	@$(CARGO) clippy $(RUN_FLAGS) --all-targets -- -D warnings
+	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(RUN_FLAGS) --no-deps --document-private-items --quiet
 	@shellcheck $(SCRIPTS)
 	@bin/check-console.sh
 	@bin/python.sh ruff format --check --quiet $(PYTHON)
@@ -305,7 +312,7 @@ check: needs-lint setup
 
 fix: setup ## format the code and apply automatic lint fixes
 	@$(CARGO) fmt --all
-	@$(CARGO) clippy $(TEST_FLAGS) --all-targets --fix --allow-dirty --allow-staged
+	@$(CARGO) clippy $(RUN_FLAGS) --all-targets --fix --allow-dirty --allow-staged
 	@$(CARGO) fmt --all
 	@bin/python.sh ruff check --quiet --fix-only $(PYTHON)
 	@bin/python.sh ruff format --quiet $(PYTHON)

@@ -9,9 +9,8 @@ caller=$PWD
 cd "$(dirname "$0")/.."
 
 nodes=(1 2 3)
-target=${CARGO_TARGET_DIR:-target}/release
-export BIN=${BIN:-$target/placement-center}
-ctl=${CTL:-$target/placement-ctl}
+export BIN=${BIN:-$(bin/program.sh placement-center)}
+ctl=${CTL:-$(bin/program.sh placement-ctl)}
 
 # Resolves a path against the caller's working directory, since this script changes directory.
 from_caller() {

@@ -4,9 +4,8 @@
 set -euo pipefail
 
 name=$1
-target=${CARGO_TARGET_DIR:-target}/release
-agent=${AGENT:-$target/placement-agent}
-ctl=${CTL:-$target/placement-ctl}
+agent=${AGENT:-$(bin/program.sh placement-agent)}
+ctl=${CTL:-$(bin/program.sh placement-ctl)}
 demo=run/demo-$name
 self=example/$name/demo.sh
 export RUN_DIR=$demo DATA_DIR=$demo/data LOG_DIR=$demo/logs

@@ -9,9 +9,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-target=${CARGO_TARGET_DIR:-target}/release
-broker=${BROKER:-$target/examples/broker}
-ctl=${CTL:-$target/placement-ctl}
+broker=${BROKER:-$(bin/program.sh examples/broker)}
+ctl=${CTL:-$(bin/program.sh placement-ctl)}
 demo=run/demo
 group=orders
 racks=(a b c a b c)

@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 run_dir=${RUN_DIR:-run}
-bin=${BIN:-${CARGO_TARGET_DIR:-target}/release/placement-center}
+bin=${BIN:-$(bin/program.sh placement-center)}
 pid_file=$run_dir/placement-center.pid
 out=$run_dir/placement-center.out
 wait_seconds=60

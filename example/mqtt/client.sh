@@ -7,7 +7,7 @@ if [[ $# -lt 2 || ! $1 =~ ^(pub|sub)$ || $2 == *[#+]* ]]; then
     echo "usage: $0 pub|sub TOPIC [FLAG...]; the topic has no wildcard, which would span shards" >&2
     exit 2
 fi
-ctl=${CTL:-${CARGO_TARGET_DIR:-$(dirname "$0")/../../target}/release/placement-ctl}
+ctl=${CTL:-$("$(dirname "$0")/../../bin/program.sh" placement-ctl)}
 [[ -x $ctl ]] || ctl=placement-ctl
 topic=$2
 export PLACEMENT_CTL_ENDPOINT=${PLACEMENT_CTL_ENDPOINT:-127.0.0.1:8871,127.0.0.1:8881,127.0.0.1:8891}

@@ -7,22 +7,32 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 use crate::tree::Tree;
 
-const SERVER: &str = "src/placement-center/src/";
+const SERVER_CRATES: [&str; 3] = [
+    "src/data-path/src/",
+    "src/control-plane/src/",
+    "src/placement-center/src/",
+];
 
 /// For each module, the modules that it imports and one file that does so.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
 
 /// The imports that are part of a cycle.
 pub fn cycles(tree: &Tree) -> Vec<Finding> {
-    let imports = imports(tree.sources().map(|file| (&*file.path, &*file.text)));
-    assert!(imports.len() > 10, "the server's modules were not found");
-    cyclic(&imports)
+    let of_crate = |folder| {
+        let imports = imports(
+            folder,
+            tree.sources().map(|file| (&*file.path, &*file.text)),
+        );
+        assert!(imports.len() > 1, "the modules in {folder} were not found");
+        cyclic(&imports)
+    };
+    SERVER_CRATES.into_iter().flat_map(of_crate).collect()
 }
 
-fn imports<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Imports<'a> {
+fn imports<'a>(folder: &str, files: impl Iterator<Item = (&'a str, &'a str)>) -> Imports<'a> {
     let mut imports = Imports::new();
     for (path, text) in files.filter(|(path, _)| !is_test_file(path)) {
-        let Some(relative) = path.strip_prefix(SERVER) else {
+        let Some(relative) = path.strip_prefix(folder) else {
             continue;
         };
         let module = relative.split(['/', '.']).next().unwrap_or_default();
@@ -96,7 +106,7 @@ fn indirect_cycles_are_found() {
             ("src/placement-center/src/c.rs", last),
             ("src/placement-center/src/d/tests.rs", "use crate::a::A;"),
         ];
-        cyclic(&imports(files.into_iter())).len()
+        cyclic(&imports("src/placement-center/src/", files.into_iter())).len()
     };
     assert_eq!(count("use crate::a::A;"), 3);
     assert_eq!(count("use crate::d::D; // crate::a"), 0);

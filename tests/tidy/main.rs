@@ -64,7 +64,7 @@ fn tests_wait_for_conditions() {
         "src/placement-center/src/testing/mod.rs",
         "src/replica/src/peer/tests.rs",
         // Waits until the server is idle, which no event signals.
-        "src/placement-center/src/kv/tests/pipeline.rs",
+        "src/placement-center/src/tests/kv/pipeline.rs",
     ];
     none_except(&exempt, each_source(source::sleeps));
 }
@@ -72,6 +72,11 @@ fn tests_wait_for_conditions() {
 #[test]
 fn dependencies_run_one_way() {
     none(workspace::dependencies(&Tree::load()));
+}
+
+#[test]
+fn crates_are_small() {
+    none(workspace::sizes(&Tree::load()));
 }
 
 #[test]

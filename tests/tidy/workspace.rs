@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use toml::{Table, Value};
 
 use crate::finding::Finding;
+use crate::source::is_test_file;
 use crate::tree::Tree;
 
-/// The workspace crates that each crate may depend on.
-const DIRECTION: [(&str, &[&str]); 19] = [
+/// The workspace crates that each crate may depend on. One that may use `data-path` may also use what that does.
+const DIRECTION: [(&str, &[&str]); 22] = [
     (
         "placement-broker",
         // The scheduler is for its simulation.
@@ -17,7 +18,6 @@ const DIRECTION: [(&str, &[&str]); 19] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
-    ("scheduler-tests", &[]),
     ("network", &[]),
     ("input", &[]),
     ("wire", &["protocol"]),
@@ -29,8 +29,13 @@ const DIRECTION: [(&str, &[&str]); 19] = [
     ("consensus", &["storage"]),
     ("replica", &["consensus", "network", "protocol", "storage"]),
     (
-        "placement-center",
+        "config",
+        &["input", "replica", "scheduler", "state", "storage"],
+    ),
+    (
+        "data-path",
         &[
+            "config",
             "consensus",
             "input",
             "network",
@@ -44,6 +49,9 @@ const DIRECTION: [(&str, &[&str]); 19] = [
             "wire",
         ],
     ),
+    ("fleet", &["data-path"]),
+    ("control-plane", &["data-path", "fleet"]),
+    ("placement-center", &["control-plane", "data-path", "fleet"]),
     (
         "state",
         &["consensus", "protocol", "registry", "scheduler", "storage"],
@@ -83,14 +91,17 @@ const DIRECTION: [(&str, &[&str]); 19] = [
 /// How the paths of the crate roots in tests/ end.
 const TEST_ROOTS: [&str; 3] = ["/lib.rs", "/main.rs", "/system.rs"];
 
-/// Third-party crates that only one crate may depend on.
-const CONFINED: [(&str, &str); 5] = [
-    ("raft", "consensus"),
-    ("raft-prost", "consensus"),
-    ("rocksdb", "storage"),
-    ("axum", "placement-center"),
-    ("log4rs", "placement-center"),
+/// Third-party crates that only certain crates may depend on.
+const CONFINED: [(&str, &[&str]); 5] = [
+    ("raft", &["consensus"]),
+    ("raft-prost", &["consensus"]),
+    ("rocksdb", &["storage"]),
+    ("axum", &["control-plane", "data-path", "placement-center"]),
+    ("log4rs", &["control-plane"]),
 ];
+
+/// Of one crate, without its tests. A larger one holds up the build.
+const LINES_MAX: usize = 30_000;
 
 const NETWORK: [&str; 5] = ["http", "hyper", "rustls", "socket2", "tonic"];
 
@@ -107,6 +118,21 @@ pub fn dependencies(tree: &Tree) -> Vec<Finding> {
         .map(|member| format!("{member}/Cargo.toml"));
     manifests
         .flat_map(|path| manifest(&path, tree.text(&path)))
+        .collect()
+}
+
+pub fn sizes(tree: &Tree) -> Vec<Finding> {
+    let mut lines: BTreeMap<&str, usize> = BTreeMap::new();
+    for file in tree.sources().filter(|file| !is_test_file(&file.path)) {
+        if let Some((folder, _)) = file.path.split_once("/src/") {
+            let product = file.text.lines().take_while(|line| *line != "mod tests {");
+            *lines.entry(folder).or_default() += product.count();
+        }
+    }
+    assert!(lines.len() > 10, "the crates were not found");
+    let large = lines.into_iter().filter(|(_, count)| *count > LINES_MAX);
+    large
+        .map(|(folder, count)| Finding::file(folder, format!("has {count} lines: split it")))
         .collect()
 }
 
@@ -145,14 +171,18 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (dependency, development) in dependency_names(&table) {
         let ours = DIRECTION.iter().any(|(name, _)| *name == dependency);
-        if ours && !below.contains(&dependency.as_str()) {
+        let is_inherited = below.contains(&"data-path")
+            && DIRECTION.iter().any(|(name, crates)| {
+                *name == "data-path" && crates.contains(&dependency.as_str())
+            });
+        if ours && !is_inherited && !below.contains(&dependency.as_str()) {
             findings.push(Finding::file(
                 path,
                 format!("`{package}` must not use `{dependency}`"),
             ));
         }
         let home = CONFINED.iter().find(|(name, _)| *name == dependency);
-        if home.is_some_and(|(_, home)| *home != package) {
+        if home.is_some_and(|(_, home)| !home.contains(&package)) {
             findings.push(Finding::file(
                 path,
                 format!("`{dependency}` is confined to another crate than `{package}`"),
@@ -165,7 +195,8 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
             ));
         }
         // log4rs's traits return anyhow's errors.
-        let may_use_anyhow = ["cmd", "placement-center"].contains(&package) || development;
+        let may_use_anyhow =
+            ["cmd", "control-plane", "placement-center"].contains(&package) || development;
         if dependency == "anyhow" && !may_use_anyhow {
             findings.push(Finding::file(
                 path,

@@ -224,7 +224,9 @@ impl Config {
         };
         if self.program.is_some() || self.hooks.keys().any(|kind| !kind.is_auxiliary()) {
             return Err(
-                "`redis` takes the place of `program` and of every hook but `ready`, `config` and `broadcast`".to_owned(),
+                "`redis` takes the place of `program` and of every hook but `ready`, `config` \
+                 and `broadcast`"
+                    .to_owned(),
             );
         }
         if self.durable

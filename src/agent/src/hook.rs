@@ -90,7 +90,8 @@ impl<'de> Deserialize<'de> for Hook {
         };
         hook.ok_or_else(|| {
             serde::de::Error::custom(
-                r#"expected a command such as ["./hook.sh", "lead"], or a loopback URL such as "http://127.0.0.1:8080/lead""#,
+                "expected a command such as [\"./hook.sh\", \"lead\"], or a loopback URL \
+                 such as \"http://127.0.0.1:8080/lead\"",
             )
         })
     }

@@ -251,7 +251,7 @@ async fn supervise(
         log::info!("{first} received: checking that the quorum can spare this member");
         tokio::select! {
             ended = &mut node => return ended.map(|()| code::STOPPED),
-            () = Box::pin(safe_stop.wait()) => {}
+            () = safe_stop.wait() => {}
             second = signals.next() => log::warn!("{second} received: stopping regardless of the quorum"),
         }
     }
@@ -303,7 +303,7 @@ async fn member(
     output::notify_systemd("STATUS=looking for the cluster of set.members");
     let mut next = stop
         .requested
-        .run_until_cancelled(Box::pin(member.first_start(logging.clone())))
+        .run_until_cancelled(member.first_start(logging.clone()))
         .await;
     while let Some(config) = next.transpose()? {
         let listeners =
@@ -323,7 +323,7 @@ async fn member(
             ended => return ended,
         };
         let is_rejected = remedies::is_final(&failure);
-        let restarting = Box::pin(member.next_start(failure, is_rejected, logging.clone()));
+        let restarting = member.next_start(failure, is_rejected, logging.clone());
         next = stop.requested.run_until_cancelled(restarting).await;
     }
     Ok(())

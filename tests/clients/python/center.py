@@ -202,12 +202,12 @@ class Center:
         return json.loads(self.ctl(f"{command} -o json"))
 
     def create_jobs(self, shards: int, workers: int) -> None:
-        until("the cluster", lambda: "main" in self.ctl("cluster list"))
         self.wait_serving(workers)
         self.ctl("cluster balance manual")
         self.ctl(f"group create jobs --mode assignment --shards {shards}")
 
     def wait_serving(self, workers: int) -> None:
+        until("the cluster", lambda: "main" in self.ctl("cluster list"))
         until(f"{workers} workers", lambda: self.ctl("node list -o json").count('"state": "serving"') == workers)
 
     def tls(self, user: str) -> Tls:

@@ -15,7 +15,7 @@ and sizes, and which defaults [depend on the memory](configuration.md#memory).""
 COMMANDS_INTRODUCTION = """\
 This is the help of every command of `placement-ctl`. The global options are shown only once.
 [placement-ctl](placement-ctl.md) explains profiles, confirmations and exit codes."""
-FEATURE_TABLE = "src/placement-center/src/members/features/table.rs"
+FEATURE_TABLE = "src/data-path/src/members/features/table.rs"
 FEATURE = re.compile(r"; (?P<name>.*)\. Without it: (?P<without>.*)\n +\w+: Format\((?P<format>\d+)\), (?P<switch>\w+)")
 SETTING = re.compile(
     r"<(?P<form>\S+)>]?\s+(?P<text>\S.*?)(?: If not set: (?P<derived>.*)\.)? \[default: (?P<default>.*?)]"

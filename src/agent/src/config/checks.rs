@@ -94,7 +94,9 @@ impl Config {
                 .any(|kind| *kind != Kind::Status && !kind.is_auxiliary())
         {
             return Err(
-                "with `program.per_shard`, the only hooks are `status`, `ready`, `config` and `broadcast`".to_owned(),
+                "with `program.per_shard`, the only hooks are `status`, `ready`, `config` and \
+                 `broadcast`"
+                    .to_owned(),
             );
         }
         if !(is_per_shard || has(Kind::Lead) && has(Kind::Stop)) {
@@ -106,7 +108,11 @@ impl Config {
             return Err("`hooks.follow` needs `hooks.status`, which reports who is in sync".into());
         }
         if has(Kind::Offline) && (self.program.is_none() || self.max_replicas != Some(1)) {
-            return Err("`hooks.offline` stops the program for one shard, so it needs a `program` and `max_replicas = 1`".into());
+            return Err(
+                "`hooks.offline` stops the program for one shard, so it needs a `program` and \
+                 `max_replicas = 1`"
+                    .into(),
+            );
         }
         if let Some(name) = &self.user {
             let user = process::find_user(name).map_err(|error| format!("`user`: {error}"))?;
@@ -129,7 +135,10 @@ impl Config {
         }
         let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
         (host == "*" || port == "0" || ip.is_ok_and(|ip| ip.is_unspecified())).then(|| {
-            format!("`address` is where others connect to the program, which they cannot at {host}:{port}")
+            format!(
+                "`address` is where others connect to the program, which they cannot at \
+                 {host}:{port}"
+            )
         })
     }
 
@@ -145,7 +154,11 @@ impl Config {
             mistakes.push("`cluster` has a space around its kind or name".to_owned());
         }
         if self.timing.failure.min(self.timing.stop) < DEADLINE_MIN {
-            mistakes.push("`failure_ms` or `stop_ms` is too short for any command: a bare number is milliseconds".to_owned());
+            mistakes.push(
+                "`failure_ms` or `stop_ms` is too short for any command: a bare number is \
+                 milliseconds"
+                    .to_owned(),
+            );
         }
         if self.timing.lag <= self.timing.status && self.hook(Kind::Follow).is_some() {
             mistakes.push(
@@ -222,7 +235,8 @@ impl Config {
         let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
         let mut candidates = std::env::split_paths(&path).map(|it| it.join(program));
         candidates.find(is_executable).ok_or(format!(
-            "{program:?} is not on the PATH; write a local file as \"./NAME\", and each argument as a string of its own"
+            "{program:?} is not on the PATH; write a local file as \"./NAME\", and each \
+             argument as a string of its own"
         ))
     }
 

@@ -183,11 +183,14 @@ impl Launch {
                 .all(|host| is_loopback(host.trim_start_matches('-')))
         }) {
             Some(format!(
-                "`bind` has only loopback addresses, so no replica could reach {host}: add it, or `*`"
+                "`bind` has only loopback addresses, so no replica could reach {host}: add it, \
+                 or `*`"
             ))
         } else {
             (!has_password && !conf.is("protected-mode", "no")).then(|| {
-                "protected mode refuses replicas on other machines: set `requirepass`, or `protected-mode no` in a trusted network".to_owned()
+                "protected mode refuses replicas on other machines: set `requirepass`, or \
+                 `protected-mode no` in a trusted network"
+                    .to_owned()
             })
         }
     }
@@ -205,7 +208,11 @@ impl Launch {
                 .any(|name| directory.join(name).exists())
         };
         if has_data(&conf.directory) && !has_data(&self.data) {
-            mistakes.push(format!("Redis will not load the data in {}: set `data` to that directory, or move the files", conf.directory.display()));
+            mistakes.push(format!(
+                "Redis will not load the data in {}: set `data` to that directory, or move the \
+                 files",
+                conf.directory.display()
+            ));
         }
         if conf.is("replica-priority", "0") {
             mistakes.push(

@@ -62,10 +62,15 @@ impl Limits {
         self.groups.iter().find_map(|(id, setting)| {
             let outdated = setting.outdated.as_ref()?;
             let name = &layout.groups.get(id)?.name;
-            let kept = if setting.value.is_empty() { "all records" } else { &setting.value };
+            let kept = if setting.value.is_empty() {
+                "all records"
+            } else {
+                &setting.value
+            };
             Some(format!(
-                "group {name} has its older retention={outdated} again, so it still keeps {kept}; remedy: \
-                 change or remove that value with `placement-ctl group settings`"
+                "group {name} has its older retention={outdated} again, so it still keeps \
+                 {kept}; remedy: change or remove that value with `placement-ctl group \
+                 settings`"
             ))
         })
     }

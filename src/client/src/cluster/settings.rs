@@ -81,7 +81,12 @@ impl Client {
             cluster: Some(cluster.clone()),
             name: name.to_owned(),
         };
-        let response = self.call(CallOptions::IDEMPOTENT, message, |channel, request| async move { current_placement(channel).get_group(request).await }).await?;
+        let calling = self.call(
+            CallOptions::IDEMPOTENT,
+            message,
+            |channel, request| async move { current_placement(channel).get_group(request).await },
+        );
+        let response = calling.await?;
         Ok(split_group(
             response
                 .group

@@ -129,8 +129,9 @@ pub fn range_warning(config: &Config) -> Option<String> {
     let fitting = config.limits.range_bytes_fitting();
     (configured > fitting).then(|| {
         format!(
-            "limits.range_bytes_max is {configured}, but only {fitting} bytes fit in limits.client_memory_mib: \
-             a larger range is served, and can exhaust the member's memory. Remove the setting to refuse such ranges"
+            "limits.range_bytes_max is {configured}, but only {fitting} bytes fit in \
+             limits.client_memory_mib: a larger range is served, and can exhaust the member's \
+             memory. Remove the setting to refuse such ranges"
         )
     })
 }

@@ -34,8 +34,8 @@ pub fn lower(config: &mut Config, open_files: u64) -> Vec<String> {
     let configured = config.limits.connections_max;
     if configured > room {
         lowered.push(format!(
-            "limits.connections_max is {room} instead of {configured}: the system lets this process open {open_files} files \
-             (`ulimit -Hn`, LimitNOFILE= of systemd)"
+            "limits.connections_max is {room} instead of {configured}: the system lets this \
+             process open {open_files} files (`ulimit -Hn`, LimitNOFILE= of systemd)"
         ));
         config.limits.connections_max = room;
     }
@@ -48,7 +48,8 @@ pub fn lower(config: &mut Config, open_files: u64) -> Vec<String> {
     }
     if config.storage.write_buffer_bytes > WRITE_BUFFER_BYTES_MAX {
         lowered.push(format!(
-            "storage.write_buffer_mib is {} instead of {}: the state is always flushed at that size",
+            "storage.write_buffer_mib is {} instead of {}: the state is always flushed at that \
+             size",
             WRITE_BUFFER_BYTES_MAX >> 20,
             config.storage.write_buffer_bytes >> 20
         ));

@@ -146,11 +146,11 @@ impl Core {
     /// index is answered as usual.
     pub(super) fn take_commit_notice(&mut self, message: &Message) -> bool {
         let raft = &mut self.raw.raft;
+        // An entry of this term came from this leader, and was acknowledged to it.
         let is_notice = message.msg_type == MessageType::MsgAppend as i32
             && message.entries.is_empty()
             && message.from == raft.leader_id
             && message.term == raft.term
-            // An entry of this term came from this leader, and was acknowledged to it.
             && message.log_term == raft.term
             && message.commit == message.index;
         is_notice && raft.raft_log.maybe_commit(message.commit, message.term)

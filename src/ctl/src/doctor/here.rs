@@ -86,7 +86,8 @@ fn configuration(effective: &Effective) -> Vec<Finding> {
             false => CheckResult::Bad,
         };
         Finding::new(what, outcome, format!("{error:#}")).advise(
-            "correct it, or run this command as the server's user and in the server's working directory",
+            "correct it, or run this command as the server's user and in the server's working \
+             directory",
         )
     });
     let warnings = effective.warnings().into_iter().map(|warning| {

@@ -142,7 +142,8 @@ fn leader(cluster: &Cluster) -> Finding {
     match cluster.leader() {
         Some(leader) => Finding::good("leader", format!("member {leader}")),
         None => Finding::new("leader", CheckResult::Bad, "none").advise(
-            "a majority of the voters must run and reach each other; if so, check again in a few seconds",
+            "a majority of the voters must run and reach each other; if so, check again in a \
+             few seconds",
         ),
     }
 }
@@ -151,8 +152,15 @@ fn voters(cluster: &Cluster) -> Finding {
     let voters = cluster.voters().count();
     let responding = cluster.voters().filter(|it| it.status.is_some()).count();
     let Some(spare) = responding.checked_sub(voters / 2 + 1) else {
-        return Finding::new("voters", CheckResult::Bad, format!("no quorum: {responding} of {voters} respond"))
-.advise("start the others; if they are lost for good, see --force-new-cluster in docs/guides/backup.md");
+        return Finding::new(
+            "voters",
+            CheckResult::Bad,
+            format!("no quorum: {responding} of {voters} respond"),
+        )
+        .advise(
+            "start the others; if they are lost for good, see --force-new-cluster in \
+     docs/guides/backup.md",
+        );
     };
     let summary = format!("{voters}, of which {spare} may fail");
     match voters {
@@ -185,8 +193,10 @@ fn progress(cluster: &Cluster) -> Finding {
     if behind.is_empty() {
         return Finding::good("lag", "no member is far behind the leader");
     }
-    Finding::new("lag", CheckResult::Warning, behind.join("; "))
-        .advise("`placement-ctl status --all --watch` shows whether they are catching up; if not, their disk or network is slow")
+    Finding::new("lag", CheckResult::Warning, behind.join("; ")).advise(
+        "`placement-ctl status --all --watch` shows whether they are catching up; if not, \
+             their disk or network is slow",
+    )
 }
 
 /// Members at the same applied index must have the same digest. Statuses are collected at slightly different times, so
@@ -209,9 +219,14 @@ fn digests(cluster: &Cluster) -> Finding {
                 .iter()
                 .map(|status| format!("{}: {}", status.alias, status.chain_hash));
             let summary = summary.collect::<Vec<_>>().join(", ");
-            return Finding::new(what, CheckResult::Bad, format!("differ at index {index}: {summary}")).advise(
-                "take a backup now; the member that differs from the majority is corrupt: remove it, and add a new \
-                 one with an empty data directory; please report it",
+            return Finding::new(
+                what,
+                CheckResult::Bad,
+                format!("differ at index {index}: {summary}"),
+            )
+            .advise(
+                "take a backup now; the member that differs from the majority is corrupt: \
+                 remove it, and add a new one with an empty data directory; please report it",
             );
         }
     }
@@ -219,8 +234,15 @@ fn digests(cluster: &Cluster) -> Finding {
     match statuses(cluster).count() {
         0 | 1 => Finding::good(what, "one replica, nothing to compare it with"),
         all if all == compared => Finding::good(what, format!("identical on all {all}")),
-        all => Finding::new(what, CheckResult::Unknown, format!("{compared} of {all} could be compared"))
-            .advise("under load members are rarely at the same index: check again when there are fewer writes"),
+        all => Finding::new(
+            what,
+            CheckResult::Unknown,
+            format!("{compared} of {all} could be compared"),
+        )
+        .advise(
+            "under load members are rarely at the same index: check again when there are \
+                 fewer writes",
+        ),
     }
 }
 
@@ -245,8 +267,9 @@ fn integrity(cluster: &Cluster) -> Finding {
         return Finding::good(what, "no corruption found, no alarm active");
     }
     Finding::new(what, CheckResult::Bad, Vec::from_iter(problems).join("; ")).advise(
-        "replace a corrupt member: `placement-ctl member remove`, then a new one with a new id and an empty data \
-         directory; `etcdctl alarm disarm` clears an alarm whose cause is gone",
+        "replace a corrupt member: `placement-ctl member remove`, then a new one with a new id \
+         and an empty data directory; `etcdctl alarm disarm` clears an alarm whose cause is \
+         gone",
     )
 }
 
@@ -255,10 +278,17 @@ fn log_age(cluster: &Cluster) -> Finding {
     let ages = statuses(cluster).filter(|status| status.first_index > 1);
     match ages.filter_map(|status| status.oldest_entry_age_ms).min() {
         None => Finding::good(what, "the log has never been compacted"),
-        Some(ms) if ms >= LOG_AGE_MS_MIN => Finding::good(what, format!("covers the last {}", age(ms))),
-        Some(ms) => Finding::new(what, CheckResult::Warning, format!("covers the last {}", age(ms))).advise(
-            "a member that is down for longer needs a full snapshot: raise raft.log_retention_entries and \
-             raft.log_retention_mib",
+        Some(ms) if ms >= LOG_AGE_MS_MIN => {
+            Finding::good(what, format!("covers the last {}", age(ms)))
+        }
+        Some(ms) => Finding::new(
+            what,
+            CheckResult::Warning,
+            format!("covers the last {}", age(ms)),
+        )
+        .advise(
+            "a member that is down for longer needs a full snapshot: raise \
+             raft.log_retention_entries and raft.log_retention_mib",
         ),
     }
 }
@@ -271,8 +301,10 @@ fn versions(cluster: &Cluster) -> Finding {
     versions.dedup();
     match versions.len() {
         0 | 1 => Finding::good("versions", versions.join("")),
-        _ => Finding::new("versions", CheckResult::Warning, versions.join(", "))
-            .advise("finish the upgrade, one member at a time: `placement-ctl member check` shows when a restart is safe"),
+        _ => Finding::new("versions", CheckResult::Warning, versions.join(", ")).advise(
+            "finish the upgrade, one member at a time: `placement-ctl member check` shows \
+                 when a restart is safe",
+        ),
     }
 }
 
@@ -304,12 +336,22 @@ fn compaction(store: &Store) -> Option<Finding> {
     Some(match store.compacted_revision {
         0 if percent < UNCOMPACTED_PERCENT_MAX => Finding::good(
             "compaction",
-            "none yet; history grows unless a client compacts or storage.auto_compaction_period_ms is set",
+            "none yet; history grows unless a client compacts or \
+             storage.auto_compaction_period_ms is set",
         ),
-        0 => Finding::new("compaction", CheckResult::Warning, "history has never been compacted").advise(
-            "it grows until writes stop at the quota: storage.auto_compaction_period_ms = 3600000 keeps an hour of it",
+        0 => Finding::new(
+            "compaction",
+            CheckResult::Warning,
+            "history has never been compacted",
+        )
+        .advise(
+            "it grows until writes stop at the quota: storage.auto_compaction_period_ms = \
+             3600000 keeps an hour of it",
         ),
-        revision => Finding::good("compaction", format!("by a client, up to revision {revision}")),
+        revision => Finding::good(
+            "compaction",
+            format!("by a client, up to revision {revision}"),
+        ),
     })
 }
 
@@ -376,7 +418,8 @@ fn clock_of(alias: &str, date: SystemTime, now: u64) -> Finding {
     }
     let summary = format!("{alias} and this machine are {apart} s apart");
     Finding::new("clock", CheckResult::Warning, summary).advise(
-        "synchronize both with NTP (chrony, systemd-timesyncd): logs and certificates depend on the clock",
+        "synchronize both with NTP (chrony, systemd-timesyncd): logs and certificates depend \
+         on the clock",
     )
 }
 
@@ -415,13 +458,15 @@ mod tests {
         let members = (1..=3).map(|id| {
             let mut entry = json!({
                 "member": {
-                    "id": id, "alias": format!("node-{id}"), "role": if id == 1 { "leader" } else { "voter" },
-                    "peer_address": "h:1", "client_urls": [], "http_url": "", "instance": "", "progress": null,
-                    "unreachable": null
+                    "id": id, "alias": format!("node-{id}"),
+                    "role": if id == 1 { "leader" } else { "voter" },
+                    "peer_address": "h:1", "client_urls": [], "http_url": "", "instance": "",
+                    "progress": null, "unreachable": null
                 },
                 "status": {
-                    "node_id": id, "alias": format!("node-{id}"), "version": "1", "role": "follower", "leader": 1,
-                    "term": 2, "first_index": 5, "last_index": 9, "committed_index": 9, "applied_index": 9,
+                    "node_id": id, "alias": format!("node-{id}"), "version": "1",
+                    "role": "follower", "leader": 1, "term": 2,
+                    "first_index": 5, "last_index": 9, "committed_index": 9, "applied_index": 9,
                     "oldest_entry_age_ms": 3_600_000, "chain_hash": "aa", "revision": 4
                 },
                 "error": null

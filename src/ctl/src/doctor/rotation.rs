@@ -28,12 +28,10 @@ impl RevocationLists {
         let differing = self.0.into_iter().filter(|(_, lists)| lists.len() > 1);
         differing.map(|(ports, lists)| {
             let holders: Vec<_> = lists.values().map(|members| members.join(", ")).collect();
-            let found = format!(
-                "the {ports} lists differ between {}",
-                holders.join(" and ")
-            );
+            let found = format!("the {ports} lists differ between {}", holders.join(" and "));
             Finding::new("revocation list", CheckResult::Warning, found).advise(
-                "copy the newest list to every member: one with an older list accepts a revoked certificate",
+                "copy the newest list to every member: one with an older list accepts a \
+                 revoked certificate",
             )
         })
     }
@@ -60,7 +58,10 @@ pub(super) fn check(alias: &str, metrics: &str, leader: Option<u64>) -> Vec<Find
     {
         let found =
             format!("{alias} cannot call the leader, so it does not count towards the quorum");
-        findings.push(Finding::new("peer link", CheckResult::Bad, found).advise("its log says why; check its cluster token and certificates before you restart any member"));
+        findings.push(Finding::new("peer link", CheckResult::Bad, found).advise(
+            "its log says why; check its cluster token and certificates before you restart any \
+             member",
+        ));
     }
     findings
 }

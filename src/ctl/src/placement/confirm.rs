@@ -94,7 +94,8 @@ pub fn question(
 
 fn of_update(group: &GroupView, size: Option<u32>, replicas: Option<u8>) -> Option<String> {
     let all = counted(group.all_shards(), "shard");
-    let remapped = size.filter(|size| *size as usize > group.shards && group.elastic.is_none()).map(|size| {
+    let grown = size.filter(|size| *size as usize > group.shards && group.elastic.is_none());
+    let remapped = grown.map(|size| {
         format!(
             "Go from {all} to {size} for good, which maps keys to other shards and moves no data?"
         )

@@ -31,7 +31,8 @@ pub fn explain_handshake(error: io::Error) -> io::Error {
     let reason = match (cause(&error), error.kind()) {
         (Some(cause), _) => describe(cause),
         (None, io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
-            "the other side closed the connection during the TLS handshake: it may not use TLS on this port"
+            "the other side closed the connection during the TLS handshake: it may not use TLS \
+             on this port"
                 .to_owned()
         }
         (None, _) => return error,

@@ -20,8 +20,8 @@ pub fn identity(
 ) -> io::Result<Arc<SingleCertAndKey>> {
     let key = provider().key_provider.load_private_key(key).map_err(|_| {
         io::Error::other(
-            "the private key is of an unsupported type: use RSA with 2048 to 4096 bits, ECDSA on P-256, P-384 or \
-             P-521, or Ed25519",
+            "the private key is of an unsupported type: use RSA with 2048 to 4096 bits, ECDSA \
+             on P-256, P-384 or P-521, or Ed25519",
         )
     })?;
     let own = chain.first().map(|own| upgrade(own).into_owned());

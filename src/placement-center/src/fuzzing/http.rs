@@ -1,10 +1,10 @@
 //! Fuzz target for the request parsers of the HTTP API.
 
-use crate::kv::http as kv;
-use crate::members::http::{self as members, leader};
-use crate::monitoring::log_level;
-use crate::server::http::decode::{AFTER, CONSISTENCY, LIMIT, Query, key_of, lenient_values};
-use crate::server::http::reference::Parameter;
+use control_plane::members::http::{self as members, leader};
+use control_plane::monitoring::log_level;
+use data_path::kv::http as kv;
+use data_path::server::http::decode::{AFTER, CONSISTENCY, LIMIT, Query, key_of, lenient_values};
+use data_path::server::http::reference::Parameter;
 use http::Uri;
 
 /// The parameters that have their own parsers.

@@ -2,17 +2,15 @@
 //! product.
 
 mod dns;
-#[cfg(any(test, feature = "fuzzing"))]
 mod grpc;
-#[cfg(any(test, feature = "fuzzing"))]
 mod http;
 
-use crate::config::settings::fuzz_settings;
-use crate::logging::fuzz_document;
-use crate::maintenance::backup::fuzz_file;
-use crate::server::gateway::fuzz_gateway;
 use bytes::Bytes;
+use config::settings::fuzz_settings;
 use consensus::{ApplyContext, StateMachine};
+use control_plane::logging::fuzz_document;
+use control_plane::maintenance::backup::fuzz_file;
+use data_path::server::gateway::fuzz_gateway;
 pub use dns::dns;
 use grpc::{fuzz_answers, fuzz_headers};
 use http::fuzz_request;
@@ -103,7 +101,7 @@ pub fn replies(bytes: &[u8]) {
 
 /// Reads a backup file.
 pub fn backups(bytes: &[u8]) {
-    fuzz_file(bytes);
+    fuzz_file(bytes, |rest| pieces(rest).collect());
 }
 
 /// Parses a configuration file or, after a leading `-`, a logging configuration.

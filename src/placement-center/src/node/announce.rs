@@ -1,9 +1,9 @@
 //! Announces this member's addresses and data directory id to the cluster at each start.
 
 use super::error::NotAMember;
-use crate::error::ServiceError;
-use crate::raft::Deadline;
-use crate::raft::Raft;
+use data_path::error::ServiceError;
+use data_path::raft::Deadline;
+use data_path::raft::Raft;
 use state::machine::{self, Reply};
 use state::members::{Announced, MemberRecord};
 use std::net::{SocketAddr, UdpSocket};

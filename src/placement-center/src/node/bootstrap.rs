@@ -3,7 +3,7 @@
 
 use super::error::{NotAMember, StartError};
 
-use crate::config::Config;
+use config::Config;
 use protocol::placement::internal::v1::{JoinRequest, MemberRecord};
 use replica::peer::{self, Settings};
 use replica::{Encryption, cluster_id};

@@ -2,12 +2,10 @@
 
 use super::services::Services;
 use super::tasks::Tasks;
-use crate::lease::controller::{run_lease_expiry, write_checkpoints};
-use crate::placement::controller::{
-    run_balancer, run_controller, run_load_balancer, run_proof_renewal,
-};
-use crate::registry::controller::RegistryController;
-use crate::registry::controller::run_registry_controller;
+use control_plane::registry::controller::RegistryController;
+use control_plane::registry::controller::run_registry_controller;
+use data_path::lease::controller::{run_lease_expiry, write_checkpoints};
+use fleet::controller::{run_balancer, run_controller, run_load_balancer, run_proof_renewal};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

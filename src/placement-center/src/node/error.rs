@@ -1,8 +1,8 @@
 //! Errors of starting, awaiting and running a server.
 
-use crate::auth::jwt::KeyError;
-use crate::config::Invalid;
+use config::Invalid;
 use consensus::core::OpenError;
+use data_path::auth::jwt::KeyError;
 use replica::peer::Dismissal;
 use std::error::Error;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ pub enum StartError {
     Config(#[from] Invalid),
     /// The TLS files are unusable.
     #[error("set up TLS")]
-    Tls(#[from] crate::tls::Error),
+    Tls(#[from] data_path::tls::Error),
     /// The JWT keys are unusable.
     #[error("read the keys of [auth]")]
     Keys(#[from] KeyError),

@@ -3,13 +3,13 @@
 //! An inquiry travels as JSON in a join call, which needs the cluster token but neither a membership nor the cluster's
 //! id. No JSON text is a valid join request, so version 0.3.0 refuses an inquiry without acting on it.
 
-use crate::error::admin::AdminError;
-use crate::members::audit::audited;
-use crate::members::{Admin, MemberRef, MemberRole};
-use crate::monitoring::Monitoring;
-use crate::monitoring::health::is_ready;
-use crate::server::http::Http;
 use bytes::Bytes;
+use control_plane::Http;
+use control_plane::members::audit::audited;
+use control_plane::members::{Admin, MemberRef, MemberRole};
+use control_plane::monitoring::Monitoring;
+use control_plane::monitoring::health::is_ready;
+use data_path::error::admin::AdminError;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};

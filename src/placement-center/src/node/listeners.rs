@@ -1,8 +1,8 @@
 //! A server's sockets. They are bound first, so that a port in use is detected before the data directory is touched.
 
 use super::error::StartError;
-use crate::config::Addresses;
-use crate::config::Config;
+use config::Addresses;
+use config::Config;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 

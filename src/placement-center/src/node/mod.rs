@@ -23,14 +23,15 @@ pub(crate) use bootstrap::peer_settings;
 pub use error::{NotAMember, NotReady, RunError, StartError, is_corruption};
 pub use listeners::{BindError, Listeners};
 
-use crate::auth::service::AuthService;
-use crate::config::Addresses;
-use crate::config::Config;
-use crate::members::{Admin, Cluster};
-use crate::monitoring::log_level::LogLevel;
-use crate::raft::peers::Requester;
-use crate::tls::{Renewal, Tls};
+use config::Addresses;
+use config::Config;
 use consensus::{FatalError, Group, Handle, Role};
+use control_plane::members::{Admin, Cluster};
+use control_plane::monitoring::log_level::LogLevel;
+use data_path::auth::service::AuthService;
+use data_path::raft::peers::Requester;
+use data_path::tls::{Renewal, Tls};
+use futures::future::BoxFuture;
 use inquiry::Responder;
 use state::machine::Reply;
 use std::sync::Arc;
@@ -82,12 +83,12 @@ impl Node {
     ///
     /// # Errors
     /// The step that failed. Nothing keeps running then, and the directory is unlocked.
-    pub async fn start(
+    pub fn start(
         config: Config,
         listeners: Listeners,
         log_level: Arc<dyn LogLevel>,
-    ) -> Result<Node, StartError> {
-        start::start(config, listeners, log_level).await
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(start::start(config, listeners, log_level))
     }
 
     /// Where the node listens; the real ports where the configuration said 0.
@@ -172,31 +173,33 @@ impl Node {
     /// # Errors
     /// When the group could not stop cleanly. Nothing acknowledged is lost even then: the log is
     /// durable before the acknowledgement.
-    pub async fn shutdown(mut self, time: Duration) -> Result<(), RunError> {
-        let deadline = Instant::now() + time;
-        log::info!("stopping: no new requests, those in flight get {time:?}");
-        self.transfer_leadership(time / TRANSFER_SHARE).await;
-        self.stop.cancel();
-        let drained = timeout(time / DRAIN_SHARE, self.tasks.join()).await;
-        if drained.is_err() {
-            log::warn!("failing the requests that are still in flight");
-        }
-        self.cut.cancel();
-        let flush_time = deadline
-            .saturating_duration_since(Instant::now())
-            .max(FLUSH_TIME_MIN);
-        let stopped = self.group.shutdown(flush_time).await;
-        if let Some(transport) = self.requester.transport() {
-            transport.shutdown().await;
-        }
-        if timeout(CLOSE_TIMEOUT, self.tasks.join()).await.is_err() {
-            log::warn!("closing connections whose clients do not read");
-        }
-        let failed = self.tasks.abort().await;
-        stopped.map_err(RunError::Group)?;
-        failed.map_or(Ok(()), |ended| Err(ended.into_error()))?;
-        log::info!("stopped");
-        Ok(())
+    pub fn shutdown(mut self, time: Duration) -> BoxFuture<'static, Result<(), RunError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + time;
+            log::info!("stopping: no new requests, those in flight get {time:?}");
+            self.transfer_leadership(time / TRANSFER_SHARE).await;
+            self.stop.cancel();
+            let drained = timeout(time / DRAIN_SHARE, self.tasks.join()).await;
+            if drained.is_err() {
+                log::warn!("failing the requests that are still in flight");
+            }
+            self.cut.cancel();
+            let flush_time = deadline
+                .saturating_duration_since(Instant::now())
+                .max(FLUSH_TIME_MIN);
+            let stopped = self.group.shutdown(flush_time).await;
+            if let Some(transport) = self.requester.transport() {
+                transport.shutdown().await;
+            }
+            if timeout(CLOSE_TIMEOUT, self.tasks.join()).await.is_err() {
+                log::warn!("closing connections whose clients do not read");
+            }
+            let failed = self.tasks.abort().await;
+            stopped.map_err(RunError::Group)?;
+            failed.map_or(Ok(()), |ended| Err(ended.into_error()))?;
+            log::info!("stopped");
+            Ok(())
+        })
     }
 }
 

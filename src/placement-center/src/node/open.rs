@@ -2,12 +2,12 @@
 
 use super::bootstrap::{self, ClusterOrigin};
 use super::error::StartError;
-use crate::config::{Config, PlacementConfig};
-use crate::lease::controller::Leases;
-use crate::placement::controller::Controller;
-use crate::server::http;
-use crate::tls::Tls;
+use config::{Config, PlacementConfig};
 use consensus::{Group, Handle, Priority};
+use data_path::lease::controller::Leases;
+use data_path::server::http;
+use data_path::tls::Tls;
+use fleet::controller::Controller;
 use replica::peer;
 use replica::{Wire, wire};
 use state::machine::{self, Machine, Reply, StateReaders};
@@ -123,7 +123,7 @@ fn start_group(
     let (machine, published) = Machine::open_tuned(&state, watches).map_err(StartError::Machine)?;
     let (links, wire) = wire();
     let election = config.election;
-    let (handle, group) = Group::start(config, directory, stores, machine, links)?;
+    let (handle, group) = data_path::raft::start_group(config, directory, stores, machine, links)?;
     if handle.status().voters != [handle.status().node_id] {
         // The probes of the other members report it.
         handle.set_cluster_time(None);

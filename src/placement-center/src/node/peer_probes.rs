@@ -1,8 +1,8 @@
 //! Probes every connected member: the round trip for the metrics page, and its clocks for log time.
 
-use crate::raft::Raft;
-use crate::raft::peers::CLOCK;
-use crate::server::Frontend;
+use data_path::raft::Raft;
+use data_path::raft::peers::CLOCK;
+use data_path::server::Frontend;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use replica::peer::LinkState;

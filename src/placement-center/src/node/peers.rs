@@ -3,14 +3,16 @@
 
 use super::error::NotAMember;
 use super::inquiry::Responder;
-use crate::lease::controller::Leases;
-use crate::members::Cluster;
-use crate::placement::controller::Controller;
-use crate::raft::peers::{ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester};
 use bytes::Bytes;
 use consensus::{Handle, Status};
+use control_plane::members::Cluster;
+use data_path::lease::controller::Leases;
+use data_path::raft::peers::{
+    ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester, propose_forwarded,
+};
+use fleet::controller::Controller;
 use replica::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host};
-use state::machine::{self, Reply};
+use state::machine::Reply;
 use state::members::{self, Admission, MemberRecord, Members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,16 +64,7 @@ impl Host for NodeHost {
             false => request.split_off(1),
         };
         match request.first() {
-            Some(&COMMAND) => {
-                // Submitted before this returns, so that one member's commands keep their order.
-                let submitted = self.handle.submit_as(machine::priority(&body), body);
-                Box::pin(async move {
-                    machine::encode_reply(match submitted {
-                        Ok(pending) => pending.await,
-                        Err(error) => Err(error),
-                    })
-                })
-            }
+            Some(&COMMAND) => propose_forwarded(&self.handle, body),
             Some(&ADMINISTRATION) => {
                 let cluster = Arc::clone(&self.cluster);
                 Box::pin(async move { cluster.handle_peer_request(&body).await })

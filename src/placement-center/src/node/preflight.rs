@@ -3,13 +3,13 @@
 use std::io::ErrorKind;
 
 use super::Listeners;
-use crate::auth::jwt::Jwt;
-use crate::tls::Tls;
 use anyhow::{Context, anyhow};
+use data_path::auth::jwt::Jwt;
+use data_path::tls::Tls;
 
 use super::BindError;
-use crate::config::settings::Effective;
-use crate::logging::{self, LogOptions};
+use config::settings::Effective;
+use control_plane::logging::{self, LogOptions};
 
 /// Checks the directories and files that the settings name. Binds and creates nothing.
 pub fn check_files(effective: &Effective) -> anyhow::Result<()> {

@@ -1,9 +1,10 @@
 //! The optional listener without TLS that serves health and metrics, for probes and scrapers that have no certificate.
 
 use super::tasks::Tasks;
-use crate::monitoring::{self, Monitoring};
-use crate::server::http::{self, Bounds, Http};
-use crate::tls::ClientAcceptor;
+use control_plane::Http;
+use control_plane::monitoring::{self, Monitoring};
+use data_path::server::http::{self, Bounds};
+use data_path::tls::ClientAcceptor;
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::net::TcpListener;

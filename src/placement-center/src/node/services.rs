@@ -1,47 +1,34 @@
 //! Builds each feature's service and registers its gRPC services and HTTP routes.
 
-use crate::auth::jwt::Jwt;
-use crate::auth::password::Passwords;
-use crate::auth::service::AuthService;
-use crate::concurrency::service::ConcurrencyService;
-use crate::config::Config;
-use crate::kv::service::KvService;
-use crate::lease::controller::Leases;
-use crate::lease::service::LeaseService;
-use crate::maintenance::{BACKUPS_MAX, MaintenanceService};
-use crate::members::Admin;
-use crate::members::service::MembersService;
-use crate::placement::controller::Controller;
-use crate::placement::service::Placement;
-use crate::raft::Raft;
-use crate::server::Frontend;
-use crate::server::grpc::Grpc;
-use crate::server::grpc::dispatch::GrpcServices;
-use crate::server::grpc::metrics::Metrics;
-use crate::server::grpc::unary::FastKv;
-use crate::server::http::reference::Api;
-use crate::server::http::{Http, Limits};
-use crate::server::origin::Origins;
-use crate::watch::WatchService;
-use crate::{auth, kv, lease, maintenance, members, placement, registry, watch};
+use config::Config;
+use control_plane::maintenance::{BACKUPS_MAX, MaintenanceService};
+use control_plane::members::Admin;
+use control_plane::members::service::MembersService;
+use control_plane::{Grpc, Http, auth, maintenance, members, placement, registry};
+use data_path::auth::jwt::Jwt;
+use data_path::auth::password::Passwords;
+use data_path::auth::service::AuthService;
+use data_path::concurrency::service::ConcurrencyService;
+use data_path::kv::service::KvService;
+use data_path::lease::controller::Leases;
+use data_path::lease::service::LeaseService;
+use data_path::raft::Raft;
+use data_path::server::Frontend;
+use data_path::server::grpc::dispatch::GrpcServices;
+use data_path::server::grpc::metrics::Metrics;
+use data_path::server::http::Limits;
+use data_path::server::http::reference::Api;
+use data_path::server::origin::Origins;
+use data_path::watch::WatchService;
+use fleet::controller::Controller;
+use fleet::service::Placement;
 use protocol::etcdserverpb::auth_server::AuthServer;
 use protocol::etcdserverpb::cluster_server::ClusterServer;
-use protocol::etcdserverpb::kv_server::KvServer;
-use protocol::etcdserverpb::lease_server::LeaseServer;
 use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
-use protocol::etcdserverpb::watch_server::WatchServer;
-use protocol::v3electionpb::election_server::ElectionServer;
-use protocol::v3lockpb::lock_server::LockServer;
 use state::watch::Hub;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-use tonic::service::Routes;
-use wire::consumer_service_server::ConsumerServiceServer;
 use wire::coordination_service_server::CoordinationServiceServer;
-use wire::kv_service_server::KvServiceServer;
-use wire::placement_service_server::PlacementServiceServer;
-use wire::scheduling_service_server::SchedulingServiceServer;
-use wire::shard_service_server::ShardServiceServer;
 
 /// What the services are built on.
 pub(crate) struct Parts {
@@ -139,49 +126,24 @@ impl Services {
     /// The gRPC services.
     pub(crate) fn grpc(&self) -> GrpcServices {
         let front = &self.frontend;
-        let bytes_max = front.raft.limits.message_bytes_max();
-        let etcd_kv = Arc::new(Grpc::new(front, &self.kv));
-        let kv = KvServer::from_arc(Arc::clone(&etcd_kv)).max_decoding_message_size(bytes_max);
-        let native =
-            KvServiceServer::from_arc(Arc::clone(&etcd_kv)).max_decoding_message_size(bytes_max);
-        let watch = WatchServer::new(Grpc::new(front, &self.watch));
-        let lock = LockServer::new(Grpc::new(front, &self.concurrency));
-        let election = ElectionServer::new(Grpc::new(front, &self.concurrency));
-        let placement = PlacementServiceServer::new(Grpc::new(front, &self.placement));
-        let scheduling = SchedulingServiceServer::new(Grpc::new(front, &self.placement));
-        let consumers = ConsumerServiceServer::new(Grpc::new(front, &self.placement));
-        let shards = ShardServiceServer::new(Grpc::new(front, &self.placement));
-        let registry = CoordinationServiceServer::new(Grpc::new(front, &self.placement));
-        let routes = Routes::new(kv.clone())
-            .add_service(native.clone())
-            .add_service(watch.max_decoding_message_size(bytes_max))
-            .add_service(lock.max_decoding_message_size(bytes_max))
-            .add_service(election.max_decoding_message_size(bytes_max))
-            .add_service(placement.max_decoding_message_size(bytes_max))
-            .add_service(scheduling.max_decoding_message_size(bytes_max))
-            .add_service(consumers.max_decoding_message_size(bytes_max))
-            .add_service(shards.max_decoding_message_size(bytes_max))
-            .add_service(registry.max_decoding_message_size(bytes_max))
-            .add_service(LeaseServer::new(Grpc::new(front, &self.lease)))
+        let mut services = data_path::routes::grpc(front, &self.kv, &self.watch, &self.concurrency);
+        let routes = fleet::grpc::add_services(services.routes, front, &self.placement);
+        let registry = CoordinationServiceServer::new(Grpc::new(front, &self.placement))
+            .max_decoding_message_size(front.raft.limits.message_bytes_max());
+        services.routes = routes
+            .add_service(registry)
             .add_service(AuthServer::new(Grpc::new(front, &self.auth)))
             .add_service(ClusterServer::new(Grpc::new(front, &self.members)))
             .add_service(MaintenanceServer::new(Grpc::new(front, &self.maintenance)));
-        GrpcServices {
-            routes,
-            kv: Box::new(FastKv::new(etcd_kv, kv)),
-            native: Box::new(native),
-            refused_watch: watch::grpc::unauthenticated::refused_watch,
-        }
+        services
     }
 
     /// The REST routes.
     pub(crate) fn http(&self, limits: &Limits) -> Api {
         let raft = &self.frontend.raft;
-        (kv::http::routes().with_state(Http::new(limits, raft, &self.kv)))
-            .merge(watch::http::routes().with_state(Http::new(limits, raft, &self.watch)))
-            .merge(lease::http::routes().with_state(Http::new(limits, raft, &self.lease)))
+        data_path::routes::http(limits, &self.kv, &self.watch)
             .merge(auth::http::routes().with_state(Http::new(limits, raft, &self.auth)))
-            .merge(placement::http::routes().with_state(Http::new(limits, raft, &self.placement)))
+            .merge(placement::routes().with_state(Http::new(limits, raft, &self.placement)))
             .merge(registry::http::routes().with_state(Http::new(limits, raft, &self.placement)))
             .merge(maintenance::http::routes().with_state(Http::new(
                 limits,

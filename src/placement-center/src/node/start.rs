@@ -12,28 +12,27 @@ use super::peers::{NodeHost, follow_members, watch_transport};
 use super::services::{Parts, Services};
 use super::tasks::Tasks;
 use super::{Listeners, Node, probes, replay};
-use crate::audit::AuditLog;
-use crate::auth::jwt::Jwt;
-use crate::config::Addresses;
-use crate::config::{Config, TlsFiles};
-use crate::dns;
-use crate::kv::compaction::compact;
-use crate::kv::http::no_key;
-use crate::maintenance::backup::Schedule;
-use crate::maintenance::monitor::Monitor;
-use crate::members::Cluster;
-use crate::members::promotion::promote;
-use crate::memory::{Budget, evict_slow_clients};
-use crate::monitoring::log_level::LogLevel;
-use crate::monitoring::{self, DISK_READS_MAX, Monitoring};
-use crate::raft::peers::Requester;
-use crate::raft::{Identity, LONG_READS_MAX, Raft};
-use crate::server::http;
-use crate::server::http::Http;
-use crate::tls::Tls;
-use axum::Router;
 use axum::routing::any;
+use config::Addresses;
+use config::{Config, TlsFiles};
 use consensus::Priority;
+use control_plane::Http;
+use control_plane::dns;
+use control_plane::maintenance::backup::Schedule;
+use control_plane::maintenance::monitor::Monitor;
+use control_plane::members::Cluster;
+use control_plane::members::promotion::promote;
+use control_plane::monitoring::log_level::LogLevel;
+use control_plane::monitoring::{self, DISK_READS_MAX, Monitoring};
+use data_path::audit::AuditLog;
+use data_path::auth::jwt::Jwt;
+use data_path::kv::compaction::compact;
+use data_path::kv::http::no_key;
+use data_path::memory::{Budget, evict_slow_clients};
+use data_path::raft::peers::Requester;
+use data_path::raft::{Identity, LONG_READS_MAX, Raft};
+use data_path::server::http;
+use data_path::tls::Tls;
 use futures::FutureExt;
 use replica::peer;
 use state::members::MemberRecord;
@@ -263,24 +262,24 @@ fn listen(
     tasks.spawn("status history", sampling);
     let api = monitoring::routes().with_state(shared);
     let api = api.merge(services.http(&limits));
-    let missing_key = Router::new().route("/v1/kv/", any(no_key));
+    let undocumented = crate::console::routes().route("/v1/kv/", any(no_key));
     let (tls, pages) = (
         sockets.tls,
-        http::router(frontend, limits, api, missing_key),
+        http::router(frontend, limits, api, undocumented),
     );
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
     let memory = Arc::clone(&frontend.raft.memory);
     let evicting = evict_slow_clients(Arc::clone(&memory), stop.clone());
     tasks.spawn("slow clients", evicting);
-    let stopping = stop.clone().cancelled_owned();
+
     let acceptor = tls.grpc_acceptor();
-    let serving = crate::server::grpc::serve(
+    let serving = data_path::server::grpc::serve(
         sockets.grpc,
         acceptor,
         Arc::clone(frontend),
         services.grpc(),
         pages.clone(),
-        stopping,
+        stop.clone(),
     );
     tasks.spawn("gRPC", replayed.clone().then(|()| serving));
     let acceptor = tls.http_acceptor();
@@ -350,7 +349,7 @@ fn start_watches(
         limits: config.limits.watches(),
         tuning: config.limits.watch_tuning(),
     });
-    tasks.spawn("watches", runner.run(stop.clone()));
+    tasks.spawn("watches", data_path::watch::run_hub(runner, stop.clone()));
     let leader_wait = LEADER_WAIT_ELECTIONS * config.raft.election;
     let handle = opened.handle.clone();
     let following = watch::follow_leader(handle, hub.clone(), leader_wait, stop.clone());
@@ -410,7 +409,7 @@ fn cluster(
         heartbeat: config.raft.heartbeat,
         started: tokio::time::Instant::now(),
         watches: OnceLock::new(),
-        initial_format: crate::members::features::initial_format(config),
+        initial_format: data_path::members::features::initial_format(config),
         removed: CancellationToken::new(),
         audit_log,
     }

@@ -1,8 +1,8 @@
 //! Supervises a server's tasks: each has a name, none is detached, and every exit is noticed.
 
 use super::error::RunError;
-use crate::server::http::panic_text;
-use futures::FutureExt;
+use data_path::server::http::panic_text;
+use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use std::error::Error;
 use std::panic::AssertUnwindSafe;
 use tokio::task::JoinSet;
@@ -45,13 +45,19 @@ impl Tasks {
     pub(super) fn spawn<F, E>(&mut self, task: &'static str, future: F)
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
-        E: Into<Box<dyn Error + Send + Sync>>,
+        E: Into<Box<dyn Error + Send + Sync>> + 'static,
     {
-        let guarded = AssertUnwindSafe(future).catch_unwind();
+        self.spawn_boxed(task, future.err_into().boxed());
+    }
+
+    fn spawn_boxed(
+        &mut self,
+        task: &'static str,
+        future: BoxFuture<'static, Result<(), Box<dyn Error + Send + Sync>>>,
+    ) {
         self.running.spawn(async move {
-            let result = match guarded.await {
-                Ok(Ok(())) => Ok(()),
-                Ok(Err(error)) => Err(Failure::Error(error.into())),
+            let result = match AssertUnwindSafe(future).catch_unwind().await {
+                Ok(ended) => ended.map_err(Failure::Error),
                 Err(panic) => Err(Failure::Panic(panic_text(panic.as_ref()).to_owned())),
             };
             TaskEnd { task, result }

@@ -2,10 +2,10 @@
 #![allow(clippy::disallowed_methods, reason = "tests spawn what they wait for")]
 
 use super::{Listeners, Node, RunError, StartError};
-use crate::config::Config;
 use crate::testing::NEVER;
 use crate::testing::http_client::{TIMEOUT, get, read_answer, send};
 use crate::testing::log_level::FacadeLevel;
+use config::Config;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

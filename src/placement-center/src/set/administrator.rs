@@ -1,12 +1,12 @@
 //! Bootstraps a cluster with authentication enabled, so that no client ever finds it open.
 
-use crate::auth::password::Password;
-use crate::auth::service::AuthService;
-use crate::config::{BackupConfig, Config, DnsConfig};
-use crate::monitoring::log_level::LogLevel;
 use crate::node::{Listeners, Node};
-use crate::raft::Deadline;
 use anyhow::{Context, Result, ensure};
+use config::{BackupConfig, Config, DnsConfig};
+use control_plane::monitoring::log_level::LogLevel;
+use data_path::auth::password::Password;
+use data_path::auth::service::AuthService;
+use data_path::raft::Deadline;
 use protocol::placement::internal::v1::RoleOfUser;
 use protocol::placement::internal::v1::auth_change::Change;
 use state::auth::ROOT;

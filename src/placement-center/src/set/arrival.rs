@@ -4,13 +4,14 @@ use super::decide::{self, Newcomer, Peer, Start, WaitReason};
 use super::inquire::Observation;
 use super::volume::Enrollment;
 use super::{SURVEY_INTERVAL, SetMember, WaitLog, administrator, new_id, notices, pod};
-use crate::config::{Config, SetConfig, short_name};
-use crate::monitoring::log_level::LogLevel;
 use crate::node::StartError;
 use crate::node::inquiry::{Report, ServerState, encode};
 use crate::node::peer_settings;
-use crate::tls::Tls;
 use anyhow::{Context, Result, bail};
+use config::{Config, SetConfig, short_name};
+use control_plane::monitoring::log_level::LogLevel;
+use data_path::tls::Tls;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use replica::peer::{self, NEWCOMER_ID, Settings};
 use std::collections::BTreeMap;
@@ -36,21 +37,24 @@ impl SetMember {
     ///
     /// # Errors
     /// The volume or a port is unusable.
-    pub async fn first_start(&self, logging: Arc<dyn LogLevel>) -> Result<Config> {
-        if let Some(pod) = &self.pod {
-            pod.warn_of_wrong_domain().await;
-        }
-        let force_new_cluster = self.volume.take_force_request()? || self.config.force_new_cluster;
-        match self.volume.enrollment()? {
-            Some(enrollment) => Ok(Config {
-                force_new_cluster,
-                ..self.node_config(enrollment)
-            }),
-            None if force_new_cluster => {
-                bail!("cannot force a new cluster: this volume has no member's data")
+    pub fn first_start(&self, logging: Arc<dyn LogLevel>) -> BoxFuture<'_, Result<Config>> {
+        Box::pin(async move {
+            if let Some(pod) = &self.pod {
+                pod.warn_of_wrong_domain().await;
             }
-            None => self.arrive(logging).await,
-        }
+            let force_new_cluster =
+                self.volume.take_force_request()? || self.config.force_new_cluster;
+            match self.volume.enrollment()? {
+                Some(enrollment) => Ok(Config {
+                    force_new_cluster,
+                    ..self.node_config(enrollment)
+                }),
+                None if force_new_cluster => {
+                    bail!("cannot force a new cluster: this volume has no member's data")
+                }
+                None => self.arrive(logging).await,
+            }
+        })
     }
 
     /// Like [`SetMember::first_start`], after the node has failed. `is_rejected` says that its data directory cannot
@@ -58,22 +62,26 @@ impl SetMember {
     ///
     /// # Errors
     /// Also `failure` itself, unless a new join can overcome it.
-    pub async fn next_start(
+    pub fn next_start(
         &self,
         failure: anyhow::Error,
         is_rejected: bool,
         logging: Arc<dyn LogLevel>,
-    ) -> Result<Config> {
-        if matches!(failure.downcast_ref(), Some(StartError::Join(_)))
-            && !self.volume.has_identity()
-        {
-            self.volume.discard()?;
-        } else if !is_rejected {
-            return Err(failure);
-        }
-        log::warn!("{failure:#}. This server is part of a set, so it tries to join with a new id");
-        sleep(RETRY_PAUSE).await;
-        self.arrive(logging).await
+    ) -> BoxFuture<'_, Result<Config>> {
+        Box::pin(async move {
+            if matches!(failure.downcast_ref(), Some(StartError::Join(_)))
+                && !self.volume.has_identity()
+            {
+                self.volume.discard()?;
+            } else if !is_rejected {
+                return Err(failure);
+            }
+            log::warn!(
+                "{failure:#}. This server is part of a set, so it tries to join with a new id"
+            );
+            sleep(RETRY_PAUSE).await;
+            self.arrive(logging).await
+        })
     }
 
     async fn arrive(&self, logging: Arc<dyn LogLevel>) -> Result<Config> {

@@ -3,10 +3,11 @@
 
 use super::decide::{self, Intent, Need, StopTimer};
 use super::{Pod, SURVEY_INTERVAL, SetMember, WaitLog, is_surplus, notices};
-use crate::members::audit::audited;
-use crate::members::{Admin, Cluster, MemberRef};
 use crate::node::inquiry::{Responder, ServerState};
 use crate::node::{Node, peer_settings};
+use control_plane::members::audit::audited;
+use control_plane::members::{Admin, Cluster, MemberRef};
+use futures::future::BoxFuture;
 use replica::peer::Settings;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep};
@@ -36,12 +37,14 @@ impl SetMember {
 
 impl SafeStop {
     /// Resolves when the member may stop.
-    pub async fn wait(self) {
-        *self.responder.state_if_ready.lock() = ServerState::Stopping;
-        tokio::select! {
-            () = self.poll() => {}
-            never = notices::serve_stopping(&self.member) => match never {},
-        }
+    pub fn wait(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            *self.responder.state_if_ready.lock() = ServerState::Stopping;
+            tokio::select! {
+                () = self.poll() => {}
+                never = notices::serve_stopping(&self.member) => match never {},
+            }
+        })
     }
 
     async fn poll(&self) {

@@ -20,10 +20,10 @@ pub use notices::presences;
 pub use pod::Pod;
 pub use restore::restore;
 
-use crate::clock::unix_seconds;
-use crate::config::settings::check_writable;
-use crate::config::{Config, SET_MEMBERS_MAX};
 use anyhow::{Context, Result, anyhow, ensure};
+use config::settings::check_writable;
+use config::{Config, SET_MEMBERS_MAX};
+use control_plane::clock::unix_seconds;
 use std::time::Duration;
 use storage::DataDir;
 use volume::Volume;
@@ -57,8 +57,10 @@ impl SetMember {
         };
         usable.map_err(|reason| {
             let example = config.data_path.join("data");
-            anyhow!("a member of a set keeps files beside data_path, but {reason}: use a subdirectory, such as \
-                 {example:?}")
+            anyhow!(
+                "a member of a set keeps files beside data_path, but {reason}: use a \
+                 subdirectory, such as {example:?}"
+            )
         })?;
         ensure!(
             !DataDir::is_founded(&volume.root),

@@ -5,10 +5,10 @@
 use super::SetMember;
 use super::decide::{Peer, Presence};
 use super::pod::{GRPC_PORT, METRICS_PORT};
-use crate::config::host_of;
-use crate::members::MembersView;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use config::host_of;
+use control_plane::members::MembersView;
 use futures::future::join_all;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Full, Limited};

@@ -4,8 +4,8 @@
 //! access to the Kubernetes API.
 
 use super::decide::{self, Intent};
-use crate::config::{SET_MEMBERS_MAX, host_of};
 use anyhow::{Context, Result};
+use config::{SET_MEMBERS_MAX, host_of};
 use dns_lookup::{AddrInfoHints, getaddrinfo};
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};

@@ -1,7 +1,7 @@
 //! A log level without a logging configuration.
 
-use crate::audit::AuditLog;
-use crate::monitoring::log_level::LogLevel;
+use control_plane::monitoring::log_level::LogLevel;
+use data_path::audit::AuditLog;
 use log::LevelFilter;
 
 /// Controls the level of the `log` facade, for a binary without its own logging system.

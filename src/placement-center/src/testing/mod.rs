@@ -1,31 +1,35 @@
 //! An in-process member for the service tests: storage in a temporary directory, a single-member Raft group, and the
 //! gRPC listener on a free port.
 
+pub(crate) mod audit;
+#[path = "../../../data-path/src/tls/testing.rs"]
+#[allow(dead_code, reason = "the unit tests of TLS use the rest")]
+pub(crate) mod certificates;
 pub(crate) mod http_client;
 pub(crate) mod log_level;
 pub(crate) mod node;
 
-use crate::auth::jwt::Jwt;
-use crate::config::{Config, LimitsConfig, PlacementConfig};
-use crate::lease::controller::Leases;
-use crate::lease::controller::{run_lease_expiry, write_checkpoints};
-use crate::members::Cluster;
-use crate::memory::{Budget, evict_slow_clients};
 use crate::node::services::{Parts, Services};
-use crate::placement::controller::Controller;
-use crate::placement::controller::{run_controller, run_load_balancer};
-use crate::raft::Identity;
-use crate::raft::peers::Requester;
-use crate::raft::{LONG_READS_MAX, Raft};
-use crate::registry::controller::RegistryController;
-use crate::registry::controller::run_registry_controller;
-use crate::server::grpc;
 use crate::testing::log_level::FacadeLevel;
-use crate::tls::ClientAcceptor;
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
+use config::{Config, LimitsConfig, PlacementConfig};
 use consensus::Priority;
+use control_plane::members::Cluster;
+use control_plane::registry::controller::RegistryController;
+use control_plane::registry::controller::run_registry_controller;
+use data_path::auth::jwt::Jwt;
+use data_path::lease::controller::Leases;
+use data_path::lease::controller::{run_lease_expiry, write_checkpoints};
+use data_path::memory::{Budget, evict_slow_clients};
+use data_path::raft::Identity;
+use data_path::raft::peers::Requester;
+use data_path::raft::{LONG_READS_MAX, Raft};
+use data_path::server::grpc;
+use data_path::tls::ClientAcceptor;
+use fleet::controller::Controller;
+use fleet::controller::{run_controller, run_load_balancer};
 use protocol::etcdserverpb::cluster_client::ClusterClient;
 use protocol::etcdserverpb::kv_client::KvClient;
 use protocol::etcdserverpb::lease_client::LeaseClient;
@@ -128,9 +132,14 @@ impl Fixture {
         let (machine, published) = Machine::open(&state).unwrap();
         let config = group_config(&options.limits);
         let election = config.election;
-        let (handle, group) =
-            consensus::Group::start(config, data_dir, stores, machine, consensus::Links::none())
-                .unwrap();
+        let (handle, group) = data_path::raft::start_group(
+            config,
+            data_dir,
+            stores,
+            machine,
+            consensus::Links::none(),
+        )
+        .unwrap();
         bounded(handle.leader_known()).await;
         let cluster = Cluster {
             node_id: NODE_ID,
@@ -162,7 +171,7 @@ impl Fixture {
         let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
         let leases = Arc::new(leases);
         let brokers = Arc::new(Controller::new(vital, &published, &options.placement));
-        let memory = Budget::new(options.limits.client_memory_bytes);
+        let memory = Budget::within(options.limits.client_memory_bytes, None);
         let evicting = evict_slow_clients(Arc::clone(&memory), stop.clone());
         server.spawn(async move { evicting.await.unwrap() });
         let raft = Arc::new(Raft {
@@ -204,7 +213,7 @@ impl Fixture {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         server.spawn(async move {
-            let Ok(()) = watching.run(hub_stop).await;
+            let Ok(()) = data_path::watch::run_hub(watching, hub_stop).await;
         });
         let serving = grpc::serve(
             listener,
@@ -212,7 +221,7 @@ impl Fixture {
             Arc::clone(&services.frontend),
             services.grpc(),
             pages(),
-            stop.clone().cancelled_owned(),
+            stop.clone(),
         );
         server.spawn(async move { serving.await.unwrap() });
         let registry_controller = run_registry_controller(
@@ -370,7 +379,7 @@ pub(crate) fn range(key: impl Into<Bytes>, range_end: impl Into<Bytes>) -> Range
 /// The code, text and outcome of an expected error.
 pub(crate) fn error_of<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String, String) {
     let status = result.expect_err("must be refused");
-    let outcome = status.metadata().get(crate::error::OUTCOME_METADATA);
+    let outcome = status.metadata().get(data_path::error::OUTCOME_METADATA);
     let outcome = outcome.map_or(String::new(), |outcome| {
         outcome.to_str().unwrap().to_owned()
     });

@@ -1,10 +1,10 @@
 //! A complete server in a temporary directory, for route tests.
 
 use super::http_client::{TIMEOUT, TestResponse, send};
-use crate::config::Config;
-use crate::monitoring::log_level::LogLevel;
 use crate::node::{Listeners, Node};
 use crate::testing::log_level::FacadeLevel;
+use config::Config;
+use control_plane::monitoring::log_level::LogLevel;
 use protocol::etcdserverpb::CompactionRequest;
 use protocol::etcdserverpb::kv_client::KvClient;
 use std::net::SocketAddr;

@@ -197,8 +197,11 @@ impl Edit<'_> {
                 .iter()
                 .any(|shard| shard.slot(node).is_some())
         });
-        held.map_or(Ok(()), |Group { name, .. }| Err(Rejection::Invalid(format!(
-            "this version of broker {node} cannot seal its shards of the elastic group {name}; drain it first"
-        ))))
+        held.map_or(Ok(()), |Group { name, .. }| {
+            Err(Rejection::Invalid(format!(
+                "this version of broker {node} cannot seal its shards of the elastic group {name}; \
+             drain it first"
+            )))
+        })
     }
 }

@@ -54,7 +54,8 @@ impl IntentContext<'_> {
         let is_led = shard.leader.is_some_and(|it| !self.down.contains(it.node));
         (!is_led && !shard.is_waiting()).then(|| {
             let reason = format!("shard {} has no live leader to copy from", self.name(id));
-            let remedy = "start the brokers that are down; `placement-ctl shard recover --all --dry-run` shows the rest";
+            let remedy = "start the brokers that are down; `placement-ctl shard recover --all \
+                 --dry-run` shows the rest";
             (reason, remedy.to_owned())
         })
     }
@@ -225,16 +226,24 @@ impl IntentContext<'_> {
         }
         let led = self.shards().filter(|(_, shard)| shard.is_led_by(id));
         first_of_all(led.map(|(shard_id, shard)| {
-            let stays = self.state.after_leader_leaves(shard_id, shard, id).is_none();
+            let stays = self
+                .state
+                .after_leader_leaves(shard_id, shard, id)
+                .is_none();
             if stays && self.state.options(shard_id.group).is_assignment() {
                 return self.target_blocker(shard_id, Kind::Drain, Some(id));
             }
-            stays.then(|| {
-                let reason = format!("no other in-sync replica can lead shard {}", self.name(shard_id));
-                let remedy = "start the brokers that are down, raise their leader caps, or raise the group's --replicas";
-                (reason, self.remedy_for(shard, remedy))
-            })
-            .or_else(|| self.memory_blocker(shard_id, |_| node.may_follow()))
+            stays
+                .then(|| {
+                    let reason = format!(
+                        "no other in-sync replica can lead shard {}",
+                        self.name(shard_id)
+                    );
+                    let remedy = "start the brokers that are down, raise their leader caps, or \
+                     raise the group's --replicas";
+                    (reason, self.remedy_for(shard, remedy))
+                })
+                .or_else(|| self.memory_blocker(shard_id, |_| node.may_follow()))
         }))
     }
 

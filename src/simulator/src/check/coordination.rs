@@ -153,7 +153,10 @@ impl Checker {
         let found = result.found;
         self.require(found == due, "health changes at its thresholds", || {
             let instance = result.instance;
-            format!("{length} of {needed} checks imply {due:?}, the leader has {found:?} for {instance:?}")
+            format!(
+                "{length} of {needed} checks imply {due:?}, the leader has {found:?} for \
+                 {instance:?}"
+            )
         });
     }
 

@@ -54,7 +54,8 @@ impl Checker {
         let is_kept = checkpoint.is_none_or(|checkpoint| remaining_ms <= checkpoint + slack_ms);
         self.require(is_kept, "a new leader honors lease checkpoints", || {
             format!(
-                "node {node} gives lease {lease} {remaining_ms} ms, the checkpoint is {checkpoint:?}"
+                "node {node} gives lease {lease} {remaining_ms} ms, the checkpoint is \
+                 {checkpoint:?}"
             )
         });
     }

@@ -153,7 +153,10 @@ impl World {
             .filter(|watcher| !watcher.has_seen(revision))
             .collect();
         self.env.check.fail(rule, || {
-            format!("{probes:?} are left; {offline:?} were offline; {nodes:?}; at revision {revision}; {watchers:?}")
+            format!(
+                "{probes:?} are left; {offline:?} were offline; {nodes:?}; at revision \
+                 {revision}; {watchers:?}"
+            )
         });
     }
 

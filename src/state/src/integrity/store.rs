@@ -198,7 +198,10 @@ impl IntegrityReader {
     pub fn set_fault(&self, fault: String) {
         self.update(|findings| {
             findings.fault.get_or_insert_with(|| {
-                log::error!("this member's data is corrupt, so it refuses client requests; replace it: {fault}");
+                log::error!(
+                    "this member's data is corrupt, so it refuses client requests; replace it: \
+                     {fault}"
+                );
                 fault
             });
         });

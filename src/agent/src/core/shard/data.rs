@@ -108,7 +108,11 @@ impl Step<'_> {
         let is_mistake = assignment.shard.replicas.len() > 1
             || self.core.settings.supervision == Supervision::PerShard;
         if is_mistake && !self.core.has_hook(Kind::Follow) {
-            self.log(Level::Warn, "the group is replicated, but there is no follow hook; create it with `--mode assignment`");
+            self.log(
+                Level::Warn,
+                "the group is replicated, but there is no follow hook; create it with `--mode \
+                 assignment`",
+            );
         }
         // A program that has had no hook yet may well report that it leads.
         self.shard.reached = None;

@@ -24,7 +24,12 @@ fn sigterm_flags(conf: &Conf) -> Vec<String> {
 /// An explicit choice to lose the data, which the agent does not override.
 pub(super) fn mistake(conf: &Conf) -> Option<String> {
     let discards = sigterm_flags(conf).iter().any(|flag| flag == "nosave");
-    (discards && !conf.is("appendonly", "yes")).then(|| format!("with `{ON_SIGTERM} nosave`, stopping all agents loses data: remove it, or set `appendonly yes`"))
+    (discards && !conf.is("appendonly", "yes")).then(|| {
+        format!(
+            "with `{ON_SIGTERM} nosave`, stopping all agents loses data: remove it, or set \
+         `appendonly yes`"
+        )
+    })
 }
 
 /// The line to add to the configuration, if it needs one.

@@ -2,7 +2,7 @@
 
 use super::cluster::{Member, leader, member_config, read, three, three_with, until, write};
 use super::*;
-use crate::placement::tests::grpc::rig::cluster;
+use crate::tests::placement::grpc::rig::cluster;
 use protocol::etcdserverpb::auth_client::AuthClient;
 use protocol::etcdserverpb::kv_client::KvClient;
 use protocol::etcdserverpb::*;

@@ -1,11 +1,11 @@
 //! Several nodes in one process, connected by real sockets.
 
 use super::*;
-use crate::config::ClusterToken;
-use crate::error::admin::AdminError;
-use crate::members::{Admin, MemberRef, MemberRole};
 use crate::testing::put;
+use config::ClusterToken;
 use consensus::Role;
+use control_plane::members::{Admin, MemberRef, MemberRole};
+use data_path::error::admin::AdminError;
 use futures::future::join_all;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_client::KvClient;
@@ -234,7 +234,7 @@ async fn cluster_survives_leader_restart() {
 async fn a_session_read_on_a_follower_sees_the_write() {
     // Use the server's timeout: with a client deadline, the client would give up first.
     let members = three_with(|config| Config {
-        limits: crate::config::LimitsConfig {
+        limits: config::LimitsConfig {
             request_timeout: Duration::from_secs(3),
             ..config.limits.clone()
         },
@@ -488,7 +488,7 @@ async fn write_until_log_is_compacted(members: &[Member]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_behind_compacted_log_gets_snapshot() {
     let short_log = |config: Config| Config {
-        raft: crate::config::RaftConfig {
+        raft: config::RaftConfig {
             log_retention_entries: 5,
             ..config.raft.clone()
         },

@@ -1,7 +1,7 @@
 //! Tests auto-compaction across a leader change.
 
 use super::cluster::{Member, leader, three_with, until, write};
-use crate::config::{Config, StorageConfig};
+use config::{Config, StorageConfig};
 use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 

@@ -1,8 +1,8 @@
 //! Tests event readers that switch members.
 
 use super::cluster::{leader, three};
-use crate::server::tests::console::Reader;
 use crate::testing::http_client::send;
+use crate::tests::server::console::Reader;
 use std::net::SocketAddr;
 
 const JSON: &str = "content-type: application/json";

@@ -1,0 +1,12 @@
+#!/bin/bash
+# Runs the compiler for this repository's crates in the quick build. Cargo can only give a library and its unit tests
+# the same settings, and optimizing the tests would take longer than running them.
+set -euo pipefail
+
+[[ " $* " == *" --test "* ]] || exec "$@"
+case $CARGO_PKG_NAME in
+  # Their tests are all computation.
+  consensus | placement-broker | scheduler | storage) level=1 ;;
+  *) level=0 ;;
+esac
+exec "$@" -C opt-level=$level -C debug-assertions

@@ -1,0 +1,18 @@
+//! Backups: the whole state at one revision in a single file. Any member can write one, and a new cluster can be
+//! bootstrapped from it. [`mod@file`] defines the format, [`mod@restore`] builds a data directory from it, and
+//! `maintenance::snapshot` streams it to clients.
+
+mod destination;
+pub mod file;
+mod renewal;
+mod restore;
+mod schedule;
+mod series;
+
+pub use file::fuzz_file;
+pub use restore::{Plan, RestoreError, Restored, restore};
+pub use schedule::Schedule;
+pub use series::{PARTIAL_PREFIX, Series};
+
+#[cfg(test)]
+mod tests;

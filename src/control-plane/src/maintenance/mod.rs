@@ -1,0 +1,33 @@
+//! Maintenance of a member: alarms, corruption checks, hashes, defragmentation, backup and restore.
+
+mod alarms;
+pub mod backup;
+mod defragment;
+mod downgrade;
+pub mod grpc;
+mod hash;
+pub mod http;
+pub mod metrics;
+pub mod monitor;
+mod snapshot;
+
+/// Maximum concurrent backups. Each reads the whole state and pins the data deleted meanwhile.
+pub const BACKUPS_MAX: usize = 2;
+
+/// Alarms, hashes, defragmentation and backups.
+pub struct MaintenanceService {
+    pub raft: Arc<Raft>,
+    pub admin: Arc<dyn Admin>,
+    /// Allows one defragmentation at a time.
+    pub reclaiming: Arc<Semaphore>,
+    /// Has [`BACKUPS_MAX`] permits.
+    pub backups: Arc<Semaphore>,
+    /// The Unix time of the newest backup in `backup.path`.
+    pub newest_backup: Mutex<Option<u64>>,
+}
+
+use crate::members::Admin;
+use data_path::raft::Raft;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tokio::sync::Semaphore;

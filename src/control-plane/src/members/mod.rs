@@ -1,0 +1,18 @@
+//! Cluster administration: membership, leadership and member status. Any member accepts a request and forwards it to
+//! the leader if needed.
+
+pub mod audit;
+mod changes;
+mod cluster;
+pub mod grpc;
+pub mod http;
+pub mod metrics;
+mod progress;
+pub mod promotion;
+pub mod service;
+mod wire;
+
+pub use cluster::Cluster;
+pub use data_path::members::*;
+pub use progress::progress;
+pub use wire::fuzz_admin_messages;

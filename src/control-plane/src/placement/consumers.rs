@@ -1,0 +1,131 @@
+//! Routes for consumer groups.
+
+use super::names::{Named, cluster, named};
+use super::{AFTER, Shared, next_of};
+use axum::Json;
+use axum::extract::{Request, State};
+use data_path::server::http::ApiError;
+use data_path::server::http::decode::{LIMIT, Query};
+use data_path::server::http::reference::{Api, Parameter, Values, about};
+use data_path::server::http::shared::Changed;
+use fleet::service::names::{ClusterName, ConsumerGroupName};
+use http::Uri;
+use rest::consumers::{ConsumerGroupView, ConsumerGroups, OffsetReset};
+
+const HINT_RESET: &str =
+    "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\" or \"latest\"";
+const GROUP: Parameter = Parameter::new("group", Values::Text, "Only those that read this group.");
+
+type Names = Named<(String, String, String)>;
+
+pub(super) fn routes() -> Api<Shared> {
+    let path = "/v1/clusters/{cluster}/groups/{group}/consumers/{consumer}";
+    Api::section("shards")
+        .get(
+            "/v1/clusters/{cluster}/consumers",
+            list,
+            about(
+                "list_consumer_groups",
+                "Lists consumer groups with their lag, oldest first.",
+            )
+            .query(&[GROUP, LIMIT, AFTER])
+            .returns::<ConsumerGroups>(200),
+        )
+        .get(
+            path,
+            one,
+            about(
+                "get_consumer_group",
+                "Shows a consumer group with its offsets.",
+            )
+            .returns::<ConsumerGroupView>(200),
+        )
+        .post(
+            &format!("{path}/reset"),
+            reset,
+            about(
+                "reset_consumer_group",
+                "Moves offsets. Running members go on from there.",
+            )
+            .takes::<OffsetReset>(HINT_RESET)
+            .returns::<Changed>(200),
+        )
+        .delete(
+            path,
+            delete,
+            about(
+                "delete_consumer_group",
+                "Deletes a consumer group that has no members.",
+            )
+            .returns::<Changed>(200),
+        )
+}
+
+fn consumer_group(names: Names) -> Result<ConsumerGroupName, ApiError> {
+    let (cluster, group, name) = named(names)?;
+    Ok(ConsumerGroupName {
+        cluster: ClusterName::Text(cluster),
+        group,
+        name,
+    })
+}
+
+async fn list(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    uri: Uri,
+) -> Result<Json<ConsumerGroups>, ApiError> {
+    let query = Query::parse(&uri, &[GROUP, LIMIT, AFTER])?;
+    let after = query.number(AFTER)?.unwrap_or(0);
+    let groups = shared.services().consumer_groups();
+    let page = groups
+        .list(
+            &cluster(name)?,
+            query.text(GROUP).as_deref(),
+            after,
+            query.limit()?,
+        )
+        .await?;
+    Ok(Json(ConsumerGroups {
+        next: next_of(&page, &uri, |last| last.id.0.to_string()),
+        consumers: page.items,
+    }))
+}
+
+async fn one(
+    State(shared): State<Shared>,
+    names: Names,
+    uri: Uri,
+) -> Result<Json<ConsumerGroupView>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let name = consumer_group(names)?;
+    Ok(Json(shared.services().consumer_groups().get(&name).await?))
+}
+
+async fn reset(
+    State(shared): State<Shared>,
+    names: Names,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let name = consumer_group(names)?;
+    let reset = shared.body(request, HINT_RESET).await?;
+    Ok(Changed::at(
+        shared
+            .services()
+            .consumer_groups()
+            .reset(&name, reset)
+            .await?,
+    ))
+}
+
+async fn delete(
+    State(shared): State<Shared>,
+    names: Names,
+    uri: Uri,
+) -> Result<Json<Changed>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let name = consumer_group(names)?;
+    Ok(Changed::at(
+        shared.services().consumer_groups().delete(&name).await?,
+    ))
+}

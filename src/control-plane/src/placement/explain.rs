@@ -1,0 +1,63 @@
+//! Explains a shard's placement: each broker's role in it, or why the broker has no replica.
+
+use super::Shared;
+use super::names::{Named, shard};
+use super::shard_order::Conditions;
+use super::shards::{add_readiness, diagnosed};
+use axum::Json;
+use axum::extract::State;
+use data_path::server::http::ApiError;
+use data_path::server::http::decode::Query;
+use http::Uri;
+use rest::shards::{ExplanationView, LogView, ReasonView, ShardLoadView};
+use scheduler::entity::{Shard, ShardId};
+use scheduler::{LogReport, Reason};
+
+fn reason_view(reason: Reason, logs: &[LogReport]) -> ReasonView {
+    let log = logs.iter().find(|log| log.node == reason.node);
+    ReasonView {
+        node: reason.node,
+        role: reason.replica.map(|copy| copy.role.into()),
+        sync: reason.replica.map(|copy| copy.sync.into()),
+        reason: reason.text,
+        replicas: reason.replicas,
+        leaders: reason.leaders,
+        log: log.map(|log| LogView {
+            last_epoch: log.last_epoch,
+            end: log.end,
+        }),
+    }
+}
+
+/// `GET /v1/clusters/{cluster}/shards/{group}/{number}/explain`
+pub(super) async fn explain(
+    State(shared): State<Shared>,
+    name: Named<(String, String, u32)>,
+    uri: Uri,
+) -> Result<Json<ExplanationView>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let (name, services) = (shard(name)?, shared.services());
+    let conditions = Conditions::read(&shared, &name.cluster).await?;
+    let view = |state: &scheduler::State, id: ShardId, shard: &Shard| {
+        diagnosed(&conditions, state, id, shard)
+    };
+    let (mut explained, _) = services.shards().explain(&name, view).await?;
+    let readiness = services.readiness().get(&name.cluster).await?;
+    add_readiness(&mut explained.shard, &readiness);
+    let (operator, waits) = explained.explanation.operator.unzip();
+    let reasons = explained.explanation.nodes.into_iter();
+    Ok(Json(ExplanationView {
+        shard: explained.shard,
+        nodes: (reasons.map(|reason| reason_view(reason, &explained.logs))).collect(),
+        operator,
+        waits_for: waits.flatten().map(|rejection| rejection.to_string()),
+        limit: explained.explanation.limit,
+        scaling: explained.scaling,
+        load: explained.load.map(|shard| ShardLoadView {
+            leader: shard.load.leader,
+            follower: shard.load.follower,
+            too_hot: shard.too_hot,
+            cooling: shard.cooling,
+        }),
+    }))
+}

@@ -1,0 +1,94 @@
+//! Advances rolling restarts.
+
+use super::RegistryController;
+use fleet::service::leader::ExpiredLeases;
+use registry::Command;
+use registry::entity::{ClusterId, Restart, RestartState};
+use scheduler::Session;
+use scheduler::controller::Verdict;
+use scheduler::entity::{Liveness, NodeKey};
+
+/// A restart that has failed is stopped this long before its timeout, which would not record the cause.
+const BEFORE_TIMEOUT_MS: u64 = 1_000;
+
+impl RegistryController {
+    /// Returns a command for each rolling restart whose current broker is back, and whose next one can be stopped.
+    pub(super) fn restarts(&self) -> Vec<Command> {
+        let running: Vec<_> = self.registry.read(|state| {
+            state
+                .all_running()
+                .map(|(cluster, id, restart)| (cluster, id, restart.clone()))
+                .collect()
+        });
+        running
+            .iter()
+            .filter_map(|(cluster, id, restart)| self.proceed(*cluster, *id, restart))
+            .collect()
+    }
+
+    fn proceed(&self, cluster: ClusterId, id: u64, restart: &Restart) -> Option<Command> {
+        let core = &self.brokers.core;
+        let key = |node| NodeKey { cluster, node };
+        let returned = restart.turn().map(|(node, _)| node);
+        let next = restart.waiting.first().copied();
+        if let RestartState::Running { node, epoch, since } = restart.state {
+            match core.verdict(Session {
+                node: key(node),
+                epoch,
+            }) {
+                Verdict::Passed => {}
+                Verdict::Failed(mut reason)
+                    if self.handle.time_ms() + BEFORE_TIMEOUT_MS >= since + restart.timeout =>
+                {
+                    reason.truncate(reason.floor_char_boundary(Restart::REASON_MAX));
+                    return Some(Command::StopRestart {
+                        cluster,
+                        restart: id,
+                        reason,
+                    });
+                }
+                _ => return None,
+            }
+        }
+        let expired =
+            ExpiredLeases::new(&self.brokers, cluster, core.expired_leases(cluster).ok()?);
+        let command = self.placement.read(|state| {
+            let command = match restart.state {
+                RestartState::Running { node, .. } if state.node(key(node)).is_none() => {
+                    Command::ProceedReplaced {
+                        cluster,
+                        restart: id,
+                        node,
+                    }
+                }
+                RestartState::Running { node, epoch, .. } => {
+                    state.node(key(node)).filter(|broker| {
+                        broker.liveness == Liveness::Serving && broker.epoch > epoch
+                    })?;
+                    Command::Proceed {
+                        cluster,
+                        restart: id,
+                        node,
+                    }
+                }
+                _ => Command::Proceed {
+                    cluster,
+                    restart: id,
+                    node: next?,
+                },
+            };
+            state
+                .may_restart(
+                    cluster,
+                    (returned, next),
+                    restart.is_forced,
+                    &expired.down(state),
+                )
+                .then_some(command)
+        })?;
+        // Read last, so that it covers every handover that has finished by now.
+        let readiness = core.readiness(cluster).ok()?;
+        let unready = returned.and_then(|broker| readiness.unready_after_restart(broker));
+        (restart.is_forced || unready.is_none()).then_some(command)
+    }
+}

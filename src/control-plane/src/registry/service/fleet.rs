@@ -1,0 +1,162 @@
+//! What concerns all brokers of a cluster: counters, broadcasts and rolling restarts.
+
+use super::{Registry, or_default};
+use data_path::audit::{audit_change, wording};
+use data_path::members::features::Feature;
+use fleet::service::names::{ClusterName, SessionName, broker_id};
+use fleet::service::{Result, Versioned};
+use registry::Command;
+use registry::entity::{Ack, Millis};
+use scheduler::entity::{ClusterId, Liveness, NodeId, NodeKey};
+
+/// Default time for brokers to acknowledge a broadcast.
+const BROADCAST_MS: Millis = 30_000;
+/// Default time limit for restarting one broker.
+const RESTART_MS: Millis = 600_000;
+
+pub struct Fleet<'a> {
+    pub(super) registry: Registry<'a>,
+}
+
+impl Fleet<'_> {
+    /// Adds to a counter, if it has the `expected` value. Returns the new value.
+    pub async fn add(
+        self,
+        cluster: &ClusterName,
+        name: String,
+        add: i64,
+        expected: Option<i64>,
+    ) -> Result<Versioned<i64>> {
+        let what = (self.registry.audits_all)
+            .then(|| format!("add {add} to counter {name:?} of {cluster}"));
+        let command = |cluster| Command::Add {
+            cluster,
+            name,
+            add,
+            expected,
+        };
+        self.registry.change(what, cluster, command).await
+    }
+
+    /// Starts a broadcast, and returns its id. A `timeout` of 0 selects the default.
+    pub async fn publish(
+        self,
+        cluster: &ClusterName,
+        (subject, payload): (String, String),
+        timeout: Millis,
+    ) -> Result<Versioned<u64>> {
+        // The payload may be secret, so it is not audited.
+        let what = format!("publish {subject:?} to {cluster}");
+        let timeout = or_default(timeout, BROADCAST_MS);
+        let command = |cluster| Command::Publish {
+            cluster,
+            subject,
+            payload,
+            timeout,
+        };
+        self.registry.change(Some(what), cluster, command).await
+    }
+
+    pub async fn acknowledge(self, session: &SessionName, broadcast: u64, ack: Ack) -> Result<u64> {
+        let ack = match ack {
+            Ack::Answered(_) if !self.registry.store.allows(Feature::BROADCAST_ANSWERS).await => {
+                Ack::Applied
+            }
+            ack => ack,
+        };
+        let command = |cluster| Command::Acknowledge {
+            cluster,
+            node: session.broker,
+            epoch: session.epoch,
+            broadcast,
+            ack,
+        };
+        Ok((self
+            .registry
+            .change::<()>(None, &session.cluster, command)
+            .await?)
+            .1)
+    }
+
+    /// Starts a rolling restart of `brokers`, or of all if that is empty, and returns its id. A `timeout` of 0 selects
+    /// the default. Unless it `is_forced`, it waits while shards need its first broker.
+    pub async fn start_restart(
+        self,
+        cluster: &ClusterName,
+        brokers: &[u32],
+        timeout: Millis,
+        is_forced: bool,
+    ) -> Result<Versioned<u64>> {
+        let manner = if is_forced { ", by force" } else { "" };
+        let what = format!(
+            "restart {} of {cluster}, one after the other{manner}",
+            wording::nodes(brokers)
+        );
+        let nodes = (brokers.iter().copied().map(broker_id)).collect::<Result<Vec<_>>>()?;
+        let timeout = or_default(timeout, RESTART_MS);
+        let starting = async {
+            let cluster = self.registry.store.cluster(cluster).await?;
+            let reason = if is_forced {
+                Some("the restart is forced".to_owned())
+            } else {
+                self.blocker(cluster, nodes.first().copied()).await?
+            };
+            let command = match reason {
+                None => Command::StartRestart {
+                    cluster,
+                    nodes,
+                    timeout,
+                },
+                Some(_) if self.registry.store.allows(Feature::QUEUED_RESTARTS).await => {
+                    Command::QueueRestart {
+                        cluster,
+                        nodes,
+                        timeout,
+                        is_forced,
+                    }
+                }
+                Some(reason) => {
+                    let limit = "to wait or be forced, a restart needs every member of the center upgraded and running";
+                    return Err(scheduler::Rejection::Waiting(format!("{reason}; {limit}")).into());
+                }
+            };
+            self.registry.propose(command).await
+        };
+        audit_change(&what, starting).await
+    }
+
+    /// Why a broker, by default the first that serves, must not be stopped now.
+    async fn blocker(&self, cluster: ClusterId, broker: Option<NodeId>) -> Result<Option<String>> {
+        let expired = self.registry.leader.expired_leases(cluster).await?;
+        Ok(self.registry.store.raft.published.placement.read(|state| {
+            let mut serving = state
+                .nodes(cluster)
+                .filter(|known| known.liveness == Liveness::Serving);
+            let node = broker.or_else(|| Some(serving.next()?.id))?;
+            Some(
+                state
+                    .restart_blocker(NodeKey { cluster, node }, &expired.down(state))?
+                    .0,
+            )
+        }))
+    }
+
+    pub(crate) async fn stop_restart(
+        self,
+        cluster: &ClusterName,
+        restart: u64,
+        reason: String,
+    ) -> Result<u64> {
+        let what = format!("stop restart {restart} of {cluster}");
+        let command = |cluster| Command::StopRestart {
+            cluster,
+            restart,
+            reason,
+        };
+        Ok((self
+            .registry
+            .change::<()>(Some(what), cluster, command)
+            .await?)
+            .1)
+    }
+}

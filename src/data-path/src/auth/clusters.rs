@@ -1,0 +1,132 @@
+//! Grants on clusters of brokers, and closed clusters. Both go by name, so they can precede a cluster and outlast it.
+
+use super::service::AuthService;
+use crate::audit::{audit_change, wording};
+use crate::error::ServiceError;
+use crate::members::features::Feature;
+use crate::raft::Deadline;
+use crate::server::cluster_name::check_full_name;
+use protocol::placement::internal::v1::ClusterGrant;
+use protocol::placement::internal::v1::cluster_auth_change::Change;
+use scheduler::entity::{Liveness, NodeKey};
+use state::auth::{ClusterAccess, Rejection, State, access_name};
+
+impl AuthService {
+    /// Replaces a role's grant on a cluster. [`ClusterAccess::None`] revokes it.
+    pub async fn grant_cluster(
+        &self,
+        role: String,
+        cluster: String,
+        access: ClusterAccess,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        let what = format!(
+            "set the access of role {role:?} to cluster {cluster:?} to {}",
+            access_name(access)
+        );
+        let granting = async {
+            check_full_name(&cluster)?;
+            // Checked here because even a rejected change would raise the data format.
+            let users = self.read_users(deadline).await?;
+            users.permissions(&role).ok_or(Rejection::RoleNotFound)?;
+            if access == ClusterAccess::None
+                && users.grants(&role).all(|(granted, _)| granted != cluster)
+            {
+                return Err(Rejection::PermissionNotGranted.into());
+            }
+            if access == ClusterAccess::Consume {
+                self.gate
+                    .require(Feature::CONSUMER_GROUPS, deadline)
+                    .await?;
+            }
+            let grant = ClusterGrant {
+                role,
+                cluster,
+                access: access.into(),
+            };
+            self.change_cluster(Change::GrantCluster(grant), deadline)
+                .await
+        };
+        audit_change(&what, granting).await
+    }
+
+    /// Closes or opens a cluster. Closing is refused if it locks out running brokers, unless it `is_forced`.
+    pub async fn set_closed(
+        &self,
+        cluster: String,
+        is_closed: bool,
+        is_forced: bool,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        let what = format!(
+            "{} cluster {cluster:?}",
+            if is_closed { "close" } else { "open" }
+        );
+        let changing = async {
+            check_full_name(&cluster)?;
+            let users = self.read_users(deadline).await?;
+            if users.is_closed(&cluster) == is_closed {
+                return Ok(());
+            }
+            if is_closed && !is_forced {
+                self.raft
+                    .published
+                    .placement
+                    .read(|state| check_closing(state, &users, &cluster))
+                    .map_err(|message| ServiceError::Unclear {
+                        message,
+                        hint: "to close it anyway, use force".to_owned(),
+                    })?;
+            }
+            let change = if is_closed {
+                Change::CloseCluster(cluster)
+            } else {
+                Change::OpenCluster(cluster)
+            };
+            self.change_cluster(change, deadline).await
+        };
+        audit_change(&what, changing).await
+    }
+
+    async fn change_cluster(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
+        self.gate.require(Feature::CLUSTER_ACCESS, deadline).await?;
+        self.raft
+            .propose(state::machine::encode_cluster_change(change), deadline)
+            .await
+    }
+}
+
+/// Says why closing a cluster is probably a mistake.
+fn check_closing(state: &scheduler::State, users: &State, name: &str) -> Result<(), String> {
+    let Some(cluster) = name
+        .split_once(':')
+        .and_then(|(kind, name)| state.cluster_named(kind, name))
+    else {
+        let is_granted = users
+            .roles()
+            .flat_map(|role| users.grants(role))
+            .any(|(granted, _)| granted == name);
+        return is_granted.then_some(()).ok_or_else(|| {
+            format!("cluster {name:?} neither exists nor has a grant; check the name")
+        });
+    };
+    let running = state
+        .nodes(cluster.id)
+        .filter(|broker| matches!(broker.liveness, Liveness::Registered | Liveness::Serving));
+    let locked_out = running.filter(|broker| {
+        let identity = state.node_identity(NodeKey {
+            cluster: cluster.id,
+            node: broker.id,
+        });
+        let user = identity.and_then(|identity| users.user(&identity.user));
+        user.is_none_or(|user| user.access_to(Some(name), true) < ClusterAccess::Broker)
+    });
+    let locked_out: Vec<u32> = locked_out.map(|broker| broker.id.0).collect();
+    if locked_out.is_empty() {
+        return Ok(());
+    }
+    let brokers = wording::value(&locked_out);
+    Err(format!(
+        "the running brokers {brokers} would be locked out; grant their users broker access"
+    ))
+}

@@ -1,0 +1,9 @@
+//! Users, roles and authentication: logins, passwords and signed tokens. Permissions are checked in `state::auth`.
+
+pub mod authenticate;
+mod clusters;
+pub mod jwt;
+mod lockout;
+pub mod password;
+pub mod presented;
+pub mod service;

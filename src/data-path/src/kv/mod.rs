@@ -1,0 +1,10 @@
+//! The key-value store's APIs: etcd's KV service, the native service and REST. The semantics are in `state::kv`.
+
+mod admission;
+pub mod compaction;
+pub mod grpc;
+pub mod http;
+pub mod metrics;
+pub mod native;
+pub mod service;
+pub mod skip;

@@ -1,0 +1,165 @@
+//! Routes commands to the Raft leader, locally or over the peer link. A command that is known not to be applied because
+//! of a leader change is retried with the next leader.
+
+use super::Raft;
+use super::deadline::Deadline;
+use super::deadline::Interrupted;
+use super::peers::{COMMAND, Forwarded};
+use super::reply::{FromReply, typed};
+use crate::error::{Outcome, ServiceError};
+use bytes::Bytes;
+use consensus::{PendingReply, ProposeError};
+use replica::peer::RequestError;
+use state::machine::{self, Reply};
+use std::pin::Pin;
+use std::task::{Context as TaskContext, Poll};
+use std::time::Duration;
+
+/// Retry interval while there is no leader. A leader change ends it early.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// A command in flight. Dropping it abandons the reply, not the command.
+pub struct PendingWrite(Route);
+
+enum Route {
+    Local(PendingReply<Reply>),
+    Forwarded { leader: u64, reply_rx: Forwarded },
+}
+
+impl Future for PendingWrite {
+    type Output = Result<Reply, ProposeError>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
+        match &mut self.0 {
+            Route::Local(pending) => Pin::new(pending).poll(task),
+            Route::Forwarded { leader, reply_rx } => {
+                let leader = Some(*leader);
+                Pin::new(reply_rx).poll(task).map(|reply| match reply {
+                    Ok(Ok(bytes)) => machine::decode_reply(bytes)
+                        .unwrap_or(Err(ProposeError::OutcomeUnknown { leader })),
+                    Ok(Err(RequestError::NotSent)) => Err(ProposeError::NotLeader { leader: None }),
+                    Ok(Err(RequestError::Overloaded)) => Err(ProposeError::Overloaded),
+                    Ok(Err(RequestError::Unknown)) | Err(_) => {
+                        Err(ProposeError::OutcomeUnknown { leader })
+                    }
+                })
+            }
+        }
+    }
+}
+
+impl Raft {
+    /// Rejects a command that exceeds the request size limit.
+    pub fn check_size(&self, command: &Bytes) -> Result<(), ServiceError> {
+        if command.len() > self.limits.request_bytes_max {
+            Err(ServiceError::TooLarge)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Submits a command without waiting. The commands of one task enter the log in order while the leader stays the
+    /// same. Unlike [`Raft::write`], it leaves the caller's fence to [`fence::on_keys`](super::fence::on_keys).
+    ///
+    /// # Errors
+    /// As for [`consensus::Handle::submit`]; the command was not applied.
+    pub fn submit(&self, command: Bytes) -> Result<PendingWrite, ProposeError> {
+        let command = self.signed(command);
+        match self.handle.status().leader {
+            Some(leader) if leader != self.identity.node_id => {
+                let reply_rx = self.peers.request(leader, COMMAND, &command);
+                Ok(PendingWrite(Route::Forwarded { leader, reply_rx }))
+            }
+            _ => {
+                let priority = machine::priority(&command);
+                let pending = self.handle.submit_as(priority, command)?;
+                Ok(PendingWrite(Route::Local(pending)))
+            }
+        }
+    }
+
+    /// Proposes a command whose reply is a `T`, and waits for it.
+    pub async fn propose<T: FromReply<Reply>>(
+        &self,
+        command: Bytes,
+        deadline: Deadline,
+    ) -> Result<T, ServiceError> {
+        typed(self.write(command, deadline).await?)
+    }
+
+    /// Proposes a command and waits for its reply.
+    pub async fn write(&self, command: Bytes, deadline: Deadline) -> Result<Reply, ServiceError> {
+        let command = self.fenced(command, deadline).await?;
+        self.check_size(&command)?;
+        let leader_deadline = deadline.no_later_than(self.leader_wait);
+        loop {
+            let refused = match self.attempt(command.clone(), deadline).await {
+                Err(ServiceError::Propose(error)) if is_between_leaders(&error) => error,
+                result => return result,
+            };
+            // The leader may also be unchanged, with its link reconnecting.
+            let next_leader = tokio::time::timeout(RETRY_PAUSE, self.handle.leader_changed());
+            let waited = leader_deadline.within(&self.abort, next_leader).await;
+            if waited.is_err() {
+                return Err(refused.into());
+            }
+        }
+    }
+
+    /// Sends a command to each other member in turn, for a member that knows no leader because none can reach it. The
+    /// leader accepts it and the others reject it. It may be applied more than once.
+    pub async fn write_via_any_member(
+        &self,
+        command: &Bytes,
+        time: Duration,
+    ) -> Result<Reply, ServiceError> {
+        let mut result = Err(ProposeError::NotLeader { leader: None }.into());
+        for link in self.peers.links() {
+            let route = Route::Forwarded {
+                leader: link.node_id,
+                reply_rx: self
+                    .peers
+                    .request(link.node_id, COMMAND, &self.signed(command.clone())),
+            };
+            result = self.reply(PendingWrite(route), Deadline::after(time)).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn attempt(&self, command: Bytes, deadline: Deadline) -> Result<Reply, ServiceError> {
+        let pending = self.submit(command)?;
+        self.reply(pending, deadline).await
+    }
+
+    async fn reply(
+        &self,
+        pending: PendingWrite,
+        deadline: Deadline,
+    ) -> Result<Reply, ServiceError> {
+        match deadline.within(&self.abort, pending).await {
+            Ok(reply) => permitted(reply?),
+            Err(Interrupted::TimedOut) => Err(ServiceError::TimedOut(Outcome::Unknown)),
+            Err(Interrupted::Stopping) => Err(ServiceError::Stopping(Outcome::Unknown)),
+        }
+    }
+}
+
+/// Turns a failed authorization or fence in a reply into an error.
+pub fn permitted(reply: Reply) -> Result<Reply, ServiceError> {
+    match reply {
+        Reply::Fenced(refusal) => Err(refusal.into()),
+        Reply::Denied(refusal) => Err(refusal.into()),
+        reply => Ok(reply),
+    }
+}
+
+/// Whether the command was not applied and can be retried with another leader.
+pub fn is_between_leaders(error: &ProposeError) -> bool {
+    matches!(
+        error,
+        ProposeError::NotLeader { .. } | ProposeError::Superseded { .. }
+    )
+}

@@ -1,0 +1,265 @@
+//! The gRPC listener: limits connections, owns their tasks, and drains them on shutdown.
+
+pub mod call;
+mod connection;
+pub mod dispatch;
+pub mod feed;
+mod health;
+pub mod metrics;
+pub mod native;
+pub mod rpc;
+pub mod streaming;
+pub mod unary;
+
+use super::Frontend;
+use crate::raft::Client;
+use crate::raft::Deadline;
+use crate::tls::{AcceptedClient, ClientAcceptor, Refused};
+use axum::Router;
+use connection::{Ended, RequestExecutor, Streams, WRITE_TIME};
+use dispatch::Dispatch;
+use dispatch::GrpcServices;
+use futures::future::BoxFuture;
+use replica::guests::ConnectionLimiter;
+use replica::{accept_failed, prepare};
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// Where this listener logs.
+pub(crate) const LOG_TARGET: &str = "grpc";
+
+/// Time for aborted requests to send their responses.
+const CLOSE_TIME: Duration = Duration::from_millis(500);
+
+/// Serves the gRPC services, the JSON gateway and `pages` until `stop` is cancelled. It then accepts no more
+/// connections or requests, and returns when those in flight are complete. Requests still running after
+/// `limits.shutdown_timeout`, or when `Raft::abort` is cancelled, fail with "server stopped".
+pub fn serve(
+    listener: TcpListener,
+    acceptor: ClientAcceptor,
+    frontend: Arc<Frontend>,
+    services: GrpcServices,
+    pages: Router,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), Infallible>> {
+    let connections = Connections {
+        acceptor,
+        dispatch: Dispatch::new(Arc::clone(&frontend), services, pages),
+        requests: TaskTracker::new(),
+        running: JoinSet::new(),
+        permits: Arc::new(Semaphore::new(frontend.raft.limits.connections_max)),
+        limiter: ConnectionLimiter::new(
+            frontend.raft.limits.connections_max,
+            frontend.raft.limits.connections_per_address_max,
+        ),
+        frontend,
+    };
+    Box::pin(run(listener, connections, stop))
+}
+
+async fn run(
+    listener: TcpListener,
+    mut connections: Connections,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => break,
+            ((stream, address), permit) = accept(&listener, Arc::clone(&connections.permits)) => {
+                connections.serve(stream, address, permit);
+            }
+            Some(ended) = connections.running.join_next() => connections.ended(ended),
+        }
+    }
+    drop(listener);
+    let frontend = Arc::clone(&connections.frontend);
+    let requests = connections.requests.clone();
+    frontend.raft.draining.cancel();
+    requests.close();
+    let deadline = Deadline::after(frontend.raft.limits.shutdown_timeout);
+    if deadline
+        .within(&frontend.raft.abort, connections.join())
+        .await
+        .is_err()
+    {
+        frontend.raft.abort.cancel();
+        if tokio::time::timeout(CLOSE_TIME, connections.join())
+            .await
+            .is_err()
+        {
+            log::warn!(target: LOG_TARGET, "{} connections did not close in time", connections.running.len());
+        }
+    }
+    connections.running.shutdown().await;
+    // A request whose client is gone may still wait for its reply. Aborting ends that, but also ends the HTTP API's
+    // requests, so try waiting first.
+    if tokio::time::timeout(CLOSE_TIME, requests.wait())
+        .await
+        .is_err()
+    {
+        frontend.raft.abort.cancel();
+        if tokio::time::timeout(CLOSE_TIME, requests.wait())
+            .await
+            .is_err()
+        {
+            log::warn!(target: LOG_TARGET, "{} requests did not end in time", requests.len());
+        }
+    }
+    Ok(())
+}
+
+/// Accepts the next connection, with a permit for it. While no permit is free, clients wait in the kernel's bounded
+/// backlog. Cancel-safe.
+async fn accept(
+    listener: &TcpListener,
+    permits: Arc<Semaphore>,
+) -> ((TcpStream, SocketAddr), Option<OwnedSemaphorePermit>) {
+    // The semaphore is never closed, so this always yields a permit.
+    let permit = permits.acquire_owned().await.ok();
+    loop {
+        match listener.accept().await {
+            Ok((stream, address)) => match prepare(&stream, WRITE_TIME) {
+                Ok(()) => return ((stream, address), permit),
+                Err(error) => {
+                    log::debug!(target: LOG_TARGET, "a connection ended at once: {error}");
+                }
+            },
+            Err(error) => accept_failed(LOG_TARGET, &error).await,
+        }
+    }
+}
+
+struct Connections {
+    acceptor: ClientAcceptor,
+    frontend: Arc<Frontend>,
+    dispatch: Dispatch,
+    requests: TaskTracker,
+    running: JoinSet<Ended>,
+    permits: Arc<Semaphore>,
+    limiter: Arc<ConnectionLimiter>,
+}
+
+impl Connections {
+    fn serve(
+        &mut self,
+        stream: TcpStream,
+        address: SocketAddr,
+        permit: Option<OwnedSemaphorePermit>,
+    ) {
+        let frontend = Arc::clone(&self.frontend);
+        // Close silently: no response is possible before the client has sent a request, and it will retry.
+        let slot = match self.limiter.enter(address.ip()) {
+            Ok(slot) => slot,
+            Err(full) => {
+                frontend.metrics.connections_refused.fetch_add(1, Relaxed);
+                log::debug!(target: LOG_TARGET, "rejected a connection from {address}: {full}");
+                return;
+            }
+        };
+        frontend.metrics.connections_accepted.fetch_add(1, Relaxed);
+        frontend.metrics.connections.fetch_add(1, Relaxed);
+        frontend.raft.memory.limit_send_buffer(&stream);
+        let streams = Streams::new(&frontend.raft.limits, &frontend.raft.memory);
+        let (executor, inline) = RequestExecutor::new(self.requests.clone(), streams);
+        let builder = connection::builder(&frontend, &executor);
+        let (acceptor, dispatch) = (self.acceptor.clone(), self.dispatch.clone());
+        self.running.spawn(async move {
+            let _permits = (permit, slot);
+            let _open = OpenConnectionGuard(Arc::clone(&frontend));
+            let entered = tokio::select! {
+                entered = acceptor.enter(stream) => entered,
+                () = frontend.raft.draining.cancelled() => return Ended::Closed,
+            };
+            match entered {
+                Ok(AcceptedClient {
+                    socket,
+                    name,
+                    mut standing,
+                }) => {
+                    let client = Client {
+                        address: Some(address),
+                        certificate_name: name,
+                    };
+                    let dispatch = dispatch.for_client(client, executor.streams());
+                    let streams = executor.streams();
+                    let evicted = streams.memory.evicted.clone();
+                    tokio::select! {
+                        () = evicted.cancelled() => Ended::Closed,
+                        ended = connection::serve(
+                            socket, builder, streams, inline, dispatch, frontend
+                        ) => ended,
+                        () = standing.revoked() => {
+                            log::info!(
+                                target: LOG_TARGET,
+                                "disconnected {address}: its certificate was revoked"
+                            );
+                            Ended::Closed
+                        }
+                    }
+                }
+                Err(Refused::TimedOut) => Ended::HandshakeTimedOut,
+                Err(refused) => {
+                    log::debug!(target: LOG_TARGET, "rejected a client: {refused}");
+                    Ended::Closed
+                }
+            }
+        });
+    }
+
+    fn ended(&self, ended: Result<Ended, tokio::task::JoinError>) {
+        match ended {
+            Ok(Ended::Closed) => {}
+            Ok(Ended::HandshakeTimedOut) => {
+                self.frontend
+                    .metrics
+                    .handshakes_timed_out
+                    .fetch_add(1, Relaxed);
+            }
+            Err(error) => {
+                self.frontend.metrics.panics.fetch_add(1, Relaxed);
+                log::error!(target: LOG_TARGET, "a connection's task failed: {error}");
+            }
+        }
+    }
+
+    /// Waits until all connections have ended. Cancel-safe.
+    async fn join(&mut self) {
+        while let Some(ended) = self.running.join_next().await {
+            self.ended(ended);
+        }
+    }
+}
+
+/// Decrements the connection gauge on drop.
+struct OpenConnectionGuard(Arc<Frontend>);
+
+impl Drop for OpenConnectionGuard {
+    fn drop(&mut self) {
+        self.0.metrics.connections.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn accepted_sockets_detect_dead_peers() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+        let address = listener.local_addr().expect("an address");
+        let _client = TcpStream::connect(address).await.expect("connect");
+        let ((accepted, _), _) = accept(&listener, Arc::new(Semaphore::new(1))).await;
+        let socket = socket2::SockRef::from(&accepted);
+        assert!(socket.keepalive().expect("an option"));
+        let timeout = socket.tcp_user_timeout().expect("an option");
+        assert_eq!(timeout, Some(WRITE_TIME));
+    }
+}

@@ -1,0 +1,161 @@
+//! The tasks that rebalance clusters by count and by load. They are separate from the controller's passes because
+//! planning a million shards takes seconds, and shard leader elections must not wait for it.
+
+use super::Controller;
+use data_path::members::features::RETRY_INTERVAL;
+use data_path::members::features::{Feature, Gate};
+use data_path::raft::Deadline;
+use futures::future::BoxFuture;
+use scheduler::Command;
+use scheduler::controller::Host;
+use scheduler::entity::ClusterId;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+/// How often the counts are checked for imbalance.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The next check waits this many times as long as planning took, because planning occupies a whole core.
+const CHECK_PAUSE_FACTOR: u32 = 20;
+/// Outdated plans in a row that show churn.
+const OUTDATED_PLANS_MAX: u32 = 3;
+/// Longest sleep between samples of the load, in milliseconds. It bounds the delay for a new cluster or a new leader.
+const SLEEP_MAX_MS: u64 = 500;
+/// A cluster's next sample waits at least this many times as long as the last one took.
+const SAMPLE_PAUSE_FACTOR: u64 = 4;
+
+/// How many plans of each cluster have failed to start since the last one did.
+type Outdated = BTreeMap<ClusterId, u32>;
+
+/// Balances the counts of replicas and leaders until `stop` is cancelled.
+pub fn run_balancer(
+    controller: Arc<Controller>,
+    gate: Arc<Gate>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), Infallible>> {
+    Box::pin(async move {
+        let running = async {
+            let mut outdated = Outdated::new();
+            loop {
+                let started = Instant::now();
+                controller.rebalance_clusters(&gate, &mut outdated).await;
+                sleep(CHECK_INTERVAL.max(started.elapsed() * CHECK_PAUSE_FACTOR)).await;
+            }
+        };
+        stop.run_until_cancelled(running).await;
+        Ok(())
+    })
+}
+
+/// Samples and balances the load until `stop` is cancelled.
+pub fn run_load_balancer(
+    controller: Arc<Controller>,
+    gate: Arc<Gate>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), Infallible>> {
+    Box::pin(async move {
+        let running = async {
+            let mut due = BTreeMap::new();
+            let mut outdated = Outdated::new();
+            loop {
+                let pause = controller
+                    .sample_due_clusters(&gate, &mut due, &mut outdated)
+                    .await;
+                sleep(Duration::from_millis(pause)).await;
+            }
+        };
+        stop.run_until_cancelled(running).await;
+        Ok(())
+    })
+}
+
+impl Controller {
+    async fn propose_plans(
+        &self,
+        gate: &Gate,
+        term: u64,
+        outdated: &mut Outdated,
+        mut commands: Vec<Command>,
+    ) {
+        let preamble = self.core.host.read(|state| {
+            commands
+                .iter()
+                .find_map(|command| state.plan_preamble(command))
+        });
+        let Some(Command::KeepPlans(cluster)) = preamble else {
+            self.propose_batch(term, &commands).await;
+            return;
+        };
+        let failures = outdated.entry(cluster).or_default();
+        if *failures >= OUTDATED_PLANS_MAX
+            && let Err(reason) = gate
+                .enable(
+                    Feature::LASTING_PLANS,
+                    None,
+                    Deadline::after(RETRY_INTERVAL),
+                )
+                .await
+        {
+            *failures = 0;
+            log::warn!(
+                "cluster {} changes too often to be rebalanced below data format 4: {reason}",
+                cluster.0
+            );
+        }
+        if gate.is_enabled(Feature::LASTING_PLANS) {
+            commands.insert(0, Command::KeepPlans(cluster));
+        }
+        let newest = || {
+            self.core
+                .host
+                .read(|state| state.plans().next_back().map(|plan| plan.id))
+        };
+        let before = newest();
+        self.propose_batch(term, &commands).await;
+        *failures = if newest() == before { *failures + 1 } else { 0 };
+    }
+
+    async fn rebalance_clusters(&self, gate: &Gate, outdated: &mut Outdated) {
+        let Some(term) = self.core.term() else { return };
+        let clusters: Vec<_> =
+            (self.core.host).read(|state| state.clusters().map(|cluster| cluster.id).collect());
+        for cluster in clusters {
+            if let Some(Some(plan)) = self.blocking(move |core| core.rebalance(cluster)).await {
+                self.propose_plans(gate, term, outdated, vec![plan]).await;
+            }
+        }
+    }
+
+    /// Samples the clusters that are `due`, and returns the time until the next one is, in milliseconds.
+    async fn sample_due_clusters(
+        &self,
+        gate: &Gate,
+        due: &mut BTreeMap<ClusterId, u64>,
+        outdated: &mut Outdated,
+    ) -> u64 {
+        let Some(term) = self.core.term() else {
+            due.clear();
+            return SLEEP_MAX_MS;
+        };
+        let now = || self.core.host.now_ms();
+        let (intervals, mut next) = (self.core.sample_intervals(), now() + SLEEP_MAX_MS);
+        due.retain(|cluster, _| intervals.contains_key(cluster));
+        for (cluster, interval) in intervals {
+            let (due, started) = (due.entry(cluster).or_default(), now());
+            // A shorter interval takes effect at once.
+            if !(started + 1..=started + interval * SAMPLE_PAUSE_FACTOR).contains(due) {
+                let sampled = self.blocking(move |core| core.sample(cluster)).await;
+                let pause = (now() - started).min(interval) * SAMPLE_PAUSE_FACTOR;
+                *due = started + interval.max(pause);
+                if let Some(Some(commands)) = sampled {
+                    self.propose_plans(gate, term, outdated, commands).await;
+                }
+            }
+            next = next.min(*due);
+        }
+        next.saturating_sub(now())
+    }
+}

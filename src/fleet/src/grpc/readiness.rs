@@ -1,0 +1,111 @@
+//! The `ReportShards` RPC.
+
+use super::translate;
+use crate::service::{Result, Services};
+use config::check_reachable;
+use data_path::error::ServiceError;
+use scheduler::NewAddress;
+use scheduler::controller::readiness::CopyProgress;
+use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
+use scheduler::entity::ShardId;
+
+const DETAIL_BYTES_MAX: usize = 1_024;
+const ADDRESS_BYTES_MAX: usize = 256;
+
+pub(super) async fn report_shards(
+    services: Services<'_>,
+    mut request: wire::ReportShardsRequest,
+) -> Result<wire::ReportShardsResponse> {
+    let addresses = request
+        .shards
+        .iter_mut()
+        .map(address_from)
+        .collect::<Result<_>>()?;
+    let shards = request.shards.into_iter().map(status_from);
+    let copies = request.copies.iter().map(|copy| {
+        let progress = CopyProgress {
+            copied_bytes: copy.copied_bytes,
+            total_bytes: copy.total_bytes,
+            write_rate: copy.write_bytes_per_second,
+        };
+        Result::Ok((translate::shard_id_from(copy.shard)?, progress))
+    });
+    let mut report = ShardReport {
+        copies: request
+            .enforces_copy_rate
+            .then(|| copies.collect())
+            .transpose()?,
+        sequence: request.sequence,
+        revision: request.revision,
+        shards: (!request.unchanged).then(|| shards.collect()).transpose()?,
+    };
+    for restarts in request.restarts {
+        let id = translate::shard_id_from(restarts.shard)?;
+        if let Some(status) = report
+            .shards
+            .as_mut()
+            .and_then(|statuses| statuses.get_mut(&id))
+        {
+            status.restarts = restarts.count;
+        }
+    }
+    let session = translate::session_from(request.session)?;
+    let needs_full = services
+        .readiness()
+        .report(&session, report, addresses)
+        .await?;
+    if request.asynchronous {
+        services.readiness().declare_asynchronous(&session).await?;
+    }
+    Ok(wire::ReportShardsResponse {
+        needs_full,
+        time_ms: services.store().raft.handle.wall_ms(),
+    })
+}
+
+/// Takes the address out of a status. A bad one fails only its shard: the others depend on the same report.
+fn address_from(status: &mut wire::ShardStatus) -> Result<NewAddress> {
+    let mut address = std::mem::take(&mut status.address);
+    let checked = match address.len() {
+        0 => Ok(()),
+        1..=ADDRESS_BYTES_MAX => check_reachable(&address),
+        _ => Err("it has more than 256 bytes"),
+    };
+    if let Err(reason) = checked {
+        status.set_state(wire::ShardState::Failing);
+        status.detail = format!("cannot publish the address {address:.64}: {reason}");
+        address.clear();
+    }
+    Ok(NewAddress {
+        shard: translate::shard_id_from(status.shard)?,
+        leader_epoch: status.leader_epoch,
+        address,
+    })
+}
+
+fn status_from(status: wire::ShardStatus) -> Result<(ShardId, ShardStatus)> {
+    let state = match status.state() {
+        wire::ShardState::Unspecified => {
+            return Err(ServiceError::Invalid(
+                "a shard's state must be starting, ready or failing",
+            ));
+        }
+        wire::ShardState::Starting => ShardState::Starting,
+        wire::ShardState::Ready => ShardState::Ready,
+        wire::ShardState::Failing => ShardState::Failing,
+    };
+    if status.detail.len() > DETAIL_BYTES_MAX {
+        return Err(ServiceError::Invalid(
+            "a shard's detail has at most 1024 bytes",
+        ));
+    }
+    let converted = ShardStatus {
+        leader_epoch: status.leader_epoch,
+        state,
+        detail: status.detail,
+        needs_administrator: status.needs_administrator,
+        stopping_ms: status.stopping_ms,
+        restarts: 0,
+    };
+    Ok((translate::shard_id_from(status.shard)?, converted))
+}

@@ -1,0 +1,58 @@
+//! Creates and deletes many groups. Each is a proposal of its own, and concurrent ones share a log entry and a sync.
+
+use std::collections::BTreeSet;
+
+use futures::{StreamExt, stream};
+use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
+use scheduler::{Rejection, SHARDS_MAX};
+
+use super::Result;
+use super::groups::Groups;
+use super::names::ClusterName;
+use data_path::error::ServiceError;
+
+/// Groups that are placed by load at the same time do not see each other, so there are few.
+const CONCURRENCY: usize = 32;
+
+impl Groups<'_> {
+    /// Runs `change` for each item, and returns the results in order. `describe` gives an item's name, and the number
+    /// of shards that it adds.
+    pub async fn each<I, F: Future>(
+        self,
+        cluster: &ClusterName,
+        items: Vec<I>,
+        describe: fn(&I) -> (&str, u32),
+        change: impl FnMut(I) -> F,
+    ) -> Result<Vec<F::Output>> {
+        // A caller without access gets one refusal.
+        match self.store.cluster(cluster).await {
+            Ok(_) | Err(ServiceError::NotFound(_)) => {}
+            Err(error) => return Err(error),
+        }
+        check(&Vec::from_iter(items.iter().map(describe))).map_err(Rejection::Invalid)?;
+        Ok(stream::iter(items)
+            .map(change)
+            .buffered(CONCURRENCY)
+            .collect()
+            .await)
+    }
+}
+
+fn check(groups: &[(&str, u32)]) -> std::result::Result<(), String> {
+    // A group that is too large fails by itself.
+    let shards: usize = groups
+        .iter()
+        .filter(|(_, shards)| *shards <= SHARDS_MAX)
+        .map(|(_, shards)| *shards as usize)
+        .sum();
+    if groups.len() > BATCH_GROUPS_MAX || shards > BATCH_SHARDS_MAX {
+        return Err(format!(
+            "a request has at most {BATCH_GROUPS_MAX} groups and {BATCH_SHARDS_MAX} shards"
+        ));
+    }
+    let mut seen = BTreeSet::new();
+    match groups.iter().find(|(name, _)| !seen.insert(name)) {
+        Some((name, _)) => Err(format!("group {name:?} is named twice")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,252 @@
+//! Clusters, their limits and their broker configuration.
+
+use super::leader::Leader;
+use super::names::{ClusterName, full_name};
+use super::store::Store;
+use super::{Result, Versioned};
+use data_path::audit::{audit_change, wording};
+use data_path::error::ServiceError;
+use data_path::members::features::Feature;
+use data_path::raft::Caller;
+use data_path::server::cluster_name::check_cluster;
+use scheduler::entity::*;
+use scheduler::{
+    Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, ShardCounts, State,
+};
+use state::placement::{Scan, count_shards};
+use std::collections::BTreeMap;
+
+/// A cluster with its counts.
+pub struct Summary {
+    pub cluster: Cluster,
+    pub uuid: Option<String>,
+    pub balance: Balance,
+    pub are_moves_paused: bool,
+    pub brokers: usize,
+    pub groups: usize,
+    pub shards: usize,
+    /// Shards that differ from their policy.
+    pub unhealthy: usize,
+}
+
+/// A broker configuration, and the serving brokers in its scope that have and have not applied it.
+pub struct Rollout {
+    pub config: Config,
+    pub in_force: Vec<u32>,
+    pub pending: Vec<u32>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Clusters<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+impl Clusters<'_> {
+    /// Creates a cluster for its first broker or assignment group.
+    pub(super) async fn find_or_create(self, kind: String, name: String) -> Result<ClusterId> {
+        let full_name = ClusterName::full(kind.clone(), name.clone())?;
+        Caller::admit_to(&kind, &name)?;
+        match self
+            .store
+            .propose(Command::CreateCluster { name, kind })
+            .await
+        {
+            Err(ServiceError::Placement(Rejection::NameTaken(_))) => {
+                self.store.cluster(&full_name).await
+            }
+            created => Ok(created?.0),
+        }
+    }
+
+    pub async fn create(self, kind: String, name: String) -> Result<Versioned<ClusterId>> {
+        let what = format!("create cluster {:?}", format!("{kind}:{name}"));
+        let creating = async {
+            check_cluster(&kind, &name)?;
+            self.store.read(|_| Caller::admit_to(&kind, &name)).await?;
+            let (id, revision) = self
+                .store
+                .propose(Command::CreateCluster { name, kind })
+                .await?;
+            // The cluster exists either way. Without a UUID it gets one when a broker registers.
+            if let Err(failure) = self.ensure_uuid(id).await {
+                log::warn!("cluster {} has no UUID yet: {failure}", id.0);
+            }
+            Ok((id, revision))
+        };
+        audit_change(&what, creating).await
+    }
+
+    /// Returns a cluster's UUID, assigning one if every member supports that; otherwise empty.
+    pub(super) async fn ensure_uuid(self, cluster: ClusterId) -> Result<String> {
+        let store = self.store;
+        let uuid = |state: &State| state.cluster_uuid(cluster).to_owned();
+        let known = store.local().read(uuid);
+        if !known.is_empty() || !store.allows(Feature::IDENTITIES).await {
+            return Ok(known);
+        }
+        let random = replica::peer::random().map_err(data_path::error::ServiceError::internal)?;
+        let command = Command::IdentifyCluster {
+            cluster,
+            uuid: format!("{:032x}", u128::from_be_bytes(random)),
+        };
+        store.read_at(store.change(command).await?, uuid).await
+    }
+
+    pub async fn delete(self, name: &ClusterName, force: bool) -> Result<u64> {
+        let store = self.store;
+        let deleting = async {
+            let cluster = store.cluster(name).await?;
+            store.require(Feature::IDENTITIES).await?;
+            let has_brokers = (store.local()).read(|state| state.nodes(cluster).next().is_some());
+            let entries = (store.raft.published.registry).read(|registry| registry.size(cluster));
+            // If there are brokers, the state machine rejects the command and names them.
+            if !force && !has_brokers && entries > 0 {
+                let content = "names, locks, services or other registry entries".to_owned();
+                return Err(Rejection::ClusterNotEmpty(content).into());
+            }
+            store
+                .change(Command::DeleteCluster { cluster, force })
+                .await
+        };
+        let how = if force { " by force" } else { "" };
+        audit_change(&format!("delete {name}{how}"), deleting).await
+    }
+
+    pub async fn list(self) -> Result<Versioned<Vec<Summary>>> {
+        let read = |state: &State| {
+            Ok(state
+                .clusters()
+                .filter(|cluster| Caller::may_read(&full_name(cluster)))
+                .map(summarizer(state))
+                .collect())
+        };
+        self.store.read(read).await
+    }
+
+    pub async fn get(self, name: &ClusterName) -> Result<Summary> {
+        let read = |state: &State| Ok(summarizer(state)(name.find(state)?));
+        Ok(self.store.read(read).await?.0)
+    }
+
+    /// Counts a cluster's shards by availability, which depends on the brokers' leases.
+    pub(crate) async fn count_shards(self, cluster: ClusterId) -> Result<ShardCounts> {
+        let expired = self.leader.expired_leases(cluster).await?;
+        let (local, scan) = (self.store.local(), Scan::new(cluster, None, None));
+        Ok(count_shards(
+            local,
+            scan,
+            &local.read(|state| expired.down(state)),
+        ))
+    }
+
+    pub async fn set_limits(self, name: &ClusterName, limits: Limits) -> Result<u64> {
+        self.change_limits(name, limits.into()).await
+    }
+
+    pub async fn change_limits(self, name: &ClusterName, change: LimitsChange) -> Result<u64> {
+        let what = format!("set the limits of {name} to {}", wording::value(&change));
+        let changing = async {
+            let cluster = self.store.cluster(name).await?;
+            self.store
+                .update(self.leader, cluster, PartialUpdate::Limits(cluster, change))
+                .await
+        };
+        audit_change(&what, changing).await
+    }
+
+    pub async fn set_balance(self, name: &ClusterName, balance: Balance) -> Result<u64> {
+        let what = format!("make the balance of {name} {}", wording::value(&balance));
+        let command = |_: &State, cluster| Ok(Command::SetBalance { cluster, balance });
+        self.store.administer(what, name, command).await
+    }
+
+    /// The configuration of one broker, or else of all.
+    pub async fn config(self, name: &ClusterName, node: Option<NodeId>) -> Result<Rollout> {
+        let cluster = self.store.cluster(name).await?;
+        let contacts = self.leader.contacts(cluster).await?;
+        Ok(self.store.local().read(|state| {
+            let config = state.config(ConfigScope { cluster, node });
+            let config = config.cloned().unwrap_or_default();
+            let in_scope = state.nodes(cluster).filter(|broker| {
+                broker.liveness == Liveness::Serving && node.is_none_or(|id| id == broker.id)
+            });
+            let (in_force, pending) = in_scope.partition(|broker| {
+                (contacts.of(broker))
+                    .is_some_and(|last| last.heartbeat.config_version >= config.version)
+            });
+            let ids = |brokers: Vec<&Node>| brokers.iter().map(|broker| broker.id.0).collect();
+            Rollout {
+                in_force: ids(in_force),
+                pending: ids(pending),
+                config,
+            }
+        }))
+    }
+
+    /// Sets `values`, or removes those that are `None`, if the version is the `expected` one. Returns the new version.
+    pub async fn set_config(
+        self,
+        name: &ClusterName,
+        node: Option<NodeId>,
+        values: BTreeMap<String, Option<String>>,
+        expected: Option<u64>,
+    ) -> Result<Versioned<u64>> {
+        // Values may be secret, so only names are audited.
+        let names = wording::value(&values.keys().collect::<Vec<_>>());
+        let brokers = wording::nodes(node.map(|broker| broker.0).as_slice());
+        let changing = async {
+            let cluster = self.store.cluster(name).await?;
+            let scope = ConfigScope { cluster, node };
+            let mut limits_copies = false;
+            for (name, value) in &values {
+                if let Some(value) = value {
+                    limits_copies |= scheduler::check_setting(node, name, value)?;
+                }
+            }
+            let command = Command::SetConfig(ConfigChange {
+                scope,
+                expected,
+                values: values.into_iter().collect(),
+            });
+            // An older leader would store a pause, and go on starting moves.
+            if limits_copies && !self.store.gate.is_enabled(Feature::COPY_LIMITS) {
+                self.store.require(Feature::COPY_LIMITS).await?;
+                self.store.dry_run(command.clone())?;
+                self.store
+                    .gate
+                    .enable(Feature::COPY_LIMITS, None, self.store.deadline)
+                    .await?;
+            }
+            let revision = self.store.change(command).await?;
+            let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
+            // A later change by another client must not be reported as this one's version.
+            Ok((
+                self.store.read_at(revision, version).await?.min(revision),
+                revision,
+            ))
+        };
+        let what = format!("change settings {names} for {brokers} of {name}");
+        audit_change(&what, changing).await
+    }
+}
+
+fn summarizer(state: &State) -> impl Fn(&Cluster) -> Summary {
+    let mut unhealthy: BTreeMap<GroupId, usize> = BTreeMap::new();
+    for shard in state.unhealthy_shards() {
+        *unhealthy.entry(shard.group).or_default() += 1;
+    }
+    move |cluster| {
+        let groups = || state.groups_by_name(cluster.id, "");
+        Summary {
+            cluster: cluster.clone(),
+            uuid: (state.cluster_identity(cluster.id)).map(|identity| identity.uuid.clone()),
+            balance: state.balance(cluster.id),
+            are_moves_paused: state.are_moves_paused(cluster.id),
+            brokers: state.nodes(cluster.id).count(),
+            groups: groups().count(),
+            shards: groups().map(|group| state.shards(group.id).len()).sum(),
+            unhealthy: groups().filter_map(|group| unhealthy.get(&group.id)).sum(),
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! Splits, merges, rolls and deletes the shards of elastic groups, for administrators and for the shards' leaders.
+
+use super::leader::Leader;
+use super::names::{ClusterName, SessionName, ShardName, find_group, missing};
+use super::store::Store;
+use super::{Result, Versioned};
+use crate::controller::BrokerRequest;
+use data_path::audit::audit_change;
+use futures::future::try_join_all;
+use rest::elastic::{Resharding, STILL_HELD};
+use scheduler::counted;
+use scheduler::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
+use scheduler::{Command, Rejection, SealReport, Session, State};
+use std::time::Duration;
+
+/// How long a response waits for the children.
+const SEAL_WAIT: Duration = Duration::from_secs(1);
+/// How long a deletion waits for consumers to release the shard; a few of their heartbeats.
+const RELEASE_WAIT: Duration = Duration::from_secs(2);
+/// Consumer groups from which a shard is taken at a time.
+const SKIPS_MAX: usize = 64;
+
+#[derive(Clone, Copy)]
+pub struct Elastic<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+/// A shard, and the broker that claims to lead it.
+pub struct Led {
+    pub leader: SessionName,
+    pub shard: ShardId,
+    pub epoch: u64,
+}
+
+impl Elastic<'_> {
+    /// Returns the children; none while the parents are still sealing.
+    pub async fn reshard(
+        self,
+        cluster: &ClusterName,
+        name: &str,
+        Resharding { parents, children }: Resharding,
+    ) -> Result<Versioned<Vec<u32>>> {
+        let what = format!(
+            "turn {} of group {name:?} of {cluster}, from {:?}, into {children}",
+            counted(parents.len(), "shard"),
+            parents.first().unwrap_or(&0)
+        );
+        let resharding = async {
+            let find = |state: &State, cluster| {
+                let group = find_group(state, cluster, name)?.id;
+                let unknown = parents
+                    .iter()
+                    .find(|&&number| state.shard(ShardId { group, number }).is_none());
+                unknown.map_or(Ok(group), |number| {
+                    Err(missing(format_args!("shard {name}/{number}")))
+                })
+            };
+            let (group, _) = self.store.read_cluster(cluster, find).await?;
+            self.change(
+                group,
+                Reshard {
+                    parents,
+                    children,
+                    reason: "an administrator asked for it".to_owned(),
+                },
+                None,
+            )
+            .await
+        };
+        audit_change(&what, resharding).await
+    }
+
+    pub async fn roll(self, led: Led) -> Result<Versioned<Vec<u32>>> {
+        let change = Reshard {
+            parents: vec![led.shard.number],
+            children: 1,
+            reason: format!("broker {} asked for it", led.leader.broker),
+        };
+        let session = self.store.session(&led.leader).await?;
+        self.change(led.shard.group, change, Some((session, led.epoch)))
+            .await
+    }
+
+    async fn change(
+        self,
+        group: GroupId,
+        change: Reshard,
+        broker: Option<(Session, u64)>,
+    ) -> Result<Versioned<Vec<u32>>> {
+        let store = self.store;
+        let local = store.local();
+        let parent = ShardId {
+            group,
+            number: change.parents.first().copied().unwrap_or_default(),
+        };
+        // Read first, because a sealed shard can be deleted at once. `apply` has the better errors.
+        let (range, _) = store
+            .read(|state| Ok(state.joint_range(group, &change.parents)))
+            .await?;
+        let revision = store
+            .change(Command::Reshard(group, change, broker))
+            .await?;
+        let range = range?;
+        let mut changes = local.subscribe();
+        store.read_at(revision, |_| ()).await?;
+        let is_sealing = |state: &State| state.lineage(parent).and_then(Lineage::pending).is_some();
+        let sealed = async { while local.read(is_sealing) && changes.changed().await.is_ok() {} };
+        let _ = store
+            .deadline
+            .no_later_than(SEAL_WAIT)
+            .within(&store.raft.abort, sealed)
+            .await;
+        local.read(
+            |state| match state.lineage(parent).map(|lineage| &lineage.phase) {
+                Some(Phase::Open) => {
+                    Err(Rejection::Waiting("the new shards cannot be placed".to_owned()).into())
+                }
+                Some(Phase::Sealing(..)) => Ok((Vec::new(), revision)),
+                Some(Phase::Sealed(_)) | None => {
+                    let children = state
+                        .ranges(group)
+                        .filter(|(_, open)| open.overlap(range) > 0);
+                    Ok((
+                        children.map(|(number, _)| number).collect(),
+                        state.revision(),
+                    ))
+                }
+            },
+        )
+    }
+
+    pub(crate) async fn seal(self, led: Led, shard_epoch: u64, end: u64) -> Result<u64> {
+        let leader = self.store.session(&led.leader).await?;
+        self.store
+            .change(Command::Seal(SealReport {
+                leader,
+                shard: led.shard,
+                leader_epoch: led.epoch,
+                shard_epoch,
+                end,
+            }))
+            .await
+    }
+
+    pub async fn delete(self, name: &ShardName) -> Result<u64> {
+        let deleting = async {
+            let id = self.store.shard(name).await?;
+            self.take_from_consumers(id).await?;
+            self.store.change(Command::DeleteShard(id, None)).await
+        };
+        audit_change(&format!("delete {name}"), deleting).await
+    }
+
+    /// A deletion frees the shard's children at once, so no consumer may have its records in hand by then.
+    async fn take_from_consumers(self, id: ShardId) -> Result<()> {
+        let store = self.store;
+        let local = store.local();
+        for batch in local
+            .read(|state| state.skip_commands(id))
+            .chunks(SKIPS_MAX)
+        {
+            try_join_all(batch.iter().map(|skip| store.change(skip.clone()))).await?;
+        }
+        let mut changes = local.subscribe();
+        store.raft.read_barrier(store.deadline).await?;
+        let holder = |state: &State| {
+            let mut groups = state.consumer_groups_of(id.group).into_iter();
+            Some(
+                groups
+                    .find(|group| state.is_releasing(group.id, id))?
+                    .name
+                    .to_owned(),
+            )
+        };
+        let released =
+            async { while local.read(holder).is_some() && changes.changed().await.is_ok() {} };
+        let deadline = store.deadline.no_later_than(RELEASE_WAIT);
+        let _ = deadline.within(&store.raft.abort, released).await;
+        let Some(name) = local.read(holder) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "{STILL_HELD}: consumer group {name} now skips it, and releases it within three leases"
+        );
+        Err(Rejection::Waiting(reason).into())
+    }
+
+    pub async fn expire(self, led: Led, newer_bytes: u64) -> Result<u64> {
+        let session = self.store.session(&led.leader).await?;
+        let is_own = |state: &State| {
+            super::names::is_in_cluster(state, led.shard, session.node.cluster)
+                && state.lineage(led.shard).is_some()
+        };
+        let request = BrokerRequest::NewerBytes(session.node.cluster, led.shard);
+        if newer_bytes > 0
+            && (!self.store.local().read(is_own)
+                || self.leader.ask::<u64>(request).await? < newer_bytes)
+        {
+            return Err(Rejection::Waiting(format!(
+                "the shard's descendants hold less than {newer_bytes} bytes"
+            ))
+            .into());
+        }
+        let leads = |state: &State| {
+            let holder = state
+                .shard(led.shard)
+                .and_then(|shard| Some((shard.acting_leader()?, shard.leader_epoch)));
+            Ok(is_own(state)
+                && holder.is_some_and(|(leader, epoch)| {
+                    (leader.node, leader.epoch, epoch)
+                        == (session.node.node, session.epoch, led.epoch)
+                }))
+        };
+        // `apply` refuses anyone else, who must not move offsets either.
+        if self.store.read(leads).await?.0 {
+            self.take_from_consumers(led.shard).await?;
+        }
+        self.store
+            .change(Command::DeleteShard(led.shard, Some((session, led.epoch))))
+            .await
+    }
+
+    /// Why a shard is, or is not, split or merged. `None` unless its group is elastic.
+    pub(super) async fn explain(self, id: ShardId) -> Option<String> {
+        let lineage = self
+            .store
+            .local()
+            .read(|state| state.lineage(id).cloned())?;
+        let now = match lineage.phase {
+            Phase::Sealed(_) => "it is sealed".to_owned(),
+            Phase::Sealing(_, change) => format!("it is sealing because {}", change.reason),
+            Phase::Open => {
+                let verdict: Result<Option<String>> =
+                    self.leader.ask(BrokerRequest::ScalingVerdict(id)).await;
+                verdict
+                    .ok()
+                    .flatten()
+                    .unwrap_or_else(|| "its load is unknown".to_owned())
+            }
+        };
+        Some(format!("it exists because {}; {now}", lineage.reason))
+    }
+}

@@ -1,0 +1,245 @@
+//! Cluster health: which shards accept writes, which brokers are down, what is under way, and the remedies.
+
+mod intents;
+mod problems;
+mod retention;
+
+use super::Result;
+use super::brokers::broker_status;
+use super::leader::{Contacts, ExpiredLeases, Leader};
+use super::load::Load;
+use super::names::ClusterName;
+use super::shard_problems::{ProblemChecker, ShardProblem};
+use super::store::Store;
+use data_path::error::ServiceError;
+use data_path::raft::last_known;
+use futures::future::BoxFuture;
+use rest::brokers::BrokerStatus;
+use rest::health::{Report, WorstLoss};
+use scheduler::controller::readiness::ShardState;
+use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
+use scheduler::planner::FailoverSimulator;
+use scheduler::{Intent, IntentState, ShardCounts};
+use state::placement::Scan;
+use std::collections::BTreeMap;
+
+/// Brokers that the forecast compares as the next owner of an assignment shard.
+const SUCCESSORS_MAX: usize = 8;
+
+/// The hottest shards, among which one that is too hot is looked for to name it.
+const HOTTEST_MAX: usize = 20;
+
+/// Shards scanned between yields; takes one or two milliseconds.
+const SCAN_BATCH: usize = 5_000;
+
+/// Brokers that do not serve, by cause.
+#[derive(Debug, Default)]
+struct Outages {
+    not_serving: Vec<NodeId>,
+    stopped: Vec<NodeId>,
+    frozen: Vec<NodeId>,
+    /// Fenced or unresponsive without having asked to shut down.
+    failed: Vec<NodeId>,
+    /// Serving only by the lease that a new Raft leader assumes.
+    unheard: Vec<NodeId>,
+}
+
+impl Outages {
+    fn of<'a>(
+        nodes: impl Iterator<Item = &'a Node>,
+        expired: &ExpiredLeases,
+        contacts: &Contacts,
+    ) -> Outages {
+        let mut outages = Outages::default();
+        // Hidden brokers never serve, and ephemeral workers are not expected back.
+        for node in nodes.filter(|node| !node.run.hidden && !node.is_ephemeral) {
+            match broker_status(node, expired) {
+                BrokerStatus::Serving | BrokerStatus::Draining => {
+                    outages
+                        .unheard
+                        .extend(contacts.of(node).is_none().then_some(node.id));
+                    continue;
+                }
+                BrokerStatus::Stopping => continue,
+                BrokerStatus::Stopped => outages.stopped.push(node.id),
+                BrokerStatus::Fenced | BrokerStatus::Unresponsive => outages.failed.push(node.id),
+                BrokerStatus::Registered | BrokerStatus::Removed => {}
+            }
+            outages.not_serving.push(node.id);
+            outages
+                .frozen
+                .extend(expired.is_frozen(node).then_some(node.id));
+        }
+        outages
+    }
+}
+
+/// Accumulates the effect of losing each broker during the shard scan.
+struct LossForecast {
+    cluster: ClusterId,
+    nodes: Vec<NodeId>,
+    losses: FailoverSimulator,
+    /// The last assignment group in the scan, and the positions of the brokers that may own its shards.
+    owners: (Option<GroupId>, Vec<u32>),
+}
+
+impl LossForecast {
+    fn new(state: &scheduler::State, cluster: ClusterId) -> LossForecast {
+        let weighed = state.nodes(cluster).map(|node| {
+            let node_key = NodeKey {
+                cluster,
+                node: node.id,
+            };
+            let weight = if node.may_lead() { node.weight } else { 0 };
+            (weight, state.node_load(node_key).leaders)
+        });
+        LossForecast {
+            cluster,
+            owners: (None, Vec::new()),
+            losses: FailoverSimulator::new(weighed),
+            nodes: state.nodes(cluster).map(|node| node.id).collect(),
+        }
+    }
+
+    fn count(&mut self, state: &scheduler::State, id: ShardId, shard: &Shard) {
+        let nodes = &self.nodes;
+        // Brokers that registered after the scan began are ignored.
+        let position = |node: NodeId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
+        let leader = shard.leader.and_then(|leader| position(leader.node));
+        let options = state.options(id.group);
+        if !options.is_assignment() {
+            return self.losses.count(leader, shard.isr().filter_map(position));
+        }
+        if self.owners.0 != Some(id.group) {
+            let brokers = state.nodes(self.cluster);
+            let eligible = brokers.filter(|broker| broker.may_own(&options.rules));
+            self.owners = (
+                Some(id.group),
+                eligible.filter_map(|it| position(it.id)).collect(),
+            );
+        }
+        let owners = &self.owners.1;
+        let turns = (id.number as usize..).take(owners.len().min(SUCCESSORS_MAX));
+        self.losses
+            .count(leader, turns.map(|turn| owners[turn % owners.len()]));
+    }
+}
+
+pub struct Health<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+    pub(super) load: Load<'a>,
+}
+
+impl<'a> Health<'a> {
+    /// A cluster's intents, including its newest rolling restart.
+    pub async fn intents(self, cluster: &ClusterName) -> Result<Vec<Intent>> {
+        require_leader()?;
+        let cluster = self.store.cluster(cluster).await?;
+        let expired = self.leader.expired_leases(cluster).await?;
+        intents::of(self.load, cluster, &expired).await
+    }
+
+    pub fn report(self, cluster: &'a ClusterName) -> BoxFuture<'a, Result<Report>> {
+        Box::pin(self.scan(cluster))
+    }
+
+    async fn scan(self, cluster: &ClusterName) -> Result<Report> {
+        require_leader()?;
+        let cluster = self.store.cluster(cluster).await?;
+        let expired = self.leader.expired_leases(cluster).await?;
+        let readiness = self.leader.readiness(cluster, true).await?;
+        let contacts = self.leader.contacts(cluster).await?;
+        let mut scan = Scan::new(cluster, None, None);
+        let (mut counts, mut crowded) = (ShardCounts::default(), 0);
+        let mut broken_spreads = BTreeMap::new();
+        let placement = self.store.local();
+        let (mut forecast, down, outages) = placement.read(|state| {
+            let outages = Outages::of(state.nodes(cluster), &expired, &contacts);
+            (
+                LossForecast::new(state, cluster),
+                expired.down(state).with(&readiness),
+                outages,
+            )
+        });
+        let mut read = |state: &scheduler::State| {
+            let mut checker = ProblemChecker::new(state, &down, &readiness);
+            scan.step(state, SCAN_BATCH, |id, shard| {
+                forecast.count(state, id, shard);
+                crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
+                if let Some(group) = state.group(id.group) {
+                    counts.add(&down, id, shard, &group.policy);
+                    if checker.spread(group).is_broken(shard) {
+                        *broken_spreads.entry(id.group).or_default() += 1;
+                    }
+                }
+                true
+            })
+        };
+        while placement.read(&mut read) {
+            // Lets other tasks run, and ends the scan if the client has disconnected.
+            tokio::task::yield_now().await;
+        }
+        let mut intents = intents::of(self.load, cluster, &expired).await?;
+        intents.retain(|intent| {
+            matches!(
+                intent.state,
+                IntentState::Progressing | IntentState::Blocked
+            )
+        });
+        let mut problems = placement.read(|state| {
+            problems::find(&counts, &readiness, &outages, &intents, (state, cluster))
+        });
+        let summary = self.load.summary(cluster, HOTTEST_MAX).await?;
+        placement.read(|state| {
+            problems.extend(problems::of_capacity(state, cluster));
+            problems.extend(problems::of_suspects(state, cluster));
+            problems.extend(problems::of_runs(state, cluster, &readiness));
+            problems.extend(problems::of_readiness(state, cluster, &readiness, &intents));
+            problems.extend(problems::of_pause(state, cluster));
+            problems.extend(problems::of_elastic(state, cluster));
+            problems.extend(retention::problem(state, cluster));
+            problems.extend(problems::of_spread(state, &broken_spreads));
+            problems.extend(problems::address_clashes(state, cluster));
+            problems.extend(problems::of_load(state, cluster, summary.as_ref()));
+        });
+        problems.sort_by_key(|problem| problem.severity.known());
+        let count =
+            |state| (!readiness.reporting.is_empty()).then(|| readiness.shards(state).count());
+        let mut one_more_lost = WorstLoss::of(&forecast.losses.worst(), &forecast.nodes);
+        if let Some((largest, waiting)) = placement.read(|state| state.shortage_after_loss(cluster))
+        {
+            one_more_lost.node = Some(largest);
+            one_more_lost.leaderless = one_more_lost
+                .leaderless
+                .max(waiting.try_into().unwrap_or(u32::MAX));
+        }
+        Ok(Report {
+            healthy: Some(problems.is_empty()),
+            problems: Some(problems),
+            shards: counts.total(),
+            writable: Some(counts.writable),
+            unavailable: counts.unavailable,
+            under_min_isr: Some(counts.under_min_isr),
+            stalled: Some(counts.stalled),
+            under_replicated: counts.under_replicated,
+            crowded,
+            failing: count(ShardState::Failing),
+            starting: count(ShardState::Starting),
+            nodes_not_serving: outages.not_serving,
+            nodes_stopped: Some(outages.stopped),
+            nodes_frozen: Some(outages.frozen),
+            intents: intents.into_iter().map(Into::into).collect(),
+            one_more_lost,
+        })
+    }
+}
+
+/// The last known state is no evidence of health or progress.
+fn require_leader() -> Result<()> {
+    if last_known::is_accepted() {
+        Err(ServiceError::NoLeader)
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,240 @@
+//! The status of long-running work: the scheduler's intents and the registry's rolling restart.
+
+use super::problems::describe;
+use crate::service::Result;
+use crate::service::leader::ExpiredLeases;
+use crate::service::load::Load;
+use crate::service::names::shard_name;
+use registry::entity::{Entry, Key, Restart, RestartState};
+use scheduler::controller::readiness::{Readiness, ShardState, Unready};
+use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
+use scheduler::load::Figures;
+use scheduler::{Intent, IntentKind, IntentState};
+use std::ops::Bound;
+
+/// How long a broker may take to begin its shutdown, and to return, before its restart counts as blocked.
+const SHUTDOWN_GRACE: Millis = 5_000;
+const RETURN_GRACE: Millis = 60_000;
+const ROLLBACK: &str = "install the previous version and restart the broker that has the new one; the restart goes on \
+    once the shards have lasted. To roll out a fix instead, run `placement-ctl restart stop` and start again";
+
+pub(super) async fn of(
+    load: Load<'_>,
+    cluster: ClusterId,
+    expired: &ExpiredLeases,
+) -> Result<Vec<Intent>> {
+    let (store, with_load) = (load.store, load.intents(cluster).await?);
+    let now = store.raft.handle.time_ms();
+    let newest = store.raft.published.registry.read(|registry| {
+        let restarts = registry.entries_from(cluster, Bound::Included(Key::Restart(0)));
+        restarts
+            .last()
+            .and_then(|(place, entry)| match (&place.key, &**entry) {
+                (Key::Restart(id), Entry::Restart(restart)) => Some((*id, restart.clone())),
+                _ => None,
+            })
+    });
+    let is_forced = newest
+        .as_ref()
+        .is_some_and(|(_, restart)| restart.is_forced);
+    let mut intents = store.local().read(|state| {
+        let by_counts = || {
+            state.intents(
+                cluster,
+                &expired.down(state),
+                &Figures::Unmeasured,
+                &Default::default(),
+                now,
+            )
+        };
+        let mut intents = with_load.unwrap_or_else(by_counts);
+        let restart = newest.map(|(id, restart)| {
+            let blocker = restart_blocker(state, cluster, &restart, &intents, now)
+                .or_else(|| next_blocker(state, cluster, &restart, expired));
+            rolling_restart(id, restart).blocked_by(blocker)
+        });
+        intents.extend(restart);
+        intents
+    });
+    if intents
+        .iter()
+        .all(|it| it.state != IntentState::Progressing && it.node.is_none())
+    {
+        return Ok(intents);
+    }
+    // Read last, so that it covers every handover that the intents count as finished.
+    let readiness = load.leader.readiness(cluster, true).await?;
+    store.local().read(|state| {
+        intents
+            .iter_mut()
+            .filter(|intent| !(is_forced && intent.kind == IntentKind::RollingRestart))
+            .for_each(|it| add_readiness(state, it, &readiness))
+    });
+    Ok(intents)
+}
+
+/// A broker is relieved only when its shards work elsewhere, and work that waits for a failing shard is blocked.
+fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Readiness) {
+    let (kind, id) = (intent.kind, intent.id);
+    let relieved = intent
+        .node
+        .filter(|_| matches!(kind, IntentKind::Drain | IntentKind::Maintenance));
+    let handed_over = readiness
+        .taken_from
+        .iter()
+        .filter(|(_, from)| relieved.is_some_and(|node| from.contains(&node)));
+    let mut handed_over: Vec<ShardId> = handed_over.map(|(id, _)| *id).collect();
+    let waits_for_room = |id: &ShardId| state.shard(*id).is_some_and(|shard| shard.is_waiting());
+    // Keeping a worker on which jobs fail would not help those that find no other. Health reports them.
+    if relieved.is_some_and(|node| readiness.runs.blamed.contains(&node)) {
+        handed_over.retain(|id| !waits_for_room(id));
+    }
+    if intent.state == IntentState::Done && !handed_over.is_empty() {
+        (intent.state, intent.remaining) = (IntentState::Progressing, handed_over.len() as u64);
+    }
+    let leaderless = handed_over
+        .iter()
+        .find(|id| state.shard(**id).is_some_and(|it| it.leader.is_none()));
+    let leaderless = leaderless.map(|id| {
+        let first_step = match waits_for_room(id) {
+            true => "add a worker, raise the workers' caps",
+            false => "start the brokers that are down",
+        };
+        (
+            format!("{} has no leader", shard_name(state, *id)),
+            format!("{first_step}, or put this one back into service"),
+        )
+    });
+    let mut awaited: Vec<&Unready> = handed_over
+        .iter()
+        .filter_map(|id| readiness.worst(*id))
+        .collect();
+    let moves = state.running().filter(|it| match kind {
+        IntentKind::Drain | IntentKind::Repair | IntentKind::Disk | IntentKind::Memory => {
+            it.from == intent.node
+        }
+        IntentKind::ReplicaCount | IntentKind::Rules => u64::from(it.shard.group.0) == id,
+        IntentKind::Rebalance => it.plan.is_some_and(|plan| plan.0 == id),
+        IntentKind::Move => it.id.0 == id,
+        IntentKind::Maintenance | IntentKind::RollingRestart => false,
+    });
+    awaited.extend(moves.filter_map(|it| {
+        readiness
+            .worst(it.shard)
+            .filter(|worst| worst.leads || Some(worst.node) == it.to)
+    }));
+    let restarted = intent.node.filter(|_| kind == IntentKind::RollingRestart);
+    awaited.extend(restarted.and_then(|broker| readiness.unready_after_restart(broker)));
+    let failing = awaited
+        .into_iter()
+        .find(|it| it.state == ShardState::Failing);
+    let otherwise = restarted.map_or(
+        "",
+        |_| ", or stop the restart and start it with --force, which checks nothing",
+    );
+    let blocker = failing.map(|it| {
+        (
+            describe(state, it),
+            format!("see the log of broker {}{otherwise}", it.node),
+        )
+    });
+    let failed = restarted
+        .and(readiness.runs.failed_restart.clone())
+        .map(|reason| (reason, ROLLBACK.to_owned()));
+    *intent = intent.clone().blocked_by(leaderless.or(failed).or(blocker));
+}
+
+fn rolling_restart(id: u64, restart: Restart) -> Intent {
+    let remaining = restart.waiting.len()
+        + usize::from(!matches!(
+            restart.state,
+            RestartState::Done | RestartState::Queued
+        ));
+    let title = format!("rolling restart {id}");
+    let mut intent = Intent::new(IntentKind::RollingRestart, id, title, remaining);
+    intent.node = restart.turn().map(|(node, _)| node);
+    match restart.state {
+        RestartState::Stopped(reason) if reason.is_empty() => {
+            intent.cancelled("it was stopped".to_owned())
+        }
+        RestartState::Stopped(reason) => intent.cancelled(reason),
+        RestartState::Running { .. } | RestartState::Done | RestartState::Queued => intent,
+    }
+}
+
+/// Why the next broker cannot be stopped although the current one has caught up, and the remedy.
+fn next_blocker(
+    state: &scheduler::State,
+    cluster: ClusterId,
+    restart: &Restart,
+    expired: &ExpiredLeases,
+) -> Option<(String, String)> {
+    let is_back = restart.turn().is_none_or(|(node, epoch)| {
+        let key = NodeKey { cluster, node };
+        let counts = state.node_load(key);
+        state
+            .node(key)
+            .is_some_and(|broker| broker.epoch > epoch && broker.may_follow())
+            && counts.in_sync == counts.replicas
+    });
+    let node = *restart
+        .waiting
+        .first()
+        .filter(|_| is_back && restart.is_active() && !restart.is_forced)?;
+    state.restart_blocker(NodeKey { cluster, node }, &expired.down(state))
+}
+
+/// Why the current broker's restart is blocked, and the remedy.
+fn restart_blocker(
+    state: &scheduler::State,
+    cluster: ClusterId,
+    restart: &Restart,
+    others: &[Intent],
+    now: Millis,
+) -> Option<(String, String)> {
+    let RestartState::Running { node, epoch, since } = restart.state else {
+        return None;
+    };
+    let elapsed = now.saturating_sub(since);
+    let known = state.node(NodeKey { cluster, node });
+    match known.filter(|it| it.liveness == Liveness::Serving && !it.stopping) {
+        Some(known) if known.epoch == epoch => (elapsed >= SHUTDOWN_GRACE).then(|| {
+            let reason = format!("broker {node} has not begun to shut down");
+            let remedy = "see its log, or restart it by hand; a broker has to watch for its turn \
+                 (docs/reference/coordination.md)";
+            (reason, remedy.to_owned())
+        }),
+        None if state
+            .replacement(NodeKey { cluster, node }, since)
+            .is_some() =>
+        {
+            None
+        }
+        None => (elapsed >= RETURN_GRACE).then(|| {
+            let reason = format!("broker {node} is not back");
+            (
+                reason,
+                "start it, and have a supervisor restart brokers that exit; if it has left for \
+                 good, stop the restart and start another"
+                    .to_owned(),
+            )
+        }),
+        Some(_) if restart.is_forced => None,
+        // The next broker waits until every shard has all of its replicas in sync.
+        Some(_) => others.iter().find_map(|other| {
+            let lacks_replicas = match other.kind {
+                IntentKind::Repair | IntentKind::ReplicaCount => true,
+                _ => other.node.is_some_and(|node| {
+                    let known = state.node(NodeKey { cluster, node });
+                    known.is_some_and(|it| it.liveness != Liveness::Serving)
+                }),
+            };
+            let reason = other
+                .reason
+                .as_ref()
+                .filter(|_| other.state == IntentState::Blocked)?;
+            let reason = format!("not every shard is fully replicated: {reason}");
+            lacks_replicas.then_some(reason).zip(other.remedy.clone())
+        }),
+    }
+}

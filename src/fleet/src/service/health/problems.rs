@@ -1,0 +1,496 @@
+//! Derives the problems that the CLI, `doctor` and the console show from a cluster's statistics.
+
+use super::Outages;
+use crate::service::names::shard_name;
+use rest::health::{Problem, Severity};
+use scheduler::controller::FAILSAFE_LABEL;
+use scheduler::controller::readiness::{Readiness, ShardState, Unready};
+use scheduler::counted;
+use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Resource, ShardId};
+use scheduler::load::{Freshness, Summary};
+use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum brokers listed in one message.
+const NAMED_MAX: usize = 10;
+/// Maximum findings in one message, each of which is a sentence.
+const FINDINGS_MAX: usize = 3;
+const MORE_SLOTS: &str =
+    "start more workers, or raise a cap (--max-replicas, `placement-ctl broker caps`)";
+
+pub(super) fn find(
+    counts: &ShardCounts,
+    readiness: &Readiness,
+    outages: &Outages,
+    intents: &[Intent],
+    (state, cluster): (&State, ClusterId),
+) -> Vec<Problem> {
+    use Severity::{Critical, Warning};
+    let shards = |count: u64, what: &str| {
+        (count > 0).then(|| format!("{count} of {} shards {what}", counts.total()))
+    };
+    let unready = readiness.unready.iter().filter(|it| it.leads).count() as u64;
+    let waiting = waiting(state, cluster).count() as u64;
+    let has_unreachable = state
+        .suspects(cluster)
+        .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable);
+    let below_min_isr = match state.nodes(cluster).any(|broker| broker.is_asynchronous) {
+        true => {
+            "refuse writes, or take them with too few copies: fewer than min ISR replicas are in sync"
+        }
+        false => "refuse writes: fewer than min ISR replicas are in sync",
+    };
+    let may_lead_unseen = state.nodes(cluster).any(|broker| {
+        broker.labels.others.contains_key(FAILSAFE_LABEL) && outages.failed.contains(&broker.id)
+    });
+    let found = [
+        (
+            (Critical, "unavailable"),
+            shards(
+                counts.unavailable.saturating_sub(unready + waiting),
+                if may_lead_unseen {
+                    "have no live leader that the center hears from"
+                } else {
+                    "have no live leader"
+                },
+            ),
+            if has_unreachable && outages.not_serving.is_empty() {
+                scheduler::entity::UNREACHABLE_REMEDY
+            } else if may_lead_unseen {
+                "check the network to the brokers, since a leader in failsafe mode may still serve without the \
+                 center; then start those that are down. Its successor waits for all replicas but one: give up those \
+                 that will not return with `placement-ctl broker remove ID --force`"
+            } else {
+                "start the brokers that are down; if all run, see `placement-ctl shard recover --all --dry-run`"
+            },
+        ),
+        (
+            (Critical, "under_min_isr"),
+            shards(counts.under_min_isr, below_min_isr),
+            if outages.not_serving.is_empty() {
+                "every broker runs, so followers lag or cannot reach their leader: fix any suspect broker, and see \
+                 `placement-ctl shard list --only under-min-isr`"
+            } else {
+                "start the brokers that are down, drain those that will not return, or lower the group's --min-isr"
+            },
+        ),
+        (
+            (Critical, "stalled"),
+            shards(
+                counts.stalled,
+                "hold writes until a dead replica leaves the in-sync set",
+            ),
+            "start the brokers that are down, or wait for the leaders to remove them",
+        ),
+        (
+            (Critical, "fencing_frozen"),
+            brokers(
+                "many brokers have failed at once, so placement.fence_percent delays the repair of",
+                &outages.frozen,
+            ),
+            "check the center's network, then start these brokers; a drain replaces their replicas now",
+        ),
+        (
+            (Warning, "brokers_down"),
+            brokers("no heartbeat and no clean shutdown from", &outages.failed),
+            "start them; drain and remove those that will not return",
+        ),
+        (
+            (Warning, "brokers_unheard"),
+            brokers(
+                "the center's new leader has yet to hear from",
+                &outages.unheard,
+            ),
+            "wait for one lease, after which they count as down",
+        ),
+        (
+            (Warning, "under_replicated"),
+            shards(
+                counts.under_replicated.saturating_sub(waiting),
+                "have fewer in-sync replicas than their policy asks for",
+            ),
+            "`placement-ctl shard list --only under-replicated` lists them",
+        ),
+    ];
+    let found = found
+        .into_iter()
+        .filter_map(|((severity, code), message, remedy)| {
+            Some(Problem {
+                severity: severity.into(),
+                code: code.into(),
+                message: message?,
+                remedy: remedy.to_owned(),
+            })
+        });
+    found.chain(intents.iter().filter_map(blocked)).collect()
+}
+
+fn waiting(state: &State, cluster: ClusterId) -> impl Iterator<Item = ShardId> {
+    state
+        .ownerless(cluster)
+        .filter(move |_| state.enforces_caps(cluster))
+}
+
+/// Assignment shards that wait for room, or that exceed caps which are not enforced.
+pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> {
+    if state.may_exceed_caps(cluster, 0) {
+        let message = brokers(
+            "capacity is lacking: failovers have exceeded the caps of",
+            &state.above_caps(cluster),
+        )?;
+        let remedy = "start more workers; for shards to wait instead, run `placement-ctl data-format raise 3` and \
+                      restart any worker that has a cap";
+        return Some(warning("no_capacity", message, remedy));
+    }
+    // The shards of a swap wait only for each other.
+    let planned = BTreeSet::from_iter(
+        state
+            .active_plan(cluster)
+            .into_iter()
+            .flat_map(|plan| &plan.moves)
+            .map(|step| step.shard()),
+    );
+    let shards = Vec::from_iter(waiting(state, cluster).filter(|id| !planned.contains(id)));
+    let groups = shards
+        .chunk_by(|one, next| one.group == next.group)
+        .filter_map(|shards| {
+            let group = state.group(shards[0].group)?;
+            let is_eligible = |broker: &Node| broker.may_own(&group.options.rules);
+            let cause = if state.nodes(cluster).any(is_eligible) {
+                "for a worker below its cap"
+            } else {
+                "because no serving worker may take them"
+            };
+            let verb = if shards.len() == 1 { "waits" } else { "wait" };
+            Some(format!(
+                "{} of group {} {verb} {cause}",
+                counted(shards.len(), "shard"),
+                group.name
+            ))
+        });
+    let message = format!("capacity is lacking: {}", listed(groups.collect())?);
+    let remedy = &format!("{MORE_SLOTS}; `placement-ctl shard explain` shows cordons and rules");
+    Some(Problem {
+        severity: Severity::Critical.into(),
+        ..warning("no_capacity", message, remedy)
+    })
+}
+
+/// The worst suspects, each with a remedy of its own.
+pub(super) fn of_suspects(state: &State, cluster: ClusterId) -> Vec<Problem> {
+    let mut suspects: Vec<_> = state.suspects(cluster).collect();
+    suspects.sort_by_key(|(_, suspicion)| std::cmp::Reverse(suspicion.symptom));
+    let problems = suspects
+        .into_iter()
+        .take(NAMED_MAX)
+        .map(|(broker, suspicion)| {
+            let message = format!("broker {broker} is suspect: {}", suspicion.symptom.reason());
+            warning("suspect", message, &suspicion.remedy(broker))
+        });
+    problems.collect()
+}
+
+pub(super) fn of_elastic(state: &State, cluster: ClusterId) -> Option<Problem> {
+    let groups = state
+        .groups()
+        .filter(|group| group.cluster == cluster && group.options.is_elastic);
+    let findings = groups.flat_map(|group| {
+        state.open_shards(group.id).filter_map(|(number, lineage)| {
+            let cause = lineage.obstacle.as_ref()?;
+            Some(format!(
+                "{}/{number} needs a split, but {cause}",
+                group.name
+            ))
+        })
+    });
+    let remedy = "for a hot key, use more keys; at the maximum, raise --max-shards; for lack of room, add brokers, \
+                  raise their caps or delete sealed shards";
+    Some(warning("not_split", listed(findings.collect())?, remedy))
+}
+
+pub(super) fn of_pause(placement: &State, cluster: ClusterId) -> Option<Problem> {
+    let message = "moves are paused, so lost replicas are not replaced";
+    placement.are_moves_paused(cluster).then(|| {
+        warning(
+            "paused",
+            message.to_owned(),
+            "`placement-ctl cluster resume-moves`",
+        )
+    })
+}
+
+pub(super) fn of_readiness(
+    placement: &State,
+    cluster: ClusterId,
+    readiness: &Readiness,
+    intents: &[Intent],
+) -> Vec<Problem> {
+    // A copy is no problem while its progress is shown with its work.
+    let has_progress = intents.iter().any(|intent| {
+        intent
+            .copy
+            .as_ref()
+            .is_some_and(|copy| copy.copied_bytes.is_some())
+    });
+    let is_copy = |unready: &Unready| {
+        has_progress
+            && unready.state == ShardState::Starting
+            && placement
+                .operator_of(unready.shard)
+                .is_some_and(|operator| operator.to == Some(unready.node))
+            && !unready.leads
+    };
+    let states = [
+        (ShardState::Failing, "failing"),
+        (ShardState::Starting, "starting"),
+    ];
+    let problems = states.into_iter().filter_map(|(state, code)| {
+        let message = listed(
+            readiness
+                .shards(state)
+                .filter(|unready| !is_copy(unready))
+                .map(|it| describe(placement, it))
+                .collect(),
+        )?;
+        let remedy = format!(
+            "`placement-ctl shard list --only {code}` lists them, and the broker's log has more"
+        );
+        let mut problem = warning(code, message, &remedy);
+        let is_down = |it: &Unready| {
+            it.leads
+                && readiness
+                    .worst(it.shard)
+                    .is_some_and(|it| it.state == state)
+        };
+        if state == ShardState::Failing && readiness.unready.iter().any(is_down) {
+            problem.severity = Severity::Critical.into();
+            if placement
+                .slots(cluster)
+                .is_some_and(|(wanted, slots)| wanted >= slots)
+            {
+                problem.remedy += &format!("; every worker is at its cap, so {MORE_SLOTS}");
+            }
+        }
+        Some(problem)
+    });
+    let warnings = readiness.warnings().take(NAMED_MAX).map(|(broker, text)| {
+        let (finding, remedy) = text
+            .split_once("; remedy: ")
+            .unwrap_or((text, "see the broker's log"));
+        let message = format!("broker {broker} reports that {finding}");
+        warning("broker_warning", message, remedy)
+    });
+    problems.chain(warnings).collect()
+}
+
+/// Shards that keep failing although they work in between, and brokers that are left empty after failures.
+pub(super) fn of_runs(state: &State, cluster: ClusterId, readiness: &Readiness) -> Vec<Problem> {
+    let unstable = readiness.runs.unstable.iter().filter(|(id, _)| {
+        readiness
+            .worst(**id)
+            .is_none_or(|worst| worst.state != ShardState::Failing)
+    });
+    let unstable = listed(unstable.map(|(_, text)| text.clone()).collect()).map(|message| {
+        warning(
+            "restarting",
+            message,
+            "see the broker's log, or try another broker with `placement-ctl shard transfer --to`",
+        )
+    });
+    let empty = Vec::from_iter(readiness.runs.blamed.iter().copied().filter(|node| {
+        let key = NodeKey {
+            cluster,
+            node: *node,
+        };
+        state.node_load(key).replicas == 0
+            && state
+                .node(key)
+                .is_some_and(|broker| broker.may_receive() && broker.suspicion.is_none())
+    }));
+    let avoided = brokers(
+        "shards that work elsewhere have failed on the now empty",
+        &empty,
+    )
+    .map(|message| {
+        warning(
+            "avoided",
+            message,
+            "fix the cause, and run `placement-ctl broker uncordon`",
+        )
+    });
+    unstable.into_iter().chain(avoided).collect()
+}
+
+pub(super) fn describe(
+    placement: &State,
+    Unready {
+        shard,
+        node,
+        state,
+        detail,
+        ..
+    }: &Unready,
+) -> String {
+    let state = if *state == ShardState::Failing {
+        "failing"
+    } else {
+        "starting"
+    };
+    let separator = if detail.is_empty() { "" } else { ": " };
+    format!(
+        "{} is {state} on broker {node}{separator}{detail}",
+        shard_name(placement, *shard)
+    )
+}
+
+fn blocked(intent: &Intent) -> Option<Problem> {
+    // A repair is blocked whenever a broker is down, which is a problem of its own.
+    if intent.state != IntentState::Blocked || intent.kind == IntentKind::Repair {
+        return None;
+    }
+    let message = format!("{} is blocked: {}", intent.title, intent.reason.as_ref()?);
+    Some(warning("blocked", message, intent.remedy.as_ref()?))
+}
+
+pub(super) fn address_clashes(state: &State, cluster: ClusterId) -> Option<Problem> {
+    let addresses = |node| {
+        state
+            .node(NodeKey { cluster, node })
+            .into_iter()
+            .flat_map(|it| &it.addresses)
+    };
+    let clashes = state
+        .address_clashes(cluster)
+        .into_iter()
+        .filter(|(node, first)| node != first);
+    let clashes = clashes.map(|(node, first)| {
+        let shared = addresses(node).find(|own| addresses(first).any(|it| it == *own));
+        let address = shared.or(addresses(node).next()).map_or("", String::as_str);
+        format!("brokers {first} and {node} have the same address, {address}")
+    });
+    let remedy =
+        "restart one of them with an address of its own; until then no shard is placed on both";
+    Some(warning("address_clash", listed(clashes.collect())?, remedy))
+}
+
+/// `broken` counts the shards of each group that break its strict spread.
+pub(super) fn of_spread(state: &State, broken: &BTreeMap<GroupId, u64>) -> Option<Problem> {
+    let groups = broken.iter().filter_map(|(id, count)| {
+        let name = &state.group(*id)?.name;
+        let verb = if *count == 1 { "breaks" } else { "break" };
+        Some(format!(
+            "{} of group {name} {verb} its strict spread",
+            counted(count, "shard")
+        ))
+    });
+    let remedy = "correct `placement-ctl broker labels`, add brokers in other failure domains and rebalance, or \
+                  update the group to --strictness preferred";
+    Some(warning("spread_broken", listed(groups.collect())?, remedy))
+}
+
+/// `summary` is the last sample of the cluster's load, if there is one.
+pub(super) fn of_load(
+    state: &State,
+    cluster: ClusterId,
+    summary: Option<&Summary>,
+) -> Vec<Problem> {
+    let by_load = state.is_balanced_by_load(cluster);
+    let Some(summary) = summary else {
+        let message = "the center's leader has no load reports yet".to_owned();
+        return Vec::from_iter(
+            by_load.then(|| warning("load_unknown", message, "wait for the next reports")),
+        );
+    };
+    let reporting = || {
+        summary
+            .nodes
+            .iter()
+            .filter(|it| it.reports == Freshness::Fresh)
+    };
+    let settings = state.load_settings(cluster);
+    let overloaded = |of_memory: bool| {
+        let findings = reporting().filter_map(|usage| {
+            let (resource, percent) = usage.overload(&settings)?;
+            let finding = format!(
+                "broker {} is at {percent} % of its capacity for {}",
+                usage.node,
+                resource.name()
+            );
+            (of_memory == (resource == Resource::Memory)).then_some(finding)
+        });
+        listed(findings.collect())
+    };
+    let too_hot = (summary.too_hot > 0).then(|| {
+        let hottest = summary.hottest.iter().find(|it| it.too_hot);
+        let such_as = hottest.map(|it| format!(", such as {}", shard_name(state, it.shard)));
+        let (count, such_as) = (summary.too_hot, such_as.unwrap_or_default());
+        format!("shards that exceed the capacity of every broker: {count}{such_as}")
+    });
+    // A cluster in which no broker reports is simply balanced by counts.
+    let expects_reports =
+        by_load || state.load_settings(cluster).enabled && reporting().next().is_some();
+    let left_out = summary
+        .left_out()
+        .into_iter()
+        .filter(|(it, _)| it.reports != Freshness::WarmingUp);
+    let effect = match summary.waiting {
+        Some(_) => "load is not balanced",
+        None => "left out of load balancing",
+    };
+    let unknown = listed(left_out.map(|(_, why)| why).collect()).filter(|_| expects_reports);
+    let unknown = unknown.map(|why| format!("{effect}: {why}"));
+    let found = [
+        (
+            "overloaded",
+            overloaded(false),
+            "`placement-ctl load show` shows what placement can achieve; add brokers, or throttle the clients",
+        ),
+        (
+            "overloaded",
+            overloaded(true),
+            "shards move away if other brokers have room; otherwise free memory on it, or add brokers",
+        ),
+        (
+            "too_hot",
+            too_hot,
+            "throttle its clients, spread its keys over more shards, or add a larger broker",
+        ),
+        (
+            "load_unknown",
+            unknown,
+            "check the broker's log for rejected load reports, and its configured capacities",
+        ),
+    ];
+    let found = found.into_iter();
+    (found.filter_map(|(code, message, remedy)| Some(warning(code, message?, remedy)))).collect()
+}
+
+pub(super) fn warning(code: &'static str, message: String, remedy: &str) -> Problem {
+    Problem {
+        severity: Severity::Warning.into(),
+        code: code.into(),
+        message,
+        remedy: remedy.to_owned(),
+    }
+}
+
+/// The first few of some findings; `None` if there is none.
+pub(super) fn listed(findings: Vec<String>) -> Option<String> {
+    let named = findings[..findings.len().min(FINDINGS_MAX)].join("; ");
+    match findings.len().saturating_sub(FINDINGS_MAX) {
+        _ if findings.is_empty() => None,
+        0 => Some(named),
+        more => Some(format!("{named}; and {more} more")),
+    }
+}
+
+fn brokers(before: &str, ids: &[NodeId]) -> Option<String> {
+    let named: Vec<String> = ids.iter().take(NAMED_MAX).map(NodeId::to_string).collect();
+    let named = named.join(", ");
+    Some(match ids.len() {
+        0 => return None,
+        1 => format!("{before} broker {named}"),
+        2..=NAMED_MAX => format!("{before} brokers {named}"),
+        all => format!("{before} brokers {named} and {} more", all - NAMED_MAX),
+    })
+}

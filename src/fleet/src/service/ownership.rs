@@ -1,0 +1,78 @@
+//! A broker belongs to the user that registered it. Only that user and the cluster's administrators act in its name.
+
+use super::Result;
+use super::names::full_name;
+use super::store::Store;
+use data_path::error::ServiceError;
+use data_path::raft::Caller;
+use scheduler::entity::{Liveness, NodeKey};
+use scheduler::{Session, State};
+use state::auth::ClusterAccess;
+
+impl Store<'_> {
+    /// Checks that the caller may act for a registration.
+    pub async fn authorize_session(self, session: Session) -> Result<()> {
+        if !self.raft.auth().is_enforced() {
+            return Ok(());
+        }
+        let is_admitted = self.local().read(|state| {
+            let is_current = state
+                .node(session.node)
+                .is_some_and(|broker| broker.epoch >= session.epoch);
+            is_current && self.check_user(state, session.node).is_ok()
+        });
+        // This member may not have applied the registration or a grant yet.
+        if !is_admitted && Caller::user().is_some() {
+            self.read(|state| self.check_user(state, session.node))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the caller may register a broker. A broker that is down can come back under another user if it
+    /// presents its data directory; one without a directory must have stopped cleanly.
+    pub(super) fn authorize_registration(self, key: NodeKey, directory: &str) -> Result<()> {
+        self.local().read(|state| {
+            let is_released =
+                state
+                    .node(key)
+                    .zip(state.node_identity(key))
+                    .is_some_and(|(broker, identity)| {
+                        let is_down = broker.stopping
+                            || broker.liveness == Liveness::Fenced && !directory.is_empty();
+                        is_down && identity.directory == directory
+                    });
+            if is_released {
+                Ok(())
+            } else {
+                self.check_user(state, key)
+            }
+        })
+    }
+
+    fn check_user(self, state: &State, key: NodeKey) -> Result<()> {
+        let (Some(user), Some(identity), Some(cluster)) = (
+            Caller::user(),
+            state.node_identity(key),
+            state.cluster(key.cluster),
+        ) else {
+            return Ok(());
+        };
+        if identity.user == user {
+            return Ok(());
+        }
+        let cluster = full_name(cluster);
+        let users = self.raft.users()?;
+        // The brokers of a user that was deleted or has lost its access are free to be taken over.
+        let is_owned = users
+            .user(&identity.user)
+            .is_some_and(|owner| users.access(owner, &cluster) >= ClusterAccess::Broker);
+        if is_owned && Caller::current_access(&cluster)? < ClusterAccess::Admin {
+            return Err(ServiceError::Denied(format!(
+                "broker {} of cluster {cluster:?} belongs to user {:?}",
+                key.node, identity.user
+            )));
+        }
+        Ok(())
+    }
+}

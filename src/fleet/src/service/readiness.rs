@@ -1,0 +1,172 @@
+//! The brokers' reports on whether their shards work, and where.
+
+use super::Result;
+use super::leader::Leader;
+use super::names::{ClusterName, SessionName};
+use super::store::Store;
+use crate::controller::BrokerRequest;
+use data_path::members::features::Feature;
+use scheduler::controller::readiness::{Readiness, ShardReport};
+use scheduler::entity::ShardId;
+use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session, State};
+use std::time::Duration;
+use tokio::time::Instant;
+
+#[derive(Clone, Copy)]
+pub struct ShardReports<'a> {
+    pub(super) store: Store<'a>,
+    pub(super) leader: Leader<'a>,
+}
+
+impl ShardReports<'_> {
+    /// Records a broker's report. Returns whether a full one is needed first.
+    pub async fn report(
+        self,
+        session: &SessionName,
+        mut report: ShardReport,
+        addresses: Vec<NewAddress>,
+    ) -> Result<bool> {
+        let session = self.store.session(session).await?;
+        if report.copies.is_some() {
+            self.note_copy_limiter(session);
+        }
+        report
+            .copies
+            .take_if(|_| !self.store.gate.is_enabled(Feature::COPY_LIMITS));
+        for (_, status) in report.shards.iter_mut().flatten() {
+            if status.restarts > 0 && !self.store.gate.is_enabled(Feature::RESTART_COUNTS) {
+                status.restarts = 0;
+            }
+        }
+        let request = BrokerRequest::ReportShards(session, report.clone());
+        let recorded: Option<bool> = self
+            .leader
+            .ask_if_supported(session.node.cluster, request)
+            .await?;
+        let too_old = || {
+            Rejection::Waiting(
+                "the center's leader is of a version without shard reports".to_owned(),
+            )
+        };
+        let is_recorded = recorded.ok_or_else(too_old)?;
+        // The shards then wait for the slow one, or for the next report.
+        if let Err(error) = self.finish_handovers(session, &report).await {
+            log::debug!("cannot finish single handovers: {error}");
+        }
+        self.publish(session, &report, addresses).await?;
+        Ok(!is_recorded)
+    }
+
+    fn note_copy_limiter(self, Session { node, epoch }: Session) {
+        let is_current = |state: &State, node, epoch| {
+            state.node(node).is_some_and(|broker| broker.epoch <= epoch)
+        };
+        self.leader
+            .controller
+            .copy_limiters
+            .send_if_modified(|known| {
+                let is_new = known.get(&node) < Some(&epoch);
+                if is_new {
+                    self.store
+                        .local()
+                        .read(|state| known.retain(|node, epoch| is_current(state, *node, *epoch)));
+                    known.insert(node, epoch);
+                }
+                is_new
+            });
+    }
+
+    /// Records that a broker replicates asynchronously, as soon as the center has the data format for that.
+    pub(crate) async fn declare_asynchronous(self, session: &SessionName) -> Result<()> {
+        let session = self.store.session(session).await?;
+        if self.store.local().read(|state| {
+            state
+                .node(session.node)
+                .is_none_or(|broker| broker.is_asynchronous)
+        }) {
+            return Ok(());
+        }
+        if self.store.enable(Feature::ASYNCHRONOUS_REPLICAS).await {
+            self.store
+                .change(Command::MarkAsynchronous(session))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the addresses that have changed.
+    async fn publish(
+        self,
+        session: Session,
+        report: &ShardReport,
+        mut addresses: Vec<NewAddress>,
+    ) -> Result<()> {
+        let (store, sequence) = (self.store, report.sequence);
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        // Also if all are empty: a member that lags would miss that one withdraws an address.
+        store
+            .read(|state| {
+                addresses.retain(|it| state.is_new_address(session, sequence, it));
+                Ok(())
+            })
+            .await?;
+        for addresses in addresses.chunks(BATCH_MAX).map(<[_]>::to_vec) {
+            store
+                .change(Command::PublishAddresses {
+                    session,
+                    sequence,
+                    addresses,
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Starts the next leaders of the shards that a broker has stopped, while it is still stopping others.
+    async fn finish_handovers(self, from: Session, report: &ShardReport) -> Result<()> {
+        let (Some(statuses), revision) = (&report.shards, report.revision) else {
+            return Ok(());
+        };
+        // Version 0.2.0 supports stops of up to a lease, so these must not end the way back to it.
+        let quick_ms = if self.store.gate.is_enabled(Feature::SINGLE_HANDOVERS) {
+            0
+        } else {
+            self.leader.lease_times().lease.into()
+        };
+        let stops = statuses.values().map(|status| status.stopping_ms);
+        let newest_slow = stops.filter(|stop_ms| *stop_ms > quick_ms).min();
+        let Some(began) = newest_slow
+            .and_then(|stop_ms| Instant::now().checked_sub(Duration::from_millis(stop_ms)))
+        else {
+            return Ok(());
+        };
+        let stopped: Vec<ShardId> = self.store.local().read(|state| {
+            let pending = state.plain_handovers_from(from, revision);
+            pending
+                .filter(|id| statuses.get(id).is_none_or(|it| it.stopping_ms == 0))
+                .collect()
+        });
+        for shards in stopped.chunks(BATCH_MAX).map(<[_]>::to_vec) {
+            self.store
+                .gate
+                .require_since(Feature::SINGLE_HANDOVERS, Some(began), self.store.deadline)
+                .await?;
+            self.store
+                .change(Command::FinishHandovers {
+                    from,
+                    revision,
+                    only: Some(shards),
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// What has been reported so far.
+    pub async fn get(self, cluster: &ClusterName) -> Result<Readiness> {
+        let cluster = self.store.known_cluster(cluster).await?;
+        self.leader.readiness(cluster, false).await
+    }
+}

@@ -1,0 +1,73 @@
+//! Problems that a single shard can have.
+
+use scheduler::controller::readiness::{Readiness, ShardState};
+use scheduler::entity::{Group, GroupId, Shard, ShardId};
+use scheduler::{Availability, DownNodes, Spread};
+
+/// A way in which a shard violates its group's policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShardProblem {
+    /// See [`Availability::Unavailable`].
+    Unavailable,
+    /// Fewer replicas are in sync than the policy requires.
+    UnderReplicated,
+    /// More replicas than necessary share a rack, zone or host.
+    Crowded,
+    /// See [`Availability::UnderMinIsr`].
+    UnderMinIsr,
+    /// See [`Availability::Stalled`].
+    Stalled,
+    /// A broker reports this state, and none a worse one.
+    Reported(ShardState),
+    /// It differs from its policy in the replicated state, which knows nothing of leases.
+    Unhealthy,
+}
+
+/// Checks shards for problems. Caches per group, so shards should be checked in group order.
+pub(super) struct ProblemChecker<'a> {
+    state: &'a scheduler::State,
+    down: &'a DownNodes,
+    readiness: &'a Readiness,
+    group: Option<(GroupId, Spread<'a>)>,
+}
+
+impl<'a> ProblemChecker<'a> {
+    pub(super) fn new(
+        state: &'a scheduler::State,
+        down: &'a DownNodes,
+        readiness: &'a Readiness,
+    ) -> ProblemChecker<'a> {
+        ProblemChecker {
+            state,
+            down,
+            readiness,
+            group: None,
+        }
+    }
+
+    pub(super) fn spread(&mut self, group: &'a Group) -> &Spread<'a> {
+        let known = self.group.take().filter(|(known, _)| *known == group.id);
+        let (_, spread) = self
+            .group
+            .insert(known.unwrap_or_else(|| (group.id, Spread::of(self.state, group))));
+        spread
+    }
+
+    pub(super) fn has(&mut self, id: ShardId, shard: &Shard, problem: ShardProblem) -> bool {
+        let Some(group) = self.state.group(id.group) else {
+            return false;
+        };
+        let is = |wanted| self.down.availability(id, shard, &group.policy) == wanted;
+        match problem {
+            ShardProblem::Unhealthy => self.state.is_unhealthy(id),
+            ShardProblem::Reported(state) => {
+                self.readiness.worst(id).is_some_and(|it| it.state == state)
+            }
+            ShardProblem::Unavailable => is(Availability::Unavailable),
+            ShardProblem::UnderMinIsr => is(Availability::UnderMinIsr),
+            ShardProblem::Stalled => is(Availability::Stalled),
+            ShardProblem::UnderReplicated => self.down.is_under_replicated(shard, &group.policy),
+            ShardProblem::Crowded => self.spread(group).is_crowded(shard),
+        }
+    }
+}

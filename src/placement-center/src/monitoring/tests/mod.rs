@@ -1,4 +1,0 @@
-//! Tests over real sockets, against an in-process member.
-
-mod audit;
-mod routes;

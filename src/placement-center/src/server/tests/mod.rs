@@ -1,7 +1,0 @@
-//! Tests over real sockets, against an in-process member.
-
-pub(crate) mod console;
-mod gateway;
-mod grpc;
-mod http;
-mod idle_connections;

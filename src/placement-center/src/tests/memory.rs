@@ -1,0 +1,48 @@
+//! The memory budget as a write sees it.
+
+use crate::testing::{Fixture, bounded, put, range};
+use config::LimitsConfig;
+use data_path::error::ServiceError;
+use data_path::memory::{Account, Connection};
+use data_path::raft::{Deadline, LONG_READS_MAX};
+use futures::FutureExt;
+use protocol::etcdserverpb::request_op::Request;
+use protocol::etcdserverpb::{RequestOp, TxnRequest};
+use std::future::poll_fn;
+
+const MIB: usize = 1 << 20;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_that_runs_out_of_time_after_its_turn_names_the_memory_limit() {
+    const MORE_THAN_A_SHORT_RANGE: usize = 600;
+    let limits = LimitsConfig {
+        client_memory_bytes: 32 * MIB,
+        ..LimitsConfig::default()
+    };
+    let node = Fixture::with_limits(limits).await;
+    node.fill("k", MORE_THAN_A_SHORT_RANGE, 8).await;
+    let budget = &node.raft.memory;
+    let turns = budget.range_writes.forget_permits(usize::MAX);
+    assert_eq!(
+        node.raft.long_reads.forget_permits(usize::MAX),
+        LONG_READS_MAX
+    );
+    let requests = [
+        Request::RequestPut(put("key", "value")),
+        Request::RequestRange(range("k", "l")),
+    ];
+    let operations = requests.map(|request| RequestOp {
+        request: Some(request),
+    });
+    let txn = TxnRequest {
+        success: operations.into(),
+        ..TxnRequest::default()
+    };
+    let deadline = Deadline::after(std::time::Duration::from_secs(1));
+    let mut write = Box::pin(node.services.kv.txn(txn, deadline));
+    let account = Account::open(&Connection::new(budget));
+    let mut write = poll_fn(|task| account.enter(|| write.poll_unpin(task)));
+    assert!((&mut write).now_or_never().is_none());
+    budget.range_writes.add_permits(turns);
+    assert_eq!(bounded(write).await.err(), Some(ServiceError::NoMemory));
+}
