@@ -46,7 +46,7 @@ quote = '$(subst ','\'',$(1))'
 SUITES = skips=$$(tests/privileges.sh) && export skips && python3 tests/harness/suites.py
 # $(call rust_suite,TESTS_PER_CPU,SELECTION) is a command for SUITES.
 rust_suite = $(call quote,$(NEXTEST) --test-threads $$(($(1) * $$(nproc))) --run-ignored all $(2) -- $$skips)
-STRESS_TESTS = test(/$(shell grep -Ex '[^ ]+' .config/stress-tests.txt | paste -sd '|' -)/)
+listed = test(/$(shell grep -Ex '[^ ]+' .config/$(1)-tests.txt | paste -sd '|' -)/)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
 SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
@@ -159,11 +159,12 @@ test-tools: needs-test python-stubs test-programs
 
 test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
 	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet $(filter-out -%,$(ARGS))) \
-	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not $(STRESS_TESTS)')) \
+	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \
 	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
 
-stress-test: test-tools ## run the sweeps and the tests of scale and memory pressure, which make test leaves out
-	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(STRESS_TESTS)' $(ARGS))
+stress-test: test-tools ## run what make test leaves out: long waits, packaging, old releases, sweeps, scale and memory
+	@$(SUITES) Rust $(call rust_suite,5,$(if $(ARGS),--no-tests warn) --filterset '$(call listed,slow)' $(ARGS))
+	@$(SUITES) Rust $(call rust_suite,2,$(if $(ARGS),--no-tests warn) --filterset '$(call listed,stress)' $(ARGS))
 
 test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
