@@ -92,9 +92,10 @@ impl Subject {
             let mut member = MaintenanceClient::new(client::connect(&url).await?);
             let status = member.status(StatusRequest {}).await?.into_inner();
             let header = status.header.context("a status has a header")?;
-            match header.member_id == status.leader {
-                true => urls.insert(0, url),
-                false => urls.push(url),
+            if header.member_id == status.leader {
+                urls.insert(0, url)
+            } else {
+                urls.push(url)
             }
         }
         Ok(urls)

@@ -52,12 +52,13 @@ impl<T> PerServer<T> {
 
     /// Our median divided by the baseline's.
     fn change(&self, figure: impl Fn(&T) -> f64) -> String {
-        match self.baseline.is_empty() {
-            true => String::new(),
-            false => format!(
+        if self.baseline.is_empty() {
+            String::new()
+        } else {
+            format!(
                 "{:.2}x",
                 middle(&self.center, &figure) / middle(&self.baseline, &figure)
-            ),
+            )
         }
     }
 

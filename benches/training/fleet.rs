@@ -34,9 +34,10 @@ pub async fn run(client: &Client) -> Result<()> {
             .address(format!("broker-{id}.invalid:9092"))
             .rack(format!("rack-{}", id % RACKS));
         let serving = serve(client.register(&registration, |_| {}).await?);
-        match is_victim(id) {
-            true => victims.spawn(serving),
-            false => survivors.spawn(serving),
+        if is_victim(id) {
+            victims.spawn(serving)
+        } else {
+            survivors.spawn(serving)
         };
     }
     let mut view = client.follow(name.clone());

@@ -178,9 +178,10 @@ impl SlowClients {
             let mut stream = TcpStream::connect(&endpoint)
                 .await
                 .context("connect slowly")?;
-            let bytes: &[u8] = match http {
-                true => b"GET /health HTTP/1.1\r\nHost: a-very-slow-client\r\nX-More: to come",
-                false => b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x06\x04\0\0\0\0\0",
+            let bytes: &[u8] = if http {
+                b"GET /health HTTP/1.1\r\nHost: a-very-slow-client\r\nX-More: to come"
+            } else {
+                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x06\x04\0\0\0\0\0"
             };
             tasks.spawn(async move {
                 let mut ticker = tokio::time::interval(Duration::from_millis(300));

@@ -158,9 +158,10 @@ fn base64(bytes: &[u8]) -> String {
 fn visit(dir: &Path, inspect: &mut dyn FnMut(&Path, &[u8]) -> Result<()>) -> Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        match path.is_dir() {
-            true => visit(&path, inspect)?,
-            false => inspect(&path, &fs::read(&path)?)?,
+        if path.is_dir() {
+            visit(&path, inspect)?
+        } else {
+            inspect(&path, &fs::read(&path)?)?
         }
     }
     Ok(())

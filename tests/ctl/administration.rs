@@ -352,9 +352,10 @@ fn change_goes_only_to_the_selected_center() {
             in_shell("--profile test"),
         ),
     ] {
-        let arguments = match input.is_empty() {
-            true => [named, &remove].concat(),
-            false => named.to_vec(),
+        let arguments = if input.is_empty() {
+            [named, &remove].concat()
+        } else {
+            named.to_vec()
         };
         let mut command = with_profiles(&sandbox, &profiles, &arguments);
         command.env("PLACEMENT_CTL_HTTP_ENDPOINT", &production);

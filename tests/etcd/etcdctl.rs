@@ -545,9 +545,10 @@ fn strip(value: &mut Value) {
             for (name, inner) in fields.iter_mut() {
                 // A key's version is a number and is compared; the server's version is a string.
                 let servers = name != "version" || inner.is_string();
-                match DIFFER.contains(&name.as_str()) && servers {
-                    true => *inner = Value::from("*"),
-                    false => strip(inner),
+                if DIFFER.contains(&name.as_str()) && servers {
+                    *inner = Value::from("*")
+                } else {
+                    strip(inner)
                 }
                 if let ("keys", Value::Array(keys)) = (name.as_str(), inner) {
                     // etcd lists the keys of a lease in arbitrary order.

@@ -350,9 +350,10 @@ fn random_requests_match_etcd() -> Result<()> {
 /// A random number, as a JSON string or number; both are accepted.
 fn number(random: &mut Random, below: u64) -> Value {
     let number = random.below(below);
-    match random.one_in(2) {
-        true => json!(number.to_string()),
-        false => json!(number),
+    if random.one_in(2) {
+        json!(number.to_string())
+    } else {
+        json!(number)
     }
 }
 
@@ -385,9 +386,10 @@ fn range(random: &mut Random) -> Value {
         "NONE" => "KEY",
         _ => *random.pick(&["KEY", "MOD", "CREATE"]),
     };
-    let revision = match random.one_in(4) {
-        true => number(random, 300),
-        false => json!(0),
+    let revision = if random.one_in(4) {
+        number(random, 300)
+    } else {
+        json!(0)
     };
     json!({
         "key": key(random), "rangeEnd": key(random), "limit": number(random, 4), "revision": revision,

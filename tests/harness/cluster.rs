@@ -103,9 +103,10 @@ impl Cluster {
     pub fn start(plan: Plan) -> Result<Self> {
         let ids = 1..=plan.size;
         let dir = TempDir::new_in(binary::scratch()?).context("make a directory for a cluster")?;
-        let network = match plan.with_network {
-            true => Some(Network::new(ids.clone())?),
-            false => None,
+        let network = if plan.with_network {
+            Some(Network::new(ids.clone())?)
+        } else {
+            None
         };
         let mut chosen = BTreeMap::new();
         for id in ids.clone() {
@@ -365,9 +366,10 @@ impl Cluster {
             {
                 // Another membership change is pending, possibly an automatic one.
                 Ok((_, Ok(text))) if text.contains("change_pending") => None,
-                Ok((status, Ok(text))) => Some(match status.is_success() {
-                    true => Ok(()),
-                    false => Err(anyhow!("{status}: {text}")),
+                Ok((status, Ok(text))) => Some(if status.is_success() {
+                    Ok(())
+                } else {
+                    Err(anyhow!("{status}: {text}"))
                 }),
                 Ok((_, Err(error))) | Err(error) => Some(Err(error.into())),
             }

@@ -349,14 +349,16 @@ impl Writer {
             ..
         } = &self.plan;
         let hot = *every > 0 && sequence % every == every - 1;
-        let key = match hot {
-            true => format!("{prefix}/hot/{:05}/{}", self.number, self.generation),
-            false => format!("{prefix}/new/{:05}/{sequence:010}", self.number),
+        let key = if hot {
+            format!("{prefix}/hot/{:05}/{}", self.number, self.generation)
+        } else {
+            format!("{prefix}/new/{:05}/{sequence:010}", self.number)
         };
         let mut value = format!("{key}@{sequence};").into_bytes();
-        let bytes = match (sequence + 1).is_multiple_of(self.plan.large_every) {
-            true => LARGE_VALUE_BYTES,
-            false => *value_bytes,
+        let bytes = if (sequence + 1).is_multiple_of(self.plan.large_every) {
+            LARGE_VALUE_BYTES
+        } else {
+            *value_bytes
         };
         value.resize(bytes.max(value.len()), b'.');
         Write {

@@ -31,9 +31,10 @@ fn declared(command: &mut Command) -> Result<BTreeSet<String>> {
 
 /// The names in a text such as `<KEY> [VALUE] -h, --help --to <NODE>`, without the placeholders of flags.
 fn names(text: &str) -> Vec<String> {
-    let (positional, flags) = match text.starts_with('-') {
-        true => ("", text),
-        false => text.split_at(text.find(" -").unwrap_or(text.len())),
+    let (positional, flags) = if text.starts_with('-') {
+        ("", text)
+    } else {
+        text.split_at(text.find(" -").unwrap_or(text.len()))
     };
     let flags = flags.split([' ', ',', '[']);
     let flags = flags.filter(|word| word.starts_with('-'));

@@ -105,11 +105,11 @@ impl<'a> Facts<'a> {
             }
         }
         for name in items(&schema["required"]).iter().filter_map(Value::as_str) {
-            match is_input {
-                true => self
-                    .required
-                    .insert((format!("{at}.{name}"), at.to_owned())),
-                false => self.found.insert(format!("{at}.{name} is always present")),
+            if is_input {
+                self.required
+                    .insert((format!("{at}.{name}"), at.to_owned()))
+            } else {
+                self.found.insert(format!("{at}.{name} is always present"))
             };
         }
         for (name, field) in entries(&schema["properties"]) {

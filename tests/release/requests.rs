@@ -16,9 +16,10 @@ pub const DEFAULT_BUMP: i64 = 1_000_000_000_000;
 /// Sends JSON and returns the JSON response. An error response becomes an error with the server's message.
 pub fn http(server: &Server, method: &str, path: &str, body: Value) -> Result<Value> {
     // The gateway is on the gRPC port.
-    let url = match path.starts_with("/v3/") {
-        true => server.url(),
-        false => server.http_url(),
+    let url = if path.starts_with("/v3/") {
+        server.url()
+    } else {
+        server.http_url()
     };
     let request = http::Request::builder()
         .method(method)

@@ -239,9 +239,12 @@ async fn forward(
 fn wait_for_links(cluster: &Cluster, upgraded: &[u64]) -> Result<()> {
     let old_protocol = old_protocol()?;
     for id in upgraded {
-        let expected = |link: &Value| match upgraded.iter().any(|other| link["id"] == *other) {
-            true => link["protocol"] == "grpc",
-            false => link["protocol"] == old_protocol,
+        let expected = |link: &Value| {
+            if upgraded.iter().any(|other| link["id"] == *other) {
+                link["protocol"] == "grpc"
+            } else {
+                link["protocol"] == old_protocol
+            }
         };
         wait::until(&format!("the links of member {id}"), DEADLINE, || {
             let status = cluster.get_json(*id, "/v1/status").ok()?;

@@ -45,9 +45,10 @@ pub fn respond(request: &Parts, published: &Published) -> Answer {
             may_serve && role.is_some_and(|it| roles.contains(&it))
         }
     };
-    match passes {
-        true => (StatusCode::OK, TEXT, "yes\n".to_owned()),
-        false => (StatusCode::SERVICE_UNAVAILABLE, TEXT, "no\n".to_owned()),
+    if passes {
+        (StatusCode::OK, TEXT, "yes\n".to_owned())
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, TEXT, "no\n".to_owned())
     }
 }
 

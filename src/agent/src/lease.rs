@@ -170,9 +170,10 @@ impl Lease {
     pub fn bind(&self, link: &Arc<Link>, is_bound: bool) {
         let (mut guards, key) = (lock(&self.guards), Arc::as_ptr(link).addr());
         guards.renew(&self.granted);
-        let before = match is_bound {
-            true => guards.links.insert(key, Arc::downgrade(link)),
-            false => guards.links.remove(&key),
+        let before = if is_bound {
+            guards.links.insert(key, Arc::downgrade(link))
+        } else {
+            guards.links.remove(&key)
         };
         if before.is_some() != is_bound {
             link.set_deadline(is_bound.then_some(guards.deadline));

@@ -50,10 +50,7 @@ pub(crate) fn after(time: Duration) -> Instant {
 
 /// One attempt's share of the remaining time. A hung member must leave time for the others.
 pub(crate) fn share(left: Duration, can_fail_over: bool) -> Duration {
-    match can_fail_over {
-        true => left / 2,
-        false => left,
-    }
+    if can_fail_over { left / 2 } else { left }
 }
 
 #[cfg(test)]

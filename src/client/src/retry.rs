@@ -48,9 +48,10 @@ pub(crate) fn text(status: &Status) -> String {
         text = error.to_string();
         cause = error.source();
     }
-    match text.is_empty() {
-        true => status.code().description().to_owned(),
-        false => text,
+    if text.is_empty() {
+        status.code().description().to_owned()
+    } else {
+        text
     }
 }
 

@@ -162,9 +162,10 @@ fn serve(effective: &Effective, pod: Option<Pod>) -> u8 {
     let code = match run_supervised(config, pod, listeners, Arc::clone(&logging)) {
         Ok(code) => code,
         Err(error) => {
-            let code = match remedies::is_final(&error) {
-                true => code::NO_MEMBER,
-                false => code::FAILED,
+            let code = if remedies::is_final(&error) {
+                code::NO_MEMBER
+            } else {
+                code::FAILED
             };
             let error = remedies::with_remedy(error);
             log::error!("{error:#}");

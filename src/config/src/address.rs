@@ -49,9 +49,10 @@ impl Config {
         let listed = self.nodes.get(&self.node_id)?;
         let is_advertised = self.join.is_empty() && self.advertise.peer.is_none();
         let ip = ip_of(listed).filter(|_| is_advertised)?;
-        let is_own = match self.peer_addr.is_unspecified() {
-            true => is_local_ip(ip),
-            false => ip == self.peer_addr,
+        let is_own = if self.peer_addr.is_unspecified() {
+            is_local_ip(ip)
+        } else {
+            ip == self.peer_addr
         };
         (!is_own).then_some(listed.as_str())
     }

@@ -81,9 +81,12 @@ impl Config {
             let mut own = self.own_set_candidates().filter(|address| is_own(address));
             own.next().filter(|_| own.next().is_none()).cloned()
         };
-        let is_bound = |socket: SocketAddr| match self.peer_addr.is_unspecified() {
-            true => is_local_ip(socket.ip()),
-            false => socket.ip() == self.peer_addr,
+        let is_bound = |socket: SocketAddr| {
+            if self.peer_addr.is_unspecified() {
+                is_local_ip(socket.ip())
+            } else {
+                socket.ip() == self.peer_addr
+            }
         };
         let machine = dns_lookup::get_hostname().unwrap_or_default();
         only(&|address| short_name(address).eq_ignore_ascii_case(short_name(&machine))).or_else(
@@ -101,9 +104,10 @@ impl Config {
         let members = &self.set.members;
         let reject = |reason: &str| Err(invalid("set.members", format!("{members:?}"), reason));
         if members.is_empty() {
-            return match self.set == SetConfig::default() {
-                true => Ok(()),
-                false => reject("the other keys of [set] have no effect without it"),
+            return if self.set == SetConfig::default() {
+                Ok(())
+            } else {
+                reject("the other keys of [set] have no effect without it")
             };
         }
         for (position, address) in members.iter().enumerate() {

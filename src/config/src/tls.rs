@@ -92,11 +92,12 @@ impl MemberNames {
     pub fn new(pattern: &str) -> Result<MemberNames, String> {
         let names = MemberNames(pattern.to_owned());
         let is_name = matches!(names.of(u64::MAX), Ok(ServerName::DnsName(_)));
-        match is_name && pattern.matches(ID).count() == 1 {
-            true => Ok(names),
-            false => Err(format!(
+        if is_name && pattern.matches(ID).count() == 1 {
+            Ok(names)
+        } else {
+            Err(format!(
                 "expected a DNS name in which {ID} stands for the member id, such as node-{ID}"
-            )),
+            ))
         }
     }
 

@@ -66,9 +66,10 @@ impl LogTime {
         self.is_set |= reference.is_some();
         self.at += elapsed;
         // The last timestamp that a follower has seen may be old.
-        let time = match self.is_set || self.leads {
-            true => self.time,
-            false => self.time.max(now.wall),
+        let time = if self.is_set || self.leads {
+            self.time
+        } else {
+            self.time.max(now.wall)
         };
         u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
     }

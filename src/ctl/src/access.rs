@@ -96,9 +96,10 @@ pub fn reporting_lockouts(
 }
 
 fn message(restricted: bool) -> &'static str {
-    match restricted {
-        true => "access is restricted to users",
-        false => "access is open: authentication is disabled",
+    if restricted {
+        "access is restricted to users"
+    } else {
+        "access is open: authentication is disabled"
     }
 }
 

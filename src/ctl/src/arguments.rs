@@ -409,9 +409,10 @@ pub struct RestoreSnapshot {
 impl RestoreSnapshot {
     /// The initial members; only this one if `--nodes` is absent.
     pub fn initial_members(&self) -> BTreeMap<u64, String> {
-        match self.nodes.is_empty() {
-            true => BTreeMap::from([(self.node_id, SINGLE_MEMBER_ADDRESS.to_owned())]),
-            false => self.nodes.iter().cloned().collect(),
+        if self.nodes.is_empty() {
+            BTreeMap::from([(self.node_id, SINGLE_MEMBER_ADDRESS.to_owned())])
+        } else {
+            self.nodes.iter().cloned().collect()
         }
     }
 }

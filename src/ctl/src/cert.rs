@@ -194,17 +194,16 @@ fn revoke(options: &CertOptions, certificates: &[PathBuf]) -> Result<Vec<PathBuf
             lists.push(path);
         }
     }
-    match lists.is_empty() {
-        true => Err(Error::Certificate(format!(
+    if lists.is_empty() {
+        Err(Error::Certificate(format!(
             "none of the certificates was issued by a CA in {}",
             display_path(&options.dir)
-        ))),
-        false => {
-            crate::output::notify(
-                "copy the list to every member: one with the old list still accepts the certificate",
-            );
-            Ok(lists)
-        }
+        )))
+    } else {
+        crate::output::notify(
+            "copy the list to every member: one with the old list still accepts the certificate",
+        );
+        Ok(lists)
     }
 }
 

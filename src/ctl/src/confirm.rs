@@ -119,9 +119,10 @@ async fn question(
 
 async fn of_keys(center: &Center, del: &Del) -> Result<Option<String>, Error> {
     let key = del.key.as_ref().map(bytes).unwrap_or_default();
-    let which = match del.all {
-        true => ", all that there are".to_owned(),
-        false => format!(" with the prefix {}", escaped(&key)),
+    let which = if del.all {
+        ", all that there are".to_owned()
+    } else {
+        format!(" with the prefix {}", escaped(&key))
     };
     let (key, range_end) = prefix_range(key);
     let session = center.session().await?;

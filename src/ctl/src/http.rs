@@ -293,12 +293,13 @@ fn declined(endpoint: &Endpoint, response: &mut Response<Body>) -> Error {
     match serde_json::from_str::<ErrorBody>(&text) {
         Ok(failure) => Error::Http {
             endpoint: endpoint.to_string(),
-            hint: match is_too_new(&failure) {
-                true => format!(
+            hint: if is_too_new(&failure) {
+                format!(
                     "if the member is older than this placement-ctl, upgrade it; {}",
                     failure.hint
-                ),
-                false => failure.hint,
+                )
+            } else {
+                failure.hint
             },
             message: failure.message,
             code: failure.code,

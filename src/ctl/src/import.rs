@@ -189,9 +189,10 @@ impl Import {
             written: 0,
             deleted: 0,
         };
-        match is_resumed {
-            true => import.stay_ahead(header.revision).await?,
-            false => import.bump_first(header.revision).await?,
+        if is_resumed {
+            import.stay_ahead(header.revision).await?
+        } else {
+            import.bump_first(header.revision).await?
         }
         Ok(import)
     }

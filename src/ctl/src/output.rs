@@ -118,9 +118,10 @@ impl Output {
             Ok(_) => printable_json(body),
             Err(_) => body.to_owned(),
         };
-        match self.terminal {
-            true => self.text(&body),
-            false => self.bytes(format!("{body}\n").as_bytes()),
+        if self.terminal {
+            self.text(&body)
+        } else {
+            self.bytes(format!("{body}\n").as_bytes())
         }
     }
 
@@ -256,9 +257,10 @@ pub fn needs_escape(character: char) -> bool {
 pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
-        match needs_escape(character) {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
+        if needs_escape(character) {
+            shown.extend(character.escape_default())
+        } else {
+            shown.push(character)
         }
     }
     shown

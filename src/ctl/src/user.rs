@@ -143,9 +143,10 @@ pub fn read_new_password(user: &str, new: &NewPassword) -> Result<String, Error>
     if file.is_none() && password(None, "Repeat the password: ")? != first {
         return Err(Error::PasswordsDiffer);
     }
-    match first.is_empty() {
-        true => Err(Error::EmptyPassword),
-        false => Ok(first),
+    if first.is_empty() {
+        Err(Error::EmptyPassword)
+    } else {
+        Ok(first)
     }
 }
 
@@ -182,9 +183,10 @@ fn permissions(role: &RoleView) -> Vec<Vec<String>> {
             ]
         })
         .collect();
-    match rows.is_empty() {
-        true => vec![vec![name, "-".to_owned(), "-".to_owned(), "-".to_owned()]],
-        false => rows,
+    if rows.is_empty() {
+        vec![vec![name, "-".to_owned(), "-".to_owned(), "-".to_owned()]]
+    } else {
+        rows
     }
 }
 

@@ -169,9 +169,12 @@ mod tests {
         let entries = std::fs::read_dir(directory).expect("a directory of this crate");
         let paths = entries.map(|entry| entry.expect("a directory of this crate").path());
         paths
-            .flat_map(|path| match path.is_dir() {
-                true => files(&path),
-                false => vec![path],
+            .flat_map(|path| {
+                if path.is_dir() {
+                    files(&path)
+                } else {
+                    vec![path]
+                }
             })
             .collect()
     }

@@ -14,15 +14,16 @@ pub struct Streak {
 impl Streak {
     /// Records a probe result. Returns `Some(is_healthy)` if the instance's health changes.
     pub fn see(&mut self, check: &Check, instance: &Instance, is_good: bool) -> Option<bool> {
-        *self = match is_good {
-            true => Streak {
+        *self = if is_good {
+            Streak {
                 successes: self.successes.saturating_add(1),
                 failures: 0,
-            },
-            false => Streak {
+            }
+        } else {
+            Streak {
                 successes: 0,
                 failures: self.failures.saturating_add(1),
-            },
+            }
         };
         let is_healthy = self.successes >= successes_needed(check, instance);
         let failures_needed = u32::from(check.unhealthy_after) - u32::from(mutant!(FailureTooFew));

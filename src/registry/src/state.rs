@@ -204,9 +204,10 @@ impl State {
             self.due.extend(is.due.map(|due| (due, entry_key.clone())));
         }
         if was.is_configured != is.is_configured {
-            match is.is_configured {
-                true => self.configured.insert(entry_key.clone()),
-                false => self.configured.remove(entry_key),
+            if is.is_configured {
+                self.configured.insert(entry_key.clone())
+            } else {
+                self.configured.remove(entry_key)
             };
         }
         let total =

@@ -15,9 +15,10 @@ pub(crate) struct FixedMembership {
 
 impl Host for FixedMembership {
     fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
-        match self.members.contains(&hello.from) {
-            true => Ok(()),
-            false => Err(format!("node {} is not a member of the group", hello.from).into()),
+        if self.members.contains(&hello.from) {
+            Ok(())
+        } else {
+            Err(format!("node {} is not a member of the group", hello.from).into())
         }
     }
 

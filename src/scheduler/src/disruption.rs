@@ -117,12 +117,13 @@ impl State {
                     ))
                 })?
             };
-            let (condition, remedy) = match down.contains(absent) {
-                true => ("is down", format!("start broker {absent}")),
-                false => (
+            let (condition, remedy) = if down.contains(absent) {
+                ("is down", format!("start broker {absent}"))
+            } else {
+                (
                     "is not reliably in sync",
                     format!("wait for broker {absent}, or check its log"),
-                ),
+                )
             };
             let effect =
                 format!("stopping broker {stopped} would stop the writes to shard {name}/{number}");

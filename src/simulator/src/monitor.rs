@@ -144,9 +144,10 @@ impl Monitor {
             return Err(broken("a monitor misses nothing", how));
         }
         self.seen = self.seen.max(part.revision);
-        Ok(match part.complete {
-            true => PollResult::Changes(received.len()),
-            false => PollResult::Nothing,
+        Ok(if part.complete {
+            PollResult::Changes(received.len())
+        } else {
+            PollResult::Nothing
         })
     }
 }

@@ -111,9 +111,10 @@ impl Client {
 
     /// A write or read that must succeed after the fault phase.
     pub(crate) fn probe(&mut self, unique: u64, writes: bool) -> Request {
-        match writes {
-            true => Request::Write(self.put(unique)),
-            false => Request::Read(self.whole(), Freshness::Linearizable),
+        if writes {
+            Request::Write(self.put(unique))
+        } else {
+            Request::Read(self.whole(), Freshness::Linearizable)
         }
     }
 

@@ -260,9 +260,10 @@ impl LogStore {
         if changes.is_empty() && !sync {
             return Ok(());
         }
-        let durability = match sync {
-            true => Durability::Synced,
-            false => Durability::Logged,
+        let durability = if sync {
+            Durability::Synced
+        } else {
+            Durability::Logged
         };
         stamper.write(&self.shared.engine, changes, durability)?;
         self.shared.last.store(new_last, Ordering::Release);

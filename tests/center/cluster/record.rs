@@ -176,9 +176,10 @@ impl Client {
         while !self.shared.stop.load(Ordering::Acquire) {
             let call = self.next();
             // Mostly stick to one member, so that a faulty member always has clients.
-            let member = match self.random.one_in(8) {
-                true => self.random.below(self.members.len() as u64) as usize,
-                false => self.home,
+            let member = if self.random.one_in(8) {
+                self.random.below(self.members.len() as u64) as usize
+            } else {
+                self.home
             };
             let invoked = self.shared.now();
             let outcome = execute(&mut self.members[member], &call, self.serializable).await;

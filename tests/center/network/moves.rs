@@ -96,9 +96,10 @@ fn client_port_in_nodes_is_diagnosed() -> Result<()> {
             members.start(id, &format!("{nodes}\n[tls]\n{tls}"))?;
         }
         for id in [1, 3] {
-            let cause = match id == 1 && !target_tls.is_empty() {
-                true => "this port expects TLS: it is a gRPC or HTTP port",
-                false => "this is a gRPC or HTTP port",
+            let cause = if id == 1 && !target_tls.is_empty() {
+                "this port expects TLS: it is a gRPC or HTTP port"
+            } else {
+                "this is a gRPC or HTTP port"
             };
             members.logs(id, &format!("node 8 at {grpc}: {cause}"))?;
             members.logs(id, &format!("node 9 at {http}: {cause}"))?;

@@ -283,9 +283,12 @@ async fn signal_while_the_log_closes_turns_a_restart_into_a_stop() -> Result<()>
     let shutdown_mark = || std::fs::read(data.join("1/stopped")).ok();
     let unmarked = shutdown_mark();
     let signal = async || {
-        poll_fn(|_| match shutdown_mark() != unmarked {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        poll_fn(|_| {
+            if shutdown_mark() != unmarked {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await
     };

@@ -136,9 +136,10 @@ fn release_reads_the_blob_files_of_this_build() -> Result<()> {
         for (is_killed, letter) in [false, true].into_iter().zip(&mut letters) {
             let value = letter.to_string().repeat(value_bytes);
             written.push((put(cluster.member(1)?, "k", &value)?, value));
-            match is_killed {
-                true => cluster.kill(1)?,
-                false => cluster.stop(1).map(drop)?,
+            if is_killed {
+                cluster.kill(1)?
+            } else {
+                cluster.stop(1).map(drop)?
             }
             cluster.restart(1)?;
         }

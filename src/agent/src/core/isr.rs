@@ -161,9 +161,12 @@ impl Isr {
 
     fn propose(&self, assignment: &Assignment, now: Time) -> Option<Proposal> {
         let shard = &assignment.shard;
-        let belongs = |(node, follower): &(&u32, &Follower)| match shard.isr.contains(node) {
-            true => now.saturating_sub(follower.caught_up_at) <= self.lag_max,
-            false => follower.phase == Phase::Ready,
+        let belongs = |(node, follower): &(&u32, &Follower)| {
+            if shard.isr.contains(node) {
+                now.saturating_sub(follower.caught_up_at) <= self.lag_max
+            } else {
+                follower.phase == Phase::Ready
+            }
         };
         let followers = self.followers.iter().filter(belongs);
         let mut members: Vec<IsrMember> = followers.map(member).collect();

@@ -212,9 +212,10 @@ impl Core {
     pub(super) fn supervise(&mut self) {
         if self.program.is_running() {
             self.program.condemned = self.restart_reason();
-            match self.is_volatile() {
-                true => self.supervise_volatile(),
-                false => self.supervise_expendable(),
+            if self.is_volatile() {
+                self.supervise_volatile()
+            } else {
+                self.supervise_expendable()
             }
         }
         if self.program.run == Run::Halting && !self.shards().any(Shard::runs_hook) {
@@ -390,9 +391,10 @@ impl Core {
         }
         // The center must hear of the kill at once, or it may fence the leader and be left with an ISR of empty
         // replicas. A lease outlasts the connection, so only a renewal shows that the center is within reach.
-        let confirmed = match is_exiting {
-            true => self.now,
-            false => self.lease.renewed,
+        let confirmed = if is_exiting {
+            self.now
+        } else {
+            self.lease.renewed
         };
         confirmed >= since + wait
     }

@@ -342,13 +342,14 @@ impl Replica {
         let offset = self
             .end_of_epoch(last_epoch, shared)?
             .min(end.saturating_sub(1));
-        Ok(Some(match offset > self.start {
-            true => Answer {
+        Ok(Some(if offset > self.start {
+            Answer {
                 kind: Kind::Truncate,
                 offset,
                 epoch: self.epoch_at(offset - 1, shared)?,
-            },
-            false => self.restart_answer(),
+            }
+        } else {
+            self.restart_answer()
         }))
     }
 

@@ -40,9 +40,10 @@ impl Outbox {
 impl Shared {
     pub(super) fn queue(&mut self, link: Link, id: ShardId, is_urgent: bool) {
         let outbox = self.outboxes.entry(link).or_default();
-        match is_urgent {
-            true => outbox.urgent.insert(key(id)),
-            false => outbox.catching_up.insert(key(id)),
+        if is_urgent {
+            outbox.urgent.insert(key(id))
+        } else {
+            outbox.catching_up.insert(key(id))
         };
     }
 }

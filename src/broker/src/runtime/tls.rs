@@ -151,11 +151,12 @@ impl ServerCertVerifier for OneKey {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match key_of(certificate) == self.0 {
-            true => Ok(ServerCertVerified::assertion()),
-            false => Err(Error::General(
+        if key_of(certificate) == self.0 {
+            Ok(ServerCertVerified::assertion())
+        } else {
+            Err(Error::General(
                 "another program than that broker has its address".to_owned(),
-            )),
+            ))
         }
     }
 

@@ -88,9 +88,10 @@ impl DataDirectory {
     pub(super) fn present(&self, flags: wire::DataDirectory) -> wire::DataDirectory {
         let stored = self.stored().clone();
         let is_foreign = flags.adopt && flags.cluster_uuid != stored.cluster_uuid;
-        let (cluster_uuid, last_epoch) = match is_foreign {
-            true => (flags.cluster_uuid, 0),
-            false => (stored.cluster_uuid, stored.last_epoch),
+        let (cluster_uuid, last_epoch) = if is_foreign {
+            (flags.cluster_uuid, 0)
+        } else {
+            (stored.cluster_uuid, stored.last_epoch)
         };
         wire::DataDirectory {
             id: stored.id,

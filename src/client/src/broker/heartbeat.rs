@@ -225,9 +225,10 @@ impl Heartbeater {
     /// the broker serve or moves its leaderships.
     async fn wait_until_due(&mut self, sent: Instant) {
         let serves = *self.state.borrow() == NodeState::Serving;
-        let soonest = match serves {
-            true => sent + self.interval / HEARTBEATS_MAX,
-            false => sent,
+        let soonest = if serves {
+            sent + self.interval / HEARTBEATS_MAX
+        } else {
+            sent
         };
         let news = async {
             let _ = self.report.changed().await;

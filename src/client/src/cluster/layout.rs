@@ -111,9 +111,10 @@ impl Layout {
                     Node::decode(&node.encode_to_vec()[..]).expect("the messages are compatible");
                 self.nodes.insert(node.id, pinned);
                 self.listeners.insert(node.id, node.listeners);
-                match node.peer_key.is_empty() {
-                    true => self.peer_keys.remove(&node.id),
-                    false => self.peer_keys.insert(node.id, node.peer_key),
+                if node.peer_key.is_empty() {
+                    self.peer_keys.remove(&node.id)
+                } else {
+                    self.peer_keys.insert(node.id, node.peer_key)
                 };
             }
             Change::RemovedNode(node) => {

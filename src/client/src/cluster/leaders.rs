@@ -111,9 +111,10 @@ impl Leaders {
     /// The leader of a key's shard, without a request. `None` while the group does not exist.
     pub fn locate(&self, key: impl AsRef<[u8]>) -> Option<ShardLeader> {
         let table = self.0.borrow();
-        table.leader(match table.ranges.is_empty() {
-            true => shard_of(key.as_ref(), table.leaders.len().try_into().ok()?)?,
-            false => table.ranges.find(key_hash(key))?.number,
+        table.leader(if table.ranges.is_empty() {
+            shard_of(key.as_ref(), table.leaders.len().try_into().ok()?)?
+        } else {
+            table.ranges.find(key_hash(key))?.number
         })
     }
 

@@ -87,9 +87,10 @@ impl Pages {
         let read = self.read.at(self.request.revision);
         let (options, is_local) = read.call_options(self.client.seen());
         let mut message = self.request.clone();
-        message.set_consistency(match is_local {
-            true => Consistency::Serializable,
-            false => Consistency::Linearizable,
+        message.set_consistency(if is_local {
+            Consistency::Serializable
+        } else {
+            Consistency::Linearizable
         });
         let call = |channel, request| async move {
             let client = KvServiceClient::new(channel);

@@ -339,9 +339,10 @@ impl InFlight<'_> {
     fn fail(&mut self, end: &Status) {
         let message = retry::text(end);
         for Waiting { writes, response } in self.waiting.drain(..) {
-            let error = match writes {
-                true => unknown(&message),
-                false => unavailable(&message),
+            let error = if writes {
+                unknown(&message)
+            } else {
+                unavailable(&message)
             };
             let _ = response.send(Err(error));
         }

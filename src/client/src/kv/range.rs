@@ -8,9 +8,10 @@ const ZERO: Bytes = Bytes::from_static(b"\0");
 /// First key and exclusive end of all keys that start with `prefix`; every key for an empty one.
 pub(crate) fn of_prefix(prefix: Bytes) -> (Bytes, Bytes) {
     let end = prefix_end(&prefix);
-    match prefix.is_empty() {
-        true => (ZERO, end),
-        false => (prefix, end),
+    if prefix.is_empty() {
+        (ZERO, end)
+    } else {
+        (prefix, end)
     }
 }
 

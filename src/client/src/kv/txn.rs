@@ -217,9 +217,10 @@ impl Client {
         txn: Txn,
         writer: Option<&ShardWriter>,
     ) -> Result<TxnResult, Error> {
-        let options = match txn.only_reads() {
-            true => CallOptions::IDEMPOTENT,
-            false => CallOptions::AT_MOST_ONCE,
+        let options = if txn.only_reads() {
+            CallOptions::IDEMPOTENT
+        } else {
+            CallOptions::AT_MOST_ONCE
         };
         let call = |channel, mut request: tonic::Request<TxnRequest>| async move {
             if let Some(writer) = writer {

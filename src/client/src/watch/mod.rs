@@ -39,9 +39,10 @@ impl Watch {
     pub fn prefix(prefix: impl Into<Bytes>) -> Watch {
         let prefix = prefix.into();
         let range_end = prefix_end(&prefix);
-        let first = match prefix.is_empty() {
-            true => Bytes::from_static(b"\0"),
-            false => prefix,
+        let first = if prefix.is_empty() {
+            Bytes::from_static(b"\0")
+        } else {
+            prefix
         };
         let Watch(request) = Watch::key(first);
         Watch(WatchCreateRequest {

@@ -127,9 +127,10 @@ impl Position {
             .iter()
             .any(|text| reason.contains(text));
         // The next stream logs in again, which may restore access.
-        match reason.is_empty() || is_member_local || wants_login(&reason) {
-            true => End::Retry,
-            false => End::Refused(reason),
+        if reason.is_empty() || is_member_local || wants_login(&reason) {
+            End::Retry
+        } else {
+            End::Refused(reason)
         }
     }
 }

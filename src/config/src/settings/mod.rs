@@ -166,9 +166,10 @@ impl Effective {
                     .iter()
                     .position(|known| known.name == key.current_name());
                 self.origins[position.expect("every key is in the table")] = origin;
-                match raw.text.contains("https://") {
-                    true => self.https_keys.insert(key.name),
-                    false => self.https_keys.remove(key.name),
+                if raw.text.contains("https://") {
+                    self.https_keys.insert(key.name)
+                } else {
+                    self.https_keys.remove(key.name)
                 };
                 Ok(())
             }
@@ -251,9 +252,12 @@ impl Effective {
                     node.validate_bootstrap()
                 }
             })
-            .map_err(|invalid| match node.awaits_network(&invalid) {
-                true => Error::AwaitsNetwork(Box::new(self.located(invalid))),
-                false => self.located(invalid),
+            .map_err(|invalid| {
+                if node.awaits_network(&invalid) {
+                    Error::AwaitsNetwork(Box::new(self.located(invalid)))
+                } else {
+                    self.located(invalid)
+                }
             })?;
         let tls = &node.tls;
         for (key, addr, authority, authority_key) in [

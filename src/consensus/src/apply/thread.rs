@@ -53,9 +53,10 @@ impl<S: StateMachine> ApplyThread<S> {
         let mut housekeeping_left = true;
         let mut batches = 0_u32;
         loop {
-            let next = match housekeeping_left {
-                true => self.work_rx.try_recv(),
-                false => idle::next(&self.work_rx).ok_or(TryRecvError::Disconnected),
+            let next = if housekeeping_left {
+                self.work_rx.try_recv()
+            } else {
+                idle::next(&self.work_rx).ok_or(TryRecvError::Disconnected)
             };
             // If the driver failed to apply an entry, its own error stops the group.
             let Ok(mut slot) = self.slot.lock() else {

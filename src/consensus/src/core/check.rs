@@ -153,9 +153,10 @@ fn check_term(message: &Message, kind: MessageType, receiver: Receiver) -> Resul
 /// Enforces one leader per term. raft-rs would follow any sender that claims to be leader.
 fn check_leader(message: &Message, receiver: Receiver) -> Result<(), StepError> {
     let is_led = receiver.leader != 0 && message.term == receiver.term;
-    match is_led && message.from != receiver.leader {
-        true => Err(StepError::Sender(message.from)),
-        false => Ok(()),
+    if is_led && message.from != receiver.leader {
+        Err(StepError::Sender(message.from))
+    } else {
+        Ok(())
     }
 }
 

@@ -261,9 +261,10 @@ impl Core {
         } else {
             ConfChangeV2::decode(data).map(|mut change| {
                 context = std::mem::take(&mut change.context);
-                match entry.context == crate::forced::ENTRY_MARK {
-                    true => self.apply_forced(&change),
-                    false => self.raw.apply_conf_change(&change),
+                if entry.context == crate::forced::ENTRY_MARK {
+                    self.apply_forced(&change)
+                } else {
+                    self.raw.apply_conf_change(&change)
                 }
             })
         };

@@ -121,9 +121,10 @@ impl Auth for Grpc<AuthService> {
     ) -> Result<Response<AuthUserAddResponse>, Status> {
         let (call, request) = Call::etcd(&self.frontend, Rpc::UserAdd, request)?;
         let has_none = request.options.is_some_and(|options| options.no_password);
-        let password = match has_none {
-            true => String::new(),
-            false => request.password,
+        let password = if has_none {
+            String::new()
+        } else {
+            request.password
         };
         let password = Password::new(password);
         let adding = self

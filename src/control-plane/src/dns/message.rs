@@ -258,14 +258,15 @@ fn add_records<'a>(
             continue;
         }
         response.additional_records.extend(addresses);
-        let data = match lists_members {
-            true => RData::NS(NS(name)),
-            false => RData::SRV(SRV {
+        let data = if lists_members {
+            RData::NS(NS(name))
+        } else {
+            RData::SRV(SRV {
                 priority: 0,
                 weight: target.weight,
                 port: target.port,
                 target: name,
-            }),
+            })
         };
         // Members on one machine are one name server.
         if !lists_members || response.answers.iter().all(|answer| answer.rdata != data) {

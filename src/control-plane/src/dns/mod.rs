@@ -52,14 +52,15 @@ impl Server {
 
     fn datagrams_to(&self, client: IpAddr) -> Transport {
         let client = client.to_canonical();
-        match client.is_loopback()
+        if client.is_loopback()
             || self
                 .trusted_networks
                 .iter()
                 .any(|network| network.contains(&client))
         {
-            true => Transport::TrustedUdp,
-            false => Transport::Udp,
+            Transport::TrustedUdp
+        } else {
+            Transport::Udp
         }
     }
 

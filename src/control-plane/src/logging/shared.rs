@@ -98,9 +98,10 @@ impl Inner {
 
     fn encode(&self, record: &Record<'_>) -> anyhow::Result<String> {
         let (mut line, encoder) = (Vec::new(), &self.format.encoder);
-        match self.format.has_colors {
-            true => encoder.encode(&mut AnsiWriter(&mut line), record)?,
-            false => encoder.encode(&mut SimpleWriter(&mut line), record)?,
+        if self.format.has_colors {
+            encoder.encode(&mut AnsiWriter(&mut line), record)?
+        } else {
+            encoder.encode(&mut SimpleWriter(&mut line), record)?
         }
         Ok(String::from_utf8(line)?)
     }

@@ -86,9 +86,10 @@ impl Monitor {
             Err(error) => {
                 let cause = std::error::Error::source(&error).map(ToString::to_string);
                 let cause = cause.unwrap_or_else(|| error.to_string());
-                match error.is_corruption() {
-                    true => self.integrity().set_fault(cause),
-                    false => log::warn!("the corruption check could not read the data: {cause}"),
+                if error.is_corruption() {
+                    self.integrity().set_fault(cause)
+                } else {
+                    log::warn!("the corruption check could not read the data: {cause}")
                 }
             }
         }

@@ -154,9 +154,10 @@ impl Cluster {
         let now = status.voters.iter().chain(&status.learners).copied();
         let used = now.chain(members.ids_used()).max().unwrap_or(0);
         // Larger ids overflow the signed integers of some clients.
-        match used < i64::MAX as u64 {
-            true => Ok(used + 1),
-            false => Err(AdminError::Refused("no member id is left".to_owned())),
+        if used < i64::MAX as u64 {
+            Ok(used + 1)
+        } else {
+            Err(AdminError::Refused("no member id is left".to_owned()))
         }
     }
 

@@ -67,9 +67,10 @@ impl MembersService {
     ) -> Result<MemberRemoveResponse, ServiceError> {
         let what = format!("remove member {}", request.id);
         // A removed member gets no further updates, so when removing itself it reads the list first.
-        let known = match request.id == self.raft.identity.node_id {
-            true => Some(self.leader_members(deadline).await?),
-            false => None,
+        let known = if request.id == self.raft.identity.node_id {
+            Some(self.leader_members(deadline).await?)
+        } else {
+            None
         };
         let remove = || self.admin.remove(MemberRef::Id(request.id));
         audited(&what, self.retry_while_busy(deadline, remove)).await?;

@@ -275,12 +275,13 @@ impl Reader {
         if page.has_gap {
             // On reconnecting, the reader gets the retained events and a `missed` notice.
             self.is_over = self.has_begun;
-            let (kind, text) = match self.has_begun {
-                true => (
+            let (kind, text) = if self.has_begun {
+                (
                     "dropped",
                     "this reader was too slow and is disconnected; it may reconnect",
-                ),
-                false => ("missed", "some earlier events are no longer retained"),
+                )
+            } else {
+                ("missed", "some earlier events are no longer retained")
             };
             self.ready.push_back(center_event(time_ms, kind, text));
         }

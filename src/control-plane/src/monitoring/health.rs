@@ -220,9 +220,10 @@ async fn peer_links(shared: &Shared) -> Result<(), String> {
             && contact_ms.is_some_and(|ms| Duration::from_millis(ms) < election)
     };
     missing.retain(|id| view.members.iter().any(|it| it.id == *id && is_up(it)) && !is_linked(id));
-    match linked.len() + missing.len() >= quorum && !missing.is_empty() {
-        true => Err(format!("no connection to nodes {missing:?}, which are up")),
-        false => Ok(()),
+    if linked.len() + missing.len() >= quorum && !missing.is_empty() {
+        Err(format!("no connection to nodes {missing:?}, which are up"))
+    } else {
+        Ok(())
     }
 }
 
@@ -317,12 +318,13 @@ async fn run_checks(shared: &Shared, route: &str, checks: &[Check], uri: &Uri) -
     let mut text = String::new();
     let mut status = StatusCode::OK;
     // Together, so that the response takes one timeout at most.
-    let results = checks
-        .iter()
-        .map(async |check| match excluded.contains(&check.name()) {
-            true => Ok(()),
-            false => check.run(shared).await,
-        });
+    let results = checks.iter().map(async |check| {
+        if excluded.contains(&check.name()) {
+            Ok(())
+        } else {
+            check.run(shared).await
+        }
+    });
     for (check, result) in checks.iter().zip(join_all(results).await) {
         let name = check.name();
         let line = if excluded.contains(&name) {

@@ -228,9 +228,10 @@ async fn client(session: Session, shared: Arc<Shared>) {
             return;
         }
         let (is_read, key) = (shared.is_read(operation), shared.keys.key(operation));
-        let outcome = match is_read {
-            true => read(&session, key, shared.bench.serializable).await,
-            false => write(&session, key, shared.value.clone()).await,
+        let outcome = if is_read {
+            read(&session, key, shared.bench.serializable).await
+        } else {
+            write(&session, key, shared.value.clone()).await
         };
         let failed = outcome.is_err();
         shared.observe(

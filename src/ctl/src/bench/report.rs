@@ -176,9 +176,10 @@ impl Live {
             record.failures.values().sum::<u64>()
         );
         // Nothing can be done if stderr is closed.
-        let _ = match self.terminal {
-            true => write!(io::stderr(), "\r\x1b[K{line}"),
-            false => writeln!(io::stderr(), "{line}"),
+        let _ = if self.terminal {
+            write!(io::stderr(), "\r\x1b[K{line}")
+        } else {
+            writeln!(io::stderr(), "{line}")
         };
     }
 

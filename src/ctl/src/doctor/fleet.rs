@@ -83,9 +83,10 @@ fn services(cluster: &str, services: &[ServiceView]) -> Vec<Finding> {
     let unhealthy = services.iter().filter_map(|service| {
         let healthy = service.healthy;
         let all = service.instances;
-        let outcome = match healthy == 0 || service.protecting {
-            true => CheckResult::Bad,
-            false => CheckResult::Warning,
+        let outcome = if healthy == 0 || service.protecting {
+            CheckResult::Bad
+        } else {
+            CheckResult::Warning
         };
         let name = &service.name;
         let found = format!("{cluster}: {healthy} of {all} instances of {name} are healthy");

@@ -81,9 +81,10 @@ fn configuration(effective: &Effective) -> Vec<Finding> {
         preflight::check_files(effective).and_then(|()| preflight::check_data_directory(effective));
     let refused = checked.err().map(|error| {
         // A running server has passed these checks, so the likely cause is this command's user or working directory.
-        let outcome = match is_locked(&effective.settings.node.data_path) {
-            true => CheckResult::Warning,
-            false => CheckResult::Bad,
+        let outcome = if is_locked(&effective.settings.node.data_path) {
+            CheckResult::Warning
+        } else {
+            CheckResult::Bad
         };
         Finding::new(what, outcome, format!("{error:#}")).advise(
             "correct it, or run this command as the server's user and in the server's working \

@@ -169,12 +169,11 @@ impl Import {
             if is_checkpoint(&kv.key) || !self.key_range.contains(&kv.key) {
                 continue;
             }
-            let change = match is_delete {
-                true => Change::Delete(kv.key),
-                false => {
-                    let lease = self.leases.ensure(kv.lease).await?;
-                    Change::Put(put(kv, lease))
-                }
+            let change = if is_delete {
+                Change::Delete(kv.key)
+            } else {
+                let lease = self.leases.ensure(kv.lease).await?;
+                Change::Put(put(kv, lease))
             };
             match revisions.last_mut() {
                 Some((revision, changes)) if *revision == newest => changes.push(change),

@@ -27,9 +27,10 @@ struct DeletedRange {
 pub async fn run(session: Session, output: &Output, del: &Del) -> Result<(), Error> {
     // Empty only with --all: the parser rejects an empty key.
     let key = del.key.as_ref().map(bytes).unwrap_or_default();
-    match del.prefix || del.all {
-        true => delete_prefix(session, output, key).await,
-        false => delete_key(session, output, key).await,
+    if del.prefix || del.all {
+        delete_prefix(session, output, key).await
+    } else {
+        delete_key(session, output, key).await
     }
 }
 

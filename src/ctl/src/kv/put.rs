@@ -24,9 +24,10 @@ struct Written {
 }
 
 fn value_of(argument: &std::ffi::OsString) -> Result<Bytes, Error> {
-    match argument == "-" {
-        true => read_input(),
-        false => Ok(bytes(argument)),
+    if argument == "-" {
+        read_input()
+    } else {
+        Ok(bytes(argument))
     }
 }
 

@@ -60,9 +60,10 @@ async fn follow(
     let _ = requests_tx.try_send(create);
     let mut client = session.watch();
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests_rx);
-    let opening = client.watch(match session.has_other_members() {
-        true => session.request_with_leader(requests),
-        false => session.streaming_request(requests),
+    let opening = client.watch(if session.has_other_members() {
+        session.request_with_leader(requests)
+    } else {
+        session.streaming_request(requests)
     });
     let mut responses = session.wait(Effect::Read, opening).await?;
     *was_open = true;
@@ -111,9 +112,10 @@ fn resume_revision(next: i64, header: i64, delivered: Option<i64>) -> i64 {
 pub fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
     let end = end_of(&prefix);
     // An empty prefix means all keys, which etcd expresses as a range from a zero byte.
-    match prefix.is_empty() {
-        true => (vec![0].into(), end),
-        false => (prefix, end),
+    if prefix.is_empty() {
+        (vec![0].into(), end)
+    } else {
+        (prefix, end)
     }
 }
 
@@ -142,9 +144,10 @@ fn print(output: &Output, event: &Event) -> Result<(), Error> {
     let Some(kv) = &event.kv else {
         return Ok(());
     };
-    let what = match event.r#type == i32::from(EventType::Delete) {
-        true => "delete",
-        false => "put",
+    let what = if event.r#type == i32::from(EventType::Delete) {
+        "delete"
+    } else {
+        "put"
     };
     let line = match output.format() {
         Some(Format::Json) => {

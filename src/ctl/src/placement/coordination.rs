@@ -78,9 +78,10 @@ fn claims(
         ClaimCommand::Release { name } => {
             let path = format!("{}/{list}/{}", cluster_api.path, segment(name));
             let response: Response<Released> = client.delete(&path)?;
-            let message = match response.released {
-                true => format!("{name} released"),
-                false => format!("{name} changed holder in the meantime and was not released"),
+            let message = if response.released {
+                format!("{name} released")
+            } else {
+                format!("{name} changed holder in the meantime and was not released")
             };
             Ok(output.message(&response, &message)?)
         }

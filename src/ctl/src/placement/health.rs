@@ -22,9 +22,10 @@ pub fn run(cluster_api: &ClusterApi<'_>, check: bool) -> Result<(), Error> {
     cluster_api.output.print(&health, |health| text(health))?;
     // A member of version 0.1.0 does not report `healthy`.
     let has_no_defect = || health.unavailable == 0 && health.under_replicated == 0;
-    match check && !health.healthy.unwrap_or_else(has_no_defect) {
-        true => Err(Error::Unfinished("the cluster is unhealthy".to_owned())),
-        false => Ok(()),
+    if check && !health.healthy.unwrap_or_else(has_no_defect) {
+        Err(Error::Unfinished("the cluster is unhealthy".to_owned()))
+    } else {
+        Ok(())
     }
 }
 

@@ -46,13 +46,14 @@ impl ClusterApi<'_> {
         key: IntentKey,
         Wait { wait }: Wait,
     ) -> Result<(), Error> {
-        let intent = match wait {
-            true => self.follow(key).await?,
-            false => match self.intent(key) {
+        let intent = if wait {
+            self.follow(key).await?
+        } else {
+            match self.intent(key) {
                 Ok(intent) => intent,
                 // The change still succeeded. A member of version 0.1.0 has no intents.
                 Err(_) => return Ok(self.output.message(response, accepted)?),
-            },
+            }
         };
         let (json, status) = match &intent {
             Some(intent) => (json!(intent), status(intent)),

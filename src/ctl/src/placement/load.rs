@@ -114,9 +114,10 @@ pub fn run(client: &Client, output: &Output, Load { command }: &Load) -> Result<
 }
 
 fn summary(load: &LoadView) -> String {
-    let basis = match load.by_load {
-        true => "balanced by load",
-        false => "balanced by replica counts",
+    let basis = if load.by_load {
+        "balanced by load"
+    } else {
+        "balanced by replica counts"
     };
     let mut parts = vec![match &load.waiting {
         Some(reason) => format!("{basis}; no load decisions: {reason}"),
@@ -187,9 +188,10 @@ fn usage_row(shown: &Columns, broker: &UsageView) -> Vec<String> {
 }
 
 fn hot_shard_row(shown: &Columns, hot: &HotShardView) -> Vec<String> {
-    let note = match hot.too_hot {
-        true => ", too hot for any broker",
-        false => "",
+    let note = if hot.too_hot {
+        ", too hot for any broker"
+    } else {
+        ""
     };
     let share = format!("{} of {}{note}", percent(hot.permille), cell(&hot.resource));
     [
@@ -227,9 +229,10 @@ pub(super) fn effect(load: &EffectView) -> String {
         let changes = shown.cells(|resource| {
             let before = utilization(broker.before[resource], broker.capacity[resource]);
             let after = utilization(broker.after[resource], broker.capacity[resource]);
-            match before == after {
-                true => before,
-                false => format!("{before} -> {after}"),
+            if before == after {
+                before
+            } else {
+                format!("{before} -> {after}")
             }
         });
         [vec![cell(&broker.node)], changes].concat()

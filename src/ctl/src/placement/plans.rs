@@ -178,11 +178,12 @@ fn plan_summary(created: &CreatedPlan) -> String {
     let verb = if copies == 1 { "copies" } else { "copy" };
     let mut lines = match created.id {
         Some(PlanId(id)) => vec![
-            match outcome.load.is_some() {
-                true => format!("plan {id}: {all}, {copies} of them {verb} a replica"),
-                false => format!(
+            if outcome.load.is_some() {
+                format!("plan {id}: {all}, {copies} of them {verb} a replica")
+            } else {
+                format!(
                     "plan {id}: {all}, {copies} of them {verb} a replica (lower bound: {bound})"
-                ),
+                )
             },
             format!("to run it: placement-ctl plan approve {id}"),
         ],

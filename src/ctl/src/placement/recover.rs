@@ -174,9 +174,10 @@ fn logs(brokers: &[ReasonView]) -> Option<String> {
 /// Asks the operator to type `name` as confirmation.
 pub fn confirm(name: &str) -> Result<(), Error> {
     let reply = prompt::ask(&format!("Type {name} to continue:"))?;
-    match reply.as_deref() == Some(name) {
-        true => Ok(()),
-        false => Err(Error::LossNotAccepted),
+    if reply.as_deref() == Some(name) {
+        Ok(())
+    } else {
+        Err(Error::LossNotAccepted)
     }
 }
 

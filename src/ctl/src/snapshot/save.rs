@@ -88,9 +88,10 @@ async fn receive(
     allows_stale: bool,
 ) -> Result<(), Failed> {
     let mut client = session.maintenance();
-    let opening = client.snapshot(match allows_stale {
-        true => session.streaming_request(SnapshotRequest {}),
-        false => session.request_with_leader(SnapshotRequest {}),
+    let opening = client.snapshot(if allows_stale {
+        session.streaming_request(SnapshotRequest {})
+    } else {
+        session.request_with_leader(SnapshotRequest {})
     });
     let opened = session.wait(Effect::Read, opening).await;
     let mut chunks = opened.map_err(Failed::Receive)?;

@@ -95,9 +95,12 @@ impl Drop for Line {
 fn sanitize(text: &impl Display) -> String {
     let mut text = text.to_string();
     if text.contains(char::is_control) {
-        let escape = |letter: char| match letter.is_control() {
-            true => letter.escape_default().to_string(),
-            false => letter.to_string(),
+        let escape = |letter: char| {
+            if letter.is_control() {
+                letter.escape_default().to_string()
+            } else {
+                letter.to_string()
+            }
         };
         text = text.chars().map(escape).collect();
     }

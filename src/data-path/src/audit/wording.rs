@@ -19,9 +19,10 @@ fn render(value: &Value) -> String {
         Value::String(text) => return format!("{text:?}"),
         scalar => return scalar.to_string(),
     };
-    match parts.is_empty() {
-        true => "none".to_owned(),
-        false => parts.join(", "),
+    if parts.is_empty() {
+        "none".to_owned()
+    } else {
+        parts.join(", ")
     }
 }
 

@@ -205,9 +205,10 @@ fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Rejection> {
         let password = Password::new(password.to_owned());
         return Ok(Some(Credentials::Password(name.to_owned(), password)));
     }
-    let token = match scheme.eq_ignore_ascii_case("bearer") {
-        true => rest,
-        false => text,
+    let token = if scheme.eq_ignore_ascii_case("bearer") {
+        rest
+    } else {
+        text
     };
     Ok(Some(Credentials::Token(token.to_owned())))
 }

@@ -87,13 +87,14 @@ impl AuthService {
     ) -> Result<Author, ServiceError> {
         let state = self.raft.users()?;
         let hash = state.user(&name).and_then(|user| user.password_hash());
-        match self.passwords.check(password, hash).await? {
-            true => Ok(Author {
+        if self.passwords.check(password, hash).await? {
+            Ok(Author {
                 user: name,
                 // The revision from before the check, so that a concurrent password change invalidates this login.
                 auth_revision: state.revision(),
-            }),
-            false => Err(Rejection::AuthenticationFailed.into()),
+            })
+        } else {
+            Err(Rejection::AuthenticationFailed.into())
         }
     }
 
@@ -145,12 +146,13 @@ impl AuthService {
         password: Password,
         deadline: Deadline,
     ) -> Result<UserRecord, ServiceError> {
-        let password_hash = match password.is_empty() {
-            true => String::new(),
-            false => deadline
+        let password_hash = if password.is_empty() {
+            String::new()
+        } else {
+            deadline
                 .within(&self.raft.abort, self.passwords.hash(password))
                 .await
-                .map_err(crate::raft::not_applied)??,
+                .map_err(crate::raft::not_applied)??
         };
         Ok(UserRecord {
             name,

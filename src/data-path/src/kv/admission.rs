@@ -45,9 +45,10 @@ impl KvService {
         let raft = &self.raft;
         // A write that got its memory at the last moment would time out, with an unknown outcome.
         let admission = deadline.halved();
-        let _turn = match touched.returns_range() {
-            true => Some(self.take_turn(admission).await?),
-            false => None,
+        let _turn = if touched.returns_range() {
+            Some(self.take_turn(admission).await?)
+        } else {
+            None
         };
         let footprint = self.measure(touched, admission).await?;
         if footprint.applied_bytes > raft.limits.apply_bytes_max {
@@ -57,9 +58,10 @@ impl KvService {
             + footprint
                 .applied_bytes
                 .saturating_sub(UNRESERVED_APPLY_BYTES);
-        let reservation = match bytes < RANGE_COPIES * UNIT_BYTES {
-            true => None,
-            false => raft.reserve(bytes, admission).await?,
+        let reservation = if bytes < RANGE_COPIES * UNIT_BYTES {
+            None
+        } else {
+            raft.reserve(bytes, admission).await?
         };
         let reply = raft.propose(command, deadline).await?;
         reservation.into_iter().for_each(Charge::keep_until_encoded);

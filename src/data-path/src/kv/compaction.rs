@@ -84,9 +84,10 @@ impl Retention {
             0 => i64::MAX,
             revisions => newest - revisions,
         };
-        let by_period = match self.period.is_zero() {
-            true => i64::MAX,
-            false => samples.before(now, self.period)?,
+        let by_period = if self.period.is_zero() {
+            i64::MAX
+        } else {
+            samples.before(now, self.period)?
         };
         let target = by_revisions.min(by_period);
         let step = (self.revisions / i64::from(STEPS)).max(1);

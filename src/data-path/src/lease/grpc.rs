@@ -223,9 +223,10 @@ impl KeepAlive {
         for request in batch {
             let id = request?.id;
             let may_renew = self.service.may_renew(id);
-            match may_renew.map_err(ServiceError::into_etcd_status)? {
-                true => ids.push(id),
-                false => self.responses.push_back(response(id)(0)),
+            if may_renew.map_err(ServiceError::into_etcd_status)? {
+                ids.push(id)
+            } else {
+                self.responses.push_back(response(id)(0))
             }
         }
         if ids.is_empty() {

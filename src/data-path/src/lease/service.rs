@@ -269,9 +269,10 @@ impl LeaseService {
         match self.raft.handle.status().leader {
             None => None,
             Some(leader) if leader == self.raft.identity.node_id => {
-                let lives = match renew {
-                    true => self.leases.renew(ids).await,
-                    false => self.leases.lives(ids).await,
+                let lives = if renew {
+                    self.leases.renew(ids).await
+                } else {
+                    self.leases.lives(ids).await
                 };
                 lives
                     .inspect_err(|error: &ReadError| {

@@ -91,16 +91,18 @@ impl Origins {
         {
             let is_preflight = *method == Method::OPTIONS
                 && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-            return Ok(match is_preflight {
-                true => Cors::Preflight(origin.clone()),
-                false => Cors::Allowed(origin.clone()),
+            return Ok(if is_preflight {
+                Cors::Preflight(origin.clone())
+            } else {
+                Cors::Allowed(origin.clone())
             });
         }
         // The browser hides the response to a cross-site read from the page.
         let only_reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
-        match only_reads || is_same_origin(headers, host) {
-            true => Ok(Cors::NotNeeded),
-            false => Err(OriginError::Page),
+        if only_reads || is_same_origin(headers, host) {
+            Ok(Cors::NotNeeded)
+        } else {
+            Err(OriginError::Page)
         }
     }
 

@@ -123,9 +123,10 @@ impl Material {
 fn all<T: PemObject>(path: &Path, content: &[u8], what: &str) -> Result<Vec<T>, Error> {
     let items: Result<Vec<T>, pem::Error> = T::pem_slice_iter(content).collect();
     let items = items.map_err(|error| Error::content(path, error))?;
-    match items.is_empty() {
-        true => Err(Error::content(path, format!("contains no {what}"))),
-        false => Ok(items),
+    if items.is_empty() {
+        Err(Error::content(path, format!("contains no {what}")))
+    } else {
+        Ok(items)
     }
 }
 

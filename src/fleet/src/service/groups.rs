@@ -177,9 +177,10 @@ impl Groups<'_> {
     async fn place_by_load(self, group: &NewGroup) -> Result<Option<Vec<Vec<NodeId>>>> {
         let (cluster, local) = (group.cluster, self.store.local());
         let load = local.read(|state| state.cluster_load(cluster).copied());
-        let summary = match load.is_some_and(|load| load.by_load || load.has_memory) {
-            true => self.load.summary(cluster, 0).await?,
-            false => None,
+        let summary = if load.is_some_and(|load| load.by_load || load.has_memory) {
+            self.load.summary(cluster, 0).await?
+        } else {
+            None
         };
         let new = (cluster, &group.policy, &group.options);
         let place =

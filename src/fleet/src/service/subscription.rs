@@ -168,9 +168,10 @@ impl Subscription {
                 .or_else(|| Some(state.group(*id)?.name.clone()));
             self.outdated.extend(name.filter(|name| self.follows(name)));
         }
-        let touched: Vec<GroupId> = match changes.brokers.is_empty() {
-            true => changes.shards.keys().copied().collect(),
-            false => self.known.keys().copied().collect(),
+        let touched: Vec<GroupId> = if changes.brokers.is_empty() {
+            changes.shards.keys().copied().collect()
+        } else {
+            self.known.keys().copied().collect()
         };
         for group in touched {
             let numbers = changes.take_numbers(state, group);

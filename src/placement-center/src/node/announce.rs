@@ -95,9 +95,12 @@ async fn announce_once(
 
 /// Whether the address reaches the listener directly.
 async fn reaches(address: &str, listener: SocketAddr) -> bool {
-    let is_own = |socket: &SocketAddr| match listener.ip().is_unspecified() {
-        true => socket.port() == listener.port() && UdpSocket::bind((socket.ip(), 0)).is_ok(),
-        false => *socket == listener,
+    let is_own = |socket: &SocketAddr| {
+        if listener.ip().is_unspecified() {
+            socket.port() == listener.port() && UdpSocket::bind((socket.ip(), 0)).is_ok()
+        } else {
+            *socket == listener
+        }
     };
     let sockets = network::lookup(address).await;
     sockets.is_ok_and(|sockets| sockets.iter().any(is_own))

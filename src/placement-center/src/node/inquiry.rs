@@ -84,9 +84,10 @@ impl Responder {
             Some(address) => self.remove_predecessor(&address).await,
             None => Ok(()),
         };
-        let state = match self.is_ready().await {
-            true => self.state_if_ready.lock().clone(),
-            false => ServerState::Unready,
+        let state = if self.is_ready().await {
+            self.state_if_ready.lock().clone()
+        } else {
+            ServerState::Unready
         };
         encode(&Report {
             from: self.address.clone(),

@@ -69,9 +69,12 @@ impl Clocks {
     fn report(&mut self, raft: &Raft) {
         let status = raft.handle.status();
         self.has_met_leader |= status.leader == Some(status.node_id);
-        let time_of = |voter: &u64| match *voter == status.node_id {
-            true => Some(raft.handle.wall_ms()),
-            false => self.readings.get(voter).map(|reading| reading.now_ms()),
+        let time_of = |voter: &u64| {
+            if *voter == status.node_id {
+                Some(raft.handle.wall_ms())
+            } else {
+                self.readings.get(voter).map(|reading| reading.now_ms())
+            }
         };
         let times = status.voters.iter().filter_map(time_of).collect();
         if let Some(time) = reached_by_majority(times, status.voters.len()) {

@@ -59,9 +59,10 @@ impl Host for NodeHost {
     }
 
     fn request(&self, _from: u64, mut request: Bytes) -> Answer {
-        let body = match request.is_empty() {
-            true => Bytes::new(),
-            false => request.split_off(1),
+        let body = if request.is_empty() {
+            Bytes::new()
+        } else {
+            request.split_off(1)
         };
         match request.first() {
             Some(&COMMAND) => propose_forwarded(&self.handle, body),

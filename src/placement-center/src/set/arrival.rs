@@ -169,11 +169,12 @@ impl SetMember {
     }
 
     fn report(&self) -> Report {
-        let state = match self.volume.is_empty() {
-            true => ServerState::Empty {
+        let state = if self.volume.is_empty() {
+            ServerState::Empty {
                 first: self.config.set.members[0].clone(),
-            },
-            false => ServerState::Unready,
+            }
+        } else {
+            ServerState::Unready
         };
         Report {
             from: self.address.clone(),

@@ -51,9 +51,10 @@ impl SetMember {
             return Ok(None);
         }
         let volume = Volume::of(&config.data_path)?;
-        let usable = match volume.is_data_mounted() && !volume.has_identity() {
-            true => Err("data_path is a mount point".to_owned()),
-            false => check_writable(&volume.root),
+        let usable = if volume.is_data_mounted() && !volume.has_identity() {
+            Err("data_path is a mount point".to_owned())
+        } else {
+            check_writable(&volume.root)
         };
         usable.map_err(|reason| {
             let example = config.data_path.join("data");

@@ -26,9 +26,12 @@ fn losses() -> impl Strategy<Value = Vec<(usize, usize)>> {
 }
 
 fn view(own: usize, states: &[Peer], losses: &[(usize, usize)]) -> Vec<(&'static str, Peer)> {
-    let seen = |other| match losses.contains(&(own, other)) {
-        true => (ADDRESSES[other], Peer::Unknown),
-        false => (ADDRESSES[other], states[other]),
+    let seen = |other| {
+        if losses.contains(&(own, other)) {
+            (ADDRESSES[other], Peer::Unknown)
+        } else {
+            (ADDRESSES[other], states[other])
+        }
     };
     (0..states.len())
         .filter(|other| *other != own)
@@ -74,10 +77,7 @@ proptest! {
         let stopping = count(&states, Peer::Stopping);
         let serving = stopping + count(&states, Peer::Ready);
         let quorum = states.len() / 2 + 1;
-        let expected = match stopping == serving && serving >= quorum {
-            true => stopping,
-            false => stopping.min(serving.saturating_sub(quorum)),
-        };
+        let expected = if stopping == serving && serving >= quorum { stopping } else { stopping.min(serving.saturating_sub(quorum)) };
         prop_assert_eq!(leaving(&states, &[], Intent::Unknown), expected);
     }
 

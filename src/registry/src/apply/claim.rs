@@ -78,9 +78,10 @@ impl Edit<'_> {
             holder.identity = claim.holder.identity;
         }
         Claim {
-            token: match is_other && !mutant!(SuccessorUnnoticed) {
-                true => self.revision,
-                false => claim.token,
+            token: if is_other && !mutant!(SuccessorUnnoticed) {
+                self.revision
+            } else {
+                claim.token
             },
             until: self.hold_deadline(by.hold),
             holder,
@@ -121,9 +122,10 @@ impl Edit<'_> {
             self.remove(entry_key);
             return;
         }
-        let next = match mutant!(LastComesFirst) {
-            true => claim.waiting.len() - 1,
-            false => 0,
+        let next = if mutant!(LastComesFirst) {
+            claim.waiting.len() - 1
+        } else {
+            0
         };
         let next = claim.waiting.remove(next);
         let mut passed = self.granted(next, claim.waiting);

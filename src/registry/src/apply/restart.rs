@@ -62,9 +62,10 @@ impl Edit<'_> {
         if nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len() {
             return Err(Rejection::Invalid("a broker is listed twice".to_owned()));
         }
-        let waiting = match nodes.is_empty() {
-            true => serving.into_iter().collect(),
-            false => nodes,
+        let waiting = if nodes.is_empty() {
+            serving.into_iter().collect()
+        } else {
+            nodes
         };
         if waiting.is_empty() {
             return Err(Rejection::Unknown("serving broker".to_owned()));

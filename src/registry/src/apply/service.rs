@@ -158,14 +158,16 @@ impl Edit<'_> {
         };
         if instance.health == Health::Healthy && !is_healthy {
             let flap_window = check.interval.saturating_mul(FLAP_INTERVALS);
-            instance.flaps = match self.now.saturating_sub(instance.since) < flap_window {
-                true => (instance.flaps + 1).min(FLAPS_MAX),
-                false => 0,
+            instance.flaps = if self.now.saturating_sub(instance.since) < flap_window {
+                (instance.flaps + 1).min(FLAPS_MAX)
+            } else {
+                0
             };
         }
-        let health = match is_healthy {
-            true => Health::Healthy,
-            false => Health::Unhealthy,
+        let health = if is_healthy {
+            Health::Healthy
+        } else {
+            Health::Unhealthy
         };
         seen.truncate(seen.floor_char_boundary(OUTPUT_MAX));
         self.edit_health(&entry_key, instance, health, seen);
@@ -306,9 +308,10 @@ fn check_health_check(check: &Check) -> Result<(), Rejection> {
             if !path.starts_with('/') || !is_plain {
                 return refused("a path must start with / and be printable ASCII without spaces");
             }
-            match (100..=599).contains(status) {
-                true => Ok(()),
-                false => refused("a status must be from 100 to 599"),
+            if (100..=599).contains(status) {
+                Ok(())
+            } else {
+                refused("a status must be from 100 to 599")
             }
         }
         Probe::Grpc { service } => check_length("the name of a service", service, 256),

@@ -89,9 +89,10 @@ impl<'a> Call<'a> {
     /// Opens a TCP connection to one of the addresses, or has the member open one.
     pub(super) async fn open(&self, sockets: &[SocketAddr]) -> io::Result<TcpStream> {
         let settings = &self.local.settings;
-        let stream = match self.is_callback {
-            true => timeout(HANDSHAKE_TIME, self.local.callbacks.request(self.to)).await??,
-            false => network::connect(sockets, settings.dead_after).await?,
+        let stream = if self.is_callback {
+            timeout(HANDSHAKE_TIME, self.local.callbacks.request(self.to)).await??
+        } else {
+            network::connect(sockets, settings.dead_after).await?
         };
         let dead_after = match self.purpose {
             // The receiver reads nothing while its disk stalls.

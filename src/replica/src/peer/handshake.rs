@@ -211,10 +211,11 @@ pub(super) fn accept(
         .accepted()
         .find(|token| proof.holds(token, &proven.proof));
     let token = proven_token.unwrap_or(&settings.token);
-    let checked = match proven_token.is_some() {
-        true => check(settings, protocol, &message).map_err(HandshakeRejection::from),
+    let checked = if proven_token.is_some() {
+        check(settings, protocol, &message).map_err(HandshakeRejection::from)
+    } else {
         // An unauthenticated peer learns nothing else.
-        false => Err("cluster token mismatch".to_owned().into()),
+        Err("cluster token mismatch".to_owned().into())
     };
     let admitted = checked.and_then(|(hello, purpose)| {
         admit(&message, &hello)?;

@@ -113,12 +113,14 @@ pub(super) async fn serve(
         matches!(&socket, Socket::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"));
     let mut socket = BufReader::with_capacity(FIRST_BYTES, socket);
     // HTTP/2 checks that the bytes are its preface.
-    let is_grpc = match is_plain {
-        true => has_spoken,
-        false => chose_http2 || speaks_first(port, socket.fill_buf()).await,
+    let is_grpc = if is_plain {
+        has_spoken
+    } else {
+        chose_http2 || speaks_first(port, socket.fill_buf()).await
     };
-    match is_grpc {
-        true => grpc::serve(port, services, socket, origin).await,
-        false => v1::serve(port, socket.into_inner(), &origin).await,
+    if is_grpc {
+        grpc::serve(port, services, socket, origin).await
+    } else {
+        v1::serve(port, socket.into_inner(), &origin).await
     }
 }

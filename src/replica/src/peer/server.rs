@@ -59,12 +59,13 @@ async fn serve(
     prepare(&stream, settings.dead_after)?;
     let mut first = [0];
     let peeking = stream.peek(&mut first);
-    let has_spoken = match is_callback || settings.tls.is_some() {
-        true => timeout_at(deadline, peeking)
+    let has_spoken = if is_callback || settings.tls.is_some() {
+        timeout_at(deadline, peeking)
             .await
             .map_err(|_| handshake::timed_out())?
-            .is_ok(),
-        false => negotiation::speaks_first(port, peeking).await,
+            .is_ok()
+    } else {
+        negotiation::speaks_first(port, peeking).await
     };
     if first == [callback::MARKER] {
         let accepted = timeout_at(deadline, port.local.callbacks.accept(stream)).await;

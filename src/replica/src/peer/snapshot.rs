@@ -114,9 +114,10 @@ impl Outgoing {
             }
         };
         let taken: SnapshotTaken = batch::decode(response)?;
-        match taken.refused.is_empty() {
-            true => Ok(bytes),
-            false => Err(SendError::Rejected(taken.refused)),
+        if taken.refused.is_empty() {
+            Ok(bytes)
+        } else {
+            Err(SendError::Rejected(taken.refused))
         }
     }
 

@@ -37,12 +37,13 @@ pub(super) struct Echo {
 impl Host for Echo {
     fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
         self.admissions.fetch_add(1, Ordering::Relaxed);
-        match self.removed.lock().contains(&hello.from) {
-            true => Err(HandshakeRejection {
+        if self.removed.lock().contains(&hello.from) {
+            Err(HandshakeRejection {
                 reason: format!("node {} was removed", hello.from),
                 dismissal: Some(Dismissal::Removed),
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 

@@ -239,13 +239,14 @@ impl Edit<'_> {
             let member = |node| Slot {
                 node,
                 role: Role::Member,
-                sync: match self
+                sync: if self
                     .state
                     .node(NodeKey { cluster, node })
                     .is_some_and(Node::may_lead)
                 {
-                    true => InSync::Yes,
-                    false => InSync::No,
+                    InSync::Yes
+                } else {
+                    InSync::No
                 },
             };
             let leader = self.state.node(NodeKey {

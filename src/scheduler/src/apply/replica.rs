@@ -210,9 +210,12 @@ impl Edit<'_> {
             node: to,
             epoch: self.node(key)?.epoch,
         };
-        Ok(self.edit_shard(id, |shard| match is_assignment {
-            true => shard.set_owner(leader),
-            false => shard.set_leader(leader, &group.policy),
+        Ok(self.edit_shard(id, |shard| {
+            if is_assignment {
+                shard.set_owner(leader)
+            } else {
+                shard.set_leader(leader, &group.policy)
+            }
         }))
     }
 }

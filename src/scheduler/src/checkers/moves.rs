@@ -355,9 +355,10 @@ impl Moves<'_, '_> {
         let (state, cluster) = (self.state, self.cluster.id);
         let mut violations = state.some_violations(cluster, turn(self.now));
         rotate_by_time(&mut violations, self.now, ATTEMPTS_MAX);
-        let mut transfers = match state.is_at_handover_limit(cluster) {
-            true => 0,
-            false => TRANSFERS_MAX,
+        let mut transfers = if state.is_at_handover_limit(cluster) {
+            0
+        } else {
+            TRANSFERS_MAX
         };
         for (id, violation) in violations.into_iter().take(ATTEMPTS_MAX) {
             let Some((group, shard)) = state.group(id.group).zip(state.shard(id)) else {

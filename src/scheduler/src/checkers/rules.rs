@@ -44,16 +44,13 @@ impl State {
     pub(crate) fn leader_by_rules(&self, group: &Group, shard: &Shard) -> Option<NodeId> {
         let (options, cluster) = (self.options(group.id), group.cluster);
         let node = shard.leader?.node;
-        let (candidate, must_leave) = match options.is_assignment() {
-            true => {
-                let labels = &self.node(NodeKey { cluster, node })?.labels;
-                let must_leave = !options.rules.allows(labels);
-                (self.best_owner(group, Some(node))?, must_leave)
-            }
-            false => {
-                let candidate = self.best_candidate(group, shard, InSync::Yes, Some(node));
-                (candidate?, false)
-            }
+        let (candidate, must_leave) = if options.is_assignment() {
+            let labels = &self.node(NodeKey { cluster, node })?.labels;
+            let must_leave = !options.rules.allows(labels);
+            (self.best_owner(group, Some(node))?, must_leave)
+        } else {
+            let candidate = self.best_candidate(group, shard, InSync::Yes, Some(node));
+            (candidate?, false)
         };
         let is_better =
             !candidate.rank.is_last_resort && (!candidate.rank.is_outside_zones || must_leave);

@@ -312,19 +312,20 @@ impl Copies {
                         intent.kind,
                         IntentKind::Rebalance | IntentKind::ReplicaCount
                     ));
-            let blocker = match waits_for_pause {
-                true => Some((
+            let blocker = if waits_for_pause {
+                Some((
                     "moves are paused".to_owned(),
                     "`placement-ctl cluster resume-moves`".to_owned(),
-                )),
-                false => running
+                ))
+            } else {
+                running
                     .iter()
                     .map(|copy| {
                         copy.too_slow(state)
                             .or_else(|| copy.stalled(state, self.now))
                     })
                     .reduce(|first, other| other.and(first))
-                    .flatten(),
+                    .flatten()
             };
             *intent = intent.clone().blocked_by(blocker);
             if let Some(copy) = intent

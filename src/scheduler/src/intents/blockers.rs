@@ -272,9 +272,10 @@ impl IntentContext<'_> {
                         "no broker can take over shard {}: broker {broker}: {obstacle}",
                         self.name(id)
                     );
-                    let remedy = match obstacle.passes() {
-                        true => "wait for the next load reports".to_owned(),
-                        false => format!("{}, or raise the watermarks", remedy(broker, obstacle)?),
+                    let remedy = if obstacle.passes() {
+                        "wait for the next load reports".to_owned()
+                    } else {
+                        format!("{}, or raise the watermarks", remedy(broker, obstacle)?)
                     };
                     Some((reason, remedy))
                 }),

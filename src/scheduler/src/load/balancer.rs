@@ -78,9 +78,10 @@ impl Balancer {
             return starts.then_some(Command::StartLoadBalancing(layout.cluster));
         }
         self.unbalanced = if snapshot.is_unbalanced() { streak } else { 0 };
-        let balances = match layout.has_active_plan {
-            true => self.unbalanced >= REPLAN_SAMPLES,
-            false => self.unbalanced >= UNBALANCED_SAMPLES,
+        let balances = if layout.has_active_plan {
+            self.unbalanced >= REPLAN_SAMPLES
+        } else {
+            self.unbalanced >= UNBALANCED_SAMPLES
         };
         let is_paused =
             mutant!(WaitsForAbsentBroker) && layout.nodes.iter().any(|it| !it.may_follow());

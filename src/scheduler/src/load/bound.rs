@@ -90,9 +90,10 @@ impl Bound {
     /// highest utilization. Below the returned utilization, they cause no plan, and a plan relieves them only by
     /// leader transfers.
     pub(super) fn harmless(&self) -> u64 {
-        match self.levels.iter().all(|level| *level < self.peak) {
-            true => percent_of(self.peak.min(BUSY), 100 + SLACK_PERCENT),
-            false => 0,
+        if self.levels.iter().all(|level| *level < self.peak) {
+            percent_of(self.peak.min(BUSY), 100 + SLACK_PERCENT)
+        } else {
+            0
         }
     }
 
@@ -115,12 +116,14 @@ impl Bound {
         let goals = (0..).zip(largest).map(|(node, largest)| {
             let largest = model.broker(node).scale.utilization(largest);
             let (copies, level) = (self.goal(node, largest), self.rate_levels[node as usize]);
-            let transfers = Resources::from_fn(|resource| match resource.is_size() {
-                true => copies[resource],
-                false => self
-                    .aim(level, largest[resource])
-                    .max(idle)
-                    .min(copies[resource]),
+            let transfers = Resources::from_fn(|resource| {
+                if resource.is_size() {
+                    copies[resource]
+                } else {
+                    self.aim(level, largest[resource])
+                        .max(idle)
+                        .min(copies[resource])
+                }
             });
             Goals { copies, transfers }
         });

@@ -144,10 +144,11 @@ impl Footprint {
         }
         for (need, bytes) in [(&mut self.leader, leader), (&mut self.follower, follower)] {
             need.is_growing = is_settling || need.is_growing && may_grow && bytes < need.bytes;
-            need.bytes = match need.is_growing && !mutant!(MovedShardStaysSmall) {
+            need.bytes = if need.is_growing && !mutant!(MovedShardStaysSmall) {
                 // A broker that has not started the shard yet has not measured it.
-                true => need.bytes.max(bytes.filter(|bytes| *bytes > 0)),
-                false => bytes.or(need.bytes),
+                need.bytes.max(bytes.filter(|bytes| *bytes > 0))
+            } else {
+                bytes.or(need.bytes)
             };
         }
     }

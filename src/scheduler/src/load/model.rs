@@ -168,9 +168,10 @@ impl<'a> Model<'a> {
     /// The load of a shard on a broker that holds it.
     #[inline]
     pub(super) fn load_on(&self, shard: u32, node: u32) -> Resources {
-        match self.leads(shard, node) {
-            true => self.load(shard).leader,
-            false => self.load(shard).follower,
+        if self.leads(shard, node) {
+            self.load(shard).leader
+        } else {
+            self.load(shard).follower
         }
     }
 
@@ -210,15 +211,13 @@ impl<'a> Model<'a> {
         {
             return false;
         }
-        let is_possible = match shift.is_transfer {
-            true => from != to && self.is_in_sync(shard, to),
-            false => {
-                class.may_hold[to as usize]
-                    && spare.has_replica()
-                    && !self.holds(shard, to)
-                    && (class.is_assignment
-                        || self.has_disk_for(shift, freed) && self.may_copy(shift))
-            }
+        let is_possible = if shift.is_transfer {
+            from != to && self.is_in_sync(shard, to)
+        } else {
+            class.may_hold[to as usize]
+                && spare.has_replica()
+                && !self.holds(shard, to)
+                && (class.is_assignment || self.has_disk_for(shift, freed) && self.may_copy(shift))
         };
         is_possible && !self.is_blind(shift) && self.has_memory_for(shift, freed)
     }
@@ -263,11 +262,10 @@ impl<'a> Model<'a> {
     fn has_room(&self, to: u32, size: Resource, bytes: u64, freed: &Resources) -> bool {
         let target = self.broker(to);
         let headroom = target.headrooms[size as usize];
-        match self.counts_departures && headroom.low.is_some() {
-            true => {
-                bytes <= freed[size].saturating_add(target.room_after_departures(size).unwrap_or(0))
-            }
-            false => Some(bytes) <= headroom.bytes,
+        if self.counts_departures && headroom.low.is_some() {
+            bytes <= freed[size].saturating_add(target.room_after_departures(size).unwrap_or(0))
+        } else {
+            Some(bytes) <= headroom.bytes
         }
     }
 
@@ -347,9 +345,10 @@ impl<'a> Model<'a> {
     #[inline]
     pub(super) fn used_after(&self, shift: Shift) -> [Resources; 2] {
         let given = self.load_on(shift.shard, shift.from);
-        let taken = match shift.is_transfer {
-            true => self.load(shift.shard).follower,
-            false => Resources::default(),
+        let taken = if shift.is_transfer {
+            self.load(shift.shard).follower
+        } else {
+            Resources::default()
         };
         let (source, target) = (self.broker(shift.from), self.broker(shift.to));
         [source.used + taken - given, target.used + given - taken]

@@ -146,9 +146,10 @@ pub(super) fn effect(before: &Model<'_>, after: &Model<'_>, bound: &Bound) -> Lo
         node: (at < known).then_some(layout.nodes[at].id),
         capacity: after.snapshot.brokers[at].capacity,
         before: before.brokers.get(at).map(|it| it.used).unwrap_or_default(),
-        after: match serves(&layout.nodes[at]) {
-            true => after.brokers[at].used,
-            false => Resources::default(),
+        after: if serves(&layout.nodes[at]) {
+            after.brokers[at].used
+        } else {
+            Resources::default()
         },
     });
     let copied = after.copies.iter();

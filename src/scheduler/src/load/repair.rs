@@ -97,9 +97,10 @@ impl Model<'_> {
         let layout = &self.snapshot.layout;
         let options = &layout.classes[layout.shards[shard as usize].class as usize].options;
         let is_transfer = !options.is_assignment();
-        let brokers = match is_transfer {
-            true => self.shards[shard as usize].replicas.clone(),
-            false => (0..self.brokers.len() as u32).collect(),
+        let brokers = if is_transfer {
+            self.shards[shard as usize].replicas.clone()
+        } else {
+            (0..self.brokers.len() as u32).collect()
         };
         let ranked = brokers.into_iter().filter_map(|to| {
             let shift = Shift {

@@ -170,9 +170,10 @@ fn with_room_made<'a>(
 fn replay(model: &mut Model<'_>, mut steps: Vec<Shift>, highest: u64) -> Vec<Shift> {
     steps.retain(|shift| {
         // An earlier step of the same shard may have been left out.
-        let applies = match shift.is_transfer {
-            true => model.leads(shift.shard, shift.from) && model.holds(shift.shard, shift.to),
-            false => model.holds(shift.shard, shift.from),
+        let applies = if shift.is_transfer {
+            model.leads(shift.shard, shift.from) && model.holds(shift.shard, shift.to)
+        } else {
+            model.holds(shift.shard, shift.from)
         };
         let raised = || {
             model

@@ -150,9 +150,10 @@ impl Shedder<'_, '_> {
                 continue;
             }
             let is_transfer = !pass.copies && !self.model.class(shard).is_assignment;
-            let best = match is_transfer {
-                true => self.best_transfer(shard, overload, pass),
-                false => self.best_move(shard, overload, pass),
+            let best = if is_transfer {
+                self.best_transfer(shard, overload, pass)
+            } else {
+                self.best_move(shard, overload, pass)
             };
             match best {
                 Some(shift) => {
@@ -172,9 +173,10 @@ impl Shedder<'_, '_> {
         }
         let hosted = model.broker(node).hosted.iter().copied();
         let movable = hosted.filter(|shard| {
-            let may_give = match pass.copies {
-                true => model.holds(*shard, node),
-                false => model.leads(*shard, node),
+            let may_give = if pass.copies {
+                model.holds(*shard, node)
+            } else {
+                model.leads(*shard, node)
             };
             may_give && self.is_movable[*shard as usize]
         });

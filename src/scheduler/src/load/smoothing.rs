@@ -137,9 +137,10 @@ impl Smoother {
                 smoothed.count_moves(shard.leader_epoch);
                 let has_started = smoothed.leader_epoch != shard.leader_epoch
                     || layout.restarted.contains(&shard.id);
-                smoothed.warming = match smoothed.is_known && has_started {
-                    true => WARM_UP_SAMPLES,
-                    false => smoothed.warming.saturating_sub(1),
+                smoothed.warming = if smoothed.is_known && has_started {
+                    WARM_UP_SAMPLES
+                } else {
+                    smoothed.warming.saturating_sub(1)
                 };
                 shard.current_leader.filter(|_| smoothed.warming > 0)
             });
@@ -176,9 +177,10 @@ impl Smoother {
         let load = |(shard, smoothed): (&ShardLayout, Option<&Smoothed>)| {
             let smoothed = smoothed?;
             // Whatever an owner stores stays behind when the shard moves.
-            let (size, is_sized) = match layout.is_assignment(shard) {
-                true => (0, true),
-                false => (smoothed.size, smoothed.is_sized),
+            let (size, is_sized) = if layout.is_assignment(shard) {
+                (0, true)
+            } else {
+                (smoothed.size, smoothed.is_sized)
             };
             let [leader, own] =
                 [&smoothed.leader, &smoothed.follower].map(|rates| rates.with_size(size));

@@ -142,9 +142,12 @@ impl Snapshot {
             reports: self.brokers[at].reports,
             watermark: self.highest_watermark(at),
             capacity: self.brokers[at].capacity,
-            used: Resources::from_fn(|resource| match resource.is_size() {
-                true => self.brokers[at].space(resource).used,
-                false => model.brokers[at].used[resource],
+            used: Resources::from_fn(|resource| {
+                if resource.is_size() {
+                    self.brokers[at].space(resource).used
+                } else {
+                    model.brokers[at].used[resource]
+                }
             }),
         });
         let nodes: Vec<NodeUsage> = nodes.collect();

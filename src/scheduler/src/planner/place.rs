@@ -88,9 +88,10 @@ fn quotas(
 ) -> Result<(Vec<u32>, u32), Unplaceable> {
     for (node, candidate) in nodes.iter_mut().zip(candidates) {
         // Treat a node that takes no replicas as having no room.
-        node.replicas_max = match node.takes_replicas() {
-            true => node.replicas_max.saturating_sub(candidate.replicas),
-            false => 0,
+        node.replicas_max = if node.takes_replicas() {
+            node.replicas_max.saturating_sub(candidate.replicas)
+        } else {
+            0
         };
     }
     let limits = RackLimits::new(&nodes, |_| true);

@@ -184,11 +184,11 @@ impl<'a> Planning<'a> {
             .filter(|node| self.assignment.reject_reason(query, *node).is_none())
             .min_by_key(|node| {
                 let at = *node as usize;
-                let crowd = match query.any_rack {
-                    true => self
-                        .assignment
-                        .in_rack(shard, self.assignment.node(*node).rack),
-                    false => 0,
+                let crowd = if query.any_rack {
+                    self.assignment
+                        .in_rack(shard, self.assignment.node(*node).rack)
+                } else {
+                    0
                 };
                 (
                     crowd,

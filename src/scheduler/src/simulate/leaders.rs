@@ -92,9 +92,10 @@ impl Replay<'_> {
     /// The winner of an election. Where only counts decide, it is the `planned` one, on which the later moves build.
     fn successor(&self, shard: u32, planned: Option<u32>) -> Option<u32> {
         let row = &self.shards[shard as usize];
-        let brokers = match row.options.is_assignment() {
-            true => (0..self.brokers.len() as u32).collect(),
-            false => row.isr.clone(),
+        let brokers = if row.options.is_assignment() {
+            (0..self.brokers.len() as u32).collect()
+        } else {
+            row.isr.clone()
         };
         let ranked = brokers.into_iter().filter_map(|broker| {
             let leaders = if Some(broker) == planned {

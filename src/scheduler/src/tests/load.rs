@@ -49,9 +49,10 @@ fn a_medium_shard_leaves_the_broker_of_the_hottest() {
     let mut hot = [46_000, 12_000].into_iter();
     for (id, load) in &mut fleet.loads {
         let shard = fleet.core.host.state.shard(*id).expect("a shard");
-        load.leader.requests = match shard.is_led_by(FIRST) {
-            true => hot.next().unwrap_or(0),
-            false => 480,
+        load.leader.requests = if shard.is_led_by(FIRST) {
+            hot.next().unwrap_or(0)
+        } else {
+            480
         };
     }
     fleet.run(60);
@@ -389,12 +390,13 @@ fn relief_and_drains_stop_at_the_targets_low_watermark() {
             machine.other_disk = if node.0 == 4 { 2_650 * MB } else { 2_950 * MB };
         }
         fleet.run(15);
-        match is_drain {
-            true => drop(fleet.apply(Command::Drain {
+        if is_drain {
+            drop(fleet.apply(Command::Drain {
                 node: fleet.session(FIRST).node,
                 on: true,
-            })),
-            false => fleet.machine(FIRST).other_disk = 4_500 * MB,
+            }))
+        } else {
+            fleet.machine(FIRST).other_disk = 4_500 * MB
         }
         fleet.run(120);
         assert_eq!(

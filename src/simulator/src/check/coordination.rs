@@ -139,15 +139,16 @@ impl Checker {
             length: if goes_on { streak.length + 1 } else { 1 },
         };
         let length = streak.length;
-        let (is_other, needed) = match result.is_good {
-            true => (
+        let (is_other, needed) = if result.is_good {
+            (
                 result.instance.health != Health::Healthy,
                 successes_needed(result.check, result.instance),
-            ),
-            false => (
+            )
+        } else {
+            (
                 result.instance.health != Health::Unhealthy,
                 u32::from(result.check.unhealthy_after),
-            ),
+            )
         };
         let due = (is_other && length >= needed).then_some(result.is_good);
         let found = result.found;

@@ -108,9 +108,10 @@ impl Running {
     /// Proposes a change after a random delay, like a task that is scheduled late.
     pub(super) fn propose_later(&mut self, env: &mut Env, change: Change) -> OpId {
         let op = env.invoke(Requester::Node(self.run), Request::Write(change), 0);
-        let delay = match self.rng.chance(100) {
-            true => self.rng.exponential(5 * SECOND),
-            false => self.rng.below(MILLI),
+        let delay = if self.rng.chance(100) {
+            self.rng.exponential(5 * SECOND)
+        } else {
+            self.rng.below(MILLI)
         };
         let node = self.run.node;
         env.after(1 + delay, Event::Arrive { op, node });

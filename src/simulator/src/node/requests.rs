@@ -118,9 +118,10 @@ impl Running {
         }
         let payload = encoder.finish();
         let proposed =
-            match env.has_mutant(Mutant::AllMembersRequired) && self.has_unresponsive_member() {
-                true => Err(ProposalRefused::Full),
-                false => self.core.propose(payload.clone()),
+            if env.has_mutant(Mutant::AllMembersRequired) && self.has_unresponsive_member() {
+                Err(ProposalRefused::Full)
+            } else {
+                self.core.propose(payload.clone())
             };
         match proposed {
             Ok(position) => {

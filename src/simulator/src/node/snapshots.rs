@@ -267,8 +267,9 @@ impl Running {
 
 /// Handles a staging error, such as a chunk of an abandoned transfer or a full disk. The live state is unaffected.
 fn refused(error: storage::Error) -> Result<Received, Halt> {
-    match error.is_power_loss() {
-        true => Err(error.into()),
-        false => Ok(Received::Refused),
+    if error.is_power_loss() {
+        Err(error.into())
+    } else {
+        Ok(Received::Refused)
     }
 }

@@ -354,17 +354,19 @@ impl World {
         if is_healed && self.probes.are_over() {
             return;
         }
-        let nodes = match is_healed {
-            true => self.serving(),
-            false => (0..self.nodes.len()).collect(),
+        let nodes = if is_healed {
+            self.serving()
+        } else {
+            (0..self.nodes.len()).collect()
         };
         let unique = self.env.ops.len() as u64;
         let state = &mut self.clients[client];
         let Probes { writes, reads } = self.probes;
         let writes = writes > 0 && (reads == 0 || unique.is_multiple_of(2));
-        let request = match is_healed {
-            true => state.probe(unique, writes),
-            false => state.request(unique),
+        let request = if is_healed {
+            state.probe(unique, writes)
+        } else {
+            state.request(unique)
         };
         let seen = state.seen;
         let node = *state.rng().pick(&nodes);
@@ -437,9 +439,10 @@ impl World {
             state.learn(response);
         }
         // Short think times after healing, because the probes have a deadline.
-        let think_mean = match env.healed {
-            true => env.options.think_mean.min(50 * MILLI),
-            false => env.options.think_mean,
+        let think_mean = if env.healed {
+            env.options.think_mean.min(50 * MILLI)
+        } else {
+            env.options.think_mean
         };
         let think = state.rng().exponential(think_mean);
         env.after(think, Event::ClientRequest { client });

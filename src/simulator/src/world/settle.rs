@@ -73,9 +73,10 @@ impl World {
             && self.membership_is_flushed()
             && !self.env.check.may_change_members()
             && self.next_repair().is_none();
-        let away_max = match is_settled {
-            true => (voters.len() as u64).saturating_sub(1) / 2,
-            false => 0,
+        let away_max = if is_settled {
+            (voters.len() as u64).saturating_sub(1) / 2
+        } else {
+            0
         };
         for _ in 0..self.rng.between(away_max.min(1), away_max) {
             let draw = self.rng.below(voters.len() as u64);

@@ -75,9 +75,10 @@ impl Fixture {
     /// Applies a change as `root`, or anonymously while authentication is disabled.
     fn change(&mut self, change: Change) -> Result<(), Rejection> {
         let command = machine::encode_auth(change);
-        let command = match self.shown.auth.is_enforced() {
-            true => self.as_user("root", &command),
-            false => command,
+        let command = if self.shown.auth.is_enforced() {
+            self.as_user("root", &command)
+        } else {
+            command
         };
         match self.apply(command) {
             Reply::Done => Ok(()),

@@ -62,9 +62,10 @@ fn holds<R: Read>(snapshot: &Snapshot<'_, R>, compare: &Compare) -> Result<bool>
         &mut |_: &[u8], record: &Record<'_>| {
             found = true;
             holds = holds_for(snapshot.reader, compare, record)?;
-            Ok(match holds {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
+            Ok(if holds {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
             })
         },
     )?;

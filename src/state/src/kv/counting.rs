@@ -108,9 +108,12 @@ fn visit_buckets_from<R: Read>(reader: &R, first: &[u8], visit: &mut impl Visit)
     let after = [first, &[0]].concat();
     let cursor = reader.scan(COUNT, &[], Some(&after), Order::Reverse)?;
     if let Some((start, page)) = cursor.entry() {
-        let flow = visit_page(start, page, &mut |start, keys| match start < first {
-            true => Ok(ControlFlow::Continue(())),
-            false => visit(start, keys),
+        let flow = visit_page(start, page, &mut |start, keys| {
+            if start < first {
+                Ok(ControlFlow::Continue(()))
+            } else {
+                visit(start, keys)
+            }
         })?;
         if flow.is_break() {
             return Ok(());

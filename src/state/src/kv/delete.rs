@@ -102,9 +102,10 @@ impl Writer<'_, '_> {
             snapshot.revision,
             &mut |key: &[u8], record: &Record<'_>| {
                 step.add(Bytes::copy_from_slice(key), OwnedRecord::of(record));
-                Ok(match step.is_full() {
-                    true => ControlFlow::Break(()),
-                    false => ControlFlow::Continue(()),
+                Ok(if step.is_full() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
                 })
             },
         )?;
@@ -121,9 +122,10 @@ impl Writer<'_, '_> {
         for (key, found) in &step.keys {
             let old = found.record()?;
             self.attach(key, old.lease, 0)?;
-            let replaced = match is_ahead && self.is_committed(key) {
-                true => old.replaced(),
-                false => self.retire(key, found, &old),
+            let replaced = if is_ahead && self.is_committed(key) {
+                old.replaced()
+            } else {
+                self.retire(key, found, &old)
             };
             self.batch.delete(CURRENT, key);
             self.store.cache.remove(key);

@@ -55,9 +55,10 @@ impl Event {
 
     /// The encoded `mvccpb.Event`, optionally with the previous version.
     pub fn encoded(&self, with_previous: bool) -> Bytes {
-        let slot = match with_previous && self.previous.is_some() {
-            true => &self.encoded_with_previous,
-            false => &self.encoded,
+        let slot = if with_previous && self.previous.is_some() {
+            &self.encoded_with_previous
+        } else {
+            &self.encoded
         };
         let encode = || self.to_message(with_previous).encode_to_vec().into();
         slot.get_or_init(encode).clone()

@@ -90,9 +90,10 @@ impl Touched {
     /// An upper bound that needs no read, given the size of the largest value. A deleted range has none.
     pub fn bytes_max(&self, value_max: usize) -> Option<usize> {
         let is_single = |read: &RangeRequest| read.range_end.is_empty() || read.limit == 1;
-        let returned = match self.returned.iter().all(is_single) {
-            true => self.returned.len() * value_max,
-            false => BYTES_MAX,
+        let returned = if self.returned.iter().all(is_single) {
+            self.returned.len() * value_max
+        } else {
+            BYTES_MAX
         };
         self.deleted
             .is_empty()
@@ -171,9 +172,10 @@ impl<R: Read> Walker<'_, R> {
         self.snapshot
             .walk(span, at, &mut |key: &[u8], record: &Record<'_>| {
                 self.keys_left = self.keys_left.map(|left| left.saturating_sub(1));
-                Ok(match self.keys_left != Some(0) && visit(key, record) {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
+                Ok(if self.keys_left != Some(0) && visit(key, record) {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
                 })
             })?;
         match self.keys_left {

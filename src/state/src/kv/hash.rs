@@ -42,9 +42,10 @@ pub(super) fn hash<R: Read>(
     keep_going: impl Fn() -> bool,
 ) -> std::result::Result<Option<HistoryHash>, ReadFailure> {
     let at = snapshot.resolve(revision)?;
-    let kept_at = match has_live_keys(snapshot, at)? {
-        true => at,
-        false => snapshot.compacted,
+    let kept_at = if has_live_keys(snapshot, at)? {
+        at
+    } else {
+        snapshot.compacted
     };
     let end = Position {
         main: at.saturating_add(1),
@@ -107,10 +108,7 @@ fn hashed_value<R: Read>(
         };
         return Ok((!is_compacted).then_some(tombstone));
     }
-    let at = match is_compacted {
-        true => kept_at,
-        false => position.main,
-    };
+    let at = if is_compacted { kept_at } else { position.main };
     let found = snapshot.get(change.key, at)?;
     let found = match &found {
         Some(found) if found.record()?.position() == position => found,

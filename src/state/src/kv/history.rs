@@ -78,9 +78,10 @@ impl<'r> History<'r> {
                 break;
             }
             visited();
-            match step < steps {
-                true => self.cursor.advance()?,
-                false => self.cursor.seek(&self.target)?,
+            if step < steps {
+                self.cursor.advance()?
+            } else {
+                self.cursor.seek(&self.target)?
             }
         }
         Ok(())

@@ -117,9 +117,10 @@ fn add<R: Read>(
     change: Change<'_>,
     with_previous: bool,
 ) -> Result<()> {
-    let version = match change.is_tombstone {
-        true => None,
-        false => Some(version(reader, change.key, position.main)?),
+    let version = if change.is_tombstone {
+        None
+    } else {
+        Some(version(reader, change.key, position.main)?)
     };
     let previous = match change.replaced.filter(|_| with_previous) {
         Some(replaced) => Some(past_version(reader, change.key, replaced.position.main)?),

@@ -129,9 +129,10 @@ fn is_short(branch: &Branch<'_>) -> Result<bool, ReadFailure> {
     let (mut keys, mut ranges) = (0, 0);
     each(branch, &mut |request| {
         if let Some(read) = returned_range(request) {
-            match read.range_end.is_empty() {
-                true => keys += 1,
-                false => ranges += 1,
+            if read.range_end.is_empty() {
+                keys += 1
+            } else {
+                ranges += 1
             }
         }
         Ok(())

@@ -39,9 +39,10 @@ impl Selection {
     /// Adds a key, and breaks if that exceeds the memory limit.
     fn take(&mut self, kv: KeyValue, plan: &Plan) -> ControlFlow<()> {
         self.add(kv);
-        match self.bytes > plan.bytes_max {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        if self.bytes > plan.bytes_max {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
         }
     }
 
@@ -206,9 +207,10 @@ pub(super) fn selected<R: Read>(
                 kept_bytes = selection.bytes;
             }
         }
-        match selection.kvs.len() <= plan.limit && selection.bytes > plan.bytes_max {
-            true => Ok(ControlFlow::Break(())),
-            false => Ok(ControlFlow::Continue(())),
+        if selection.kvs.len() <= plan.limit && selection.bytes > plan.bytes_max {
+            Ok(ControlFlow::Break(()))
+        } else {
+            Ok(ControlFlow::Continue(()))
         }
     })?;
     if !plan.is_sorted_by_walk() {

@@ -92,17 +92,14 @@ impl Subtotals {
             start: &next.key,
             end,
         };
-        let growth = match counted.revision <= revision {
-            true => {
-                create_delete_log
-                    .between(span, counted.revision, revision)?
-                    .growth
-            }
-            false => {
-                -create_delete_log
-                    .between(span, revision, counted.revision)?
-                    .growth
-            }
+        let growth = if counted.revision <= revision {
+            create_delete_log
+                .between(span, counted.revision, revision)?
+                .growth
+        } else {
+            -create_delete_log
+                .between(span, revision, counted.revision)?
+                .growth
         };
         Some(Suffix {
             start: next.key.clone(),

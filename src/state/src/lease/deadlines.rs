@@ -426,12 +426,13 @@ impl TrackedLease {
 #[cfg(feature = "mutants")]
 fn ignore_checkpoint(info: LeaseInfo) -> LeaseInfo {
     use crate::mutation::{Mutation, is_mutant_active};
-    match is_mutant_active(Mutation::RemainingForgotten) {
-        true => LeaseInfo {
+    if is_mutant_active(Mutation::RemainingForgotten) {
+        LeaseInfo {
             remaining_ms: 0,
             ..info
-        },
-        false => info,
+        }
+    } else {
+        info
     }
 }
 

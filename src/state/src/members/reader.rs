@@ -70,9 +70,10 @@ impl Members {
         if let Some(removed) = self.removed.get(&id) {
             // A member that never announced itself has no recorded directory.
             let is_the_member = removed.instance.is_empty() || removed.instance == instance;
-            return match is_the_member && !removed.forced {
-                true => Admission::Removed,
-                false => Admission::FormerId,
+            return if is_the_member && !removed.forced {
+                Admission::Removed
+            } else {
+                Admission::FormerId
             };
         }
         let Some(record) = self.get(id).filter(|record| !record.instance.is_empty()) else {

@@ -48,9 +48,10 @@ impl Scan {
             if group.cluster != self.cluster {
                 continue;
             }
-            let begin = match group.id == self.next.group {
-                true => self.next.number,
-                false => 0,
+            let begin = if group.id == self.next.group {
+                self.next.number
+            } else {
+                0
             };
             for (number, shard) in state.numbered_from(group.id, begin) {
                 let id = ShardId {

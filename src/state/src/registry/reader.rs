@@ -84,13 +84,13 @@ impl RegistryReader {
     pub(super) fn replace(&self, state: State) {
         let fresh = Inner::new(state);
         #[cfg(feature = "mutants")]
-        let fresh = match crate::mutation::is_mutant_active(crate::mutation::Mutation::HistoryKept)
-        {
-            true => Inner {
+        let fresh = if crate::mutation::is_mutant_active(crate::mutation::Mutation::HistoryKept) {
+            Inner {
                 history: self.inner.read().history.clone(),
                 ..fresh
-            },
-            false => fresh,
+            }
+        } else {
+            fresh
         };
         let old = std::mem::replace(&mut *self.inner.write(), fresh);
         // It may be large, so drop it after releasing the lock.

@@ -139,9 +139,10 @@ fn from_store(
             let is_decided = is_decided
                 && !crate::mutation::is_mutant_active(crate::mutation::Mutation::PreviousOfLast);
             if spec.matches_kind(is_delete) && !is_decided {
-                interest = match spec.previous {
-                    true => Interest::WithPrevious,
-                    false => Interest::Event,
+                interest = if spec.previous {
+                    Interest::WithPrevious
+                } else {
+                    Interest::Event
                 };
             }
         });

@@ -27,9 +27,10 @@ impl Keys {
     /// # Errors
     /// [`Rejection::EmptyRange`].
     pub fn new(key: Bytes, range_end: Bytes) -> Result<Keys, Rejection> {
-        let start = match key.is_empty() {
-            true => Bytes::from_static(LOWEST),
-            false => key,
+        let start = if key.is_empty() {
+            Bytes::from_static(LOWEST)
+        } else {
+            key
         };
         match &range_end[..] {
             [] => Ok(Keys::One(start)),
@@ -101,9 +102,10 @@ impl Spec {
 
     /// Whether the filters pass this kind of change.
     pub(super) fn matches_kind(&self, is_delete: bool) -> bool {
-        match is_delete {
-            true => !self.no_delete,
-            false => !self.no_put,
+        if is_delete {
+            !self.no_delete
+        } else {
+            !self.no_put
         }
     }
 

@@ -119,9 +119,10 @@ fn fault_at_any_operation_leaves_old_or_new_state() {
                 );
                 disk.crash(crash);
                 disk.heal();
-                match is_new(&disk) {
-                    true => new += 1,
-                    false => old += 1,
+                if is_new(&disk) {
+                    new += 1
+                } else {
+                    old += 1
                 }
                 assert_eq!(
                     is_new(&disk),

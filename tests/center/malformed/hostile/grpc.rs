@@ -173,15 +173,14 @@ pub async fn send_and_check(channel: &Channel, call: Call) -> Result<()> {
     ensure!(ready.is_ok(), "the connection is gone: {ready:?}");
     let path = PathAndQuery::from_static(call.path);
     let request = tonic::Request::new(call.body.clone());
-    let response = match call.path.ends_with("Pipeline") {
-        true => {
-            let requests = tonic::Request::new(tokio_stream::once(call.body.clone()));
-            match client.streaming(requests, path, Raw).await {
-                Ok(response) => response.into_inner().message().await.map(drop),
-                Err(status) => Err(status),
-            }
+    let response = if call.path.ends_with("Pipeline") {
+        let requests = tonic::Request::new(tokio_stream::once(call.body.clone()));
+        match client.streaming(requests, path, Raw).await {
+            Ok(response) => response.into_inner().message().await.map(drop),
+            Err(status) => Err(status),
         }
-        false => client.unary(request, path, Raw).await.map(drop),
+    } else {
+        client.unary(request, path, Raw).await.map(drop)
     };
     accept(&call, response)
 }

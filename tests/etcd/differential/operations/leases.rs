@@ -45,9 +45,10 @@ pub fn next(random: &mut Random) -> LeaseOperation {
     let id = *random.pick(&IDS);
     match random.below(10) {
         0..4 => {
-            let ttl = match random.one_in(8) {
-                true => 9_000_000_001,
-                false => (TTL_MIN + random.below(9)) as i64,
+            let ttl = if random.one_in(8) {
+                9_000_000_001
+            } else {
+                (TTL_MIN + random.below(9)) as i64
             };
             LeaseOperation::Grant(LeaseGrantRequest { ttl, id })
         }

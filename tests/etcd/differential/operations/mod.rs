@@ -214,9 +214,10 @@ impl Generator {
         PutRequest {
             key: self.key(),
             value: if bare { Bytes::new() } else { self.value() },
-            lease: match self.random.one_in(8) {
-                true => *self.random.pick(&leases::IDS),
-                false => 0,
+            lease: if self.random.one_in(8) {
+                *self.random.pick(&leases::IDS)
+            } else {
+                0
             },
             prev_kv: self.random.one_in(3),
             ignore_value,
@@ -227,9 +228,12 @@ impl Generator {
     fn range(&mut self, newest: i64) -> RangeRequest {
         let key = self.key();
         let range_end = self.range_end(&key);
-        let bound = |random: &mut Random, rarely: u64| match random.one_in(rarely) {
-            true => newest - random.below(40) as i64,
-            false => 0,
+        let bound = |random: &mut Random, rarely: u64| {
+            if random.one_in(rarely) {
+                newest - random.below(40) as i64
+            } else {
+                0
+            }
         };
         let (min_mod, max_mod) = (bound(&mut self.random, 8), bound(&mut self.random, 8));
         let (min_create, max_create) = (bound(&mut self.random, 8), bound(&mut self.random, 8));
@@ -290,12 +294,13 @@ impl Generator {
     /// transaction and changes the key twice in one revision, while this server rejects it.
     fn closed_delete(&mut self) -> DeleteRangeRequest {
         let delete = self.delete();
-        match delete.range_end == "\0" {
-            true => DeleteRangeRequest {
+        if delete.range_end == "\0" {
+            DeleteRangeRequest {
                 range_end: Bytes::new(),
                 ..delete
-            },
-            false => delete,
+            }
+        } else {
+            delete
         }
     }
 

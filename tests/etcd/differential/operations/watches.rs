@@ -195,14 +195,14 @@ impl Watches {
             ..WatchCreateRequest::default()
         };
         let is_readable = start == 0 || start > self.compacted;
-        let expected: Vec<Event> = match is_readable {
-            true => self
-                .log
+        let expected: Vec<Event> = if is_readable {
+            self.log
                 .iter()
                 .filter(|event| should_deliver(&create, event))
                 .cloned()
-                .collect(),
-            false => Vec::new(),
+                .collect()
+        } else {
+            Vec::new()
         };
         let count = if is_readable {
             expected.len()

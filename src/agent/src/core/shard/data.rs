@@ -27,9 +27,10 @@ impl Step<'_> {
             return !is_due;
         }
         if self.may_retry(None) {
-            match assignment.record.is_replicated {
-                true => self.inspect(assignment),
-                false => self.store(assignment.record.clone()),
+            if assignment.record.is_replicated {
+                self.inspect(assignment)
+            } else {
+                self.store(assignment.record.clone())
             }
         }
         false

@@ -45,14 +45,15 @@ impl Step<'_> {
             }
         }
         let attempt = self.attempt(goal.kind(), goal);
-        match self
+        if self
             .shard
             .following
             .as_mut()
             .is_some_and(Following::take_offline_request)
         {
-            true => self.go_offline(attempt),
-            false => self.run_hook(attempt),
+            self.go_offline(attempt)
+        } else {
+            self.run_hook(attempt)
         }
     }
 

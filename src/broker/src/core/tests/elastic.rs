@@ -136,12 +136,13 @@ impl World {
             children: 1 + u32::from(open.len() < OPEN_MAX && self.random.one_in(2)),
             reason: String::new(),
         };
-        let command = match self.random.one_in(6) {
-            true => Command::DeleteShard(
+        let command = if self.random.one_in(6) {
+            Command::DeleteShard(
                 shard_id(self.random.below(state.next_number(GROUP).into()) as u32),
                 None,
-            ),
-            false => Command::Reshard(GROUP, change, None),
+            )
+        } else {
+            Command::Reshard(GROUP, change, None)
         };
         self.center.apply(command);
     }

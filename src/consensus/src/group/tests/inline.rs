@@ -12,9 +12,12 @@ fn is_apply_thread() -> bool {
 #[tokio::test]
 async fn driver_applies_only_quick_commands_and_its_failure_is_fatal() {
     let (_disk, mut node) = ready().await;
-    *node.probe.on_apply.lock().unwrap() = Some(Box::new(|_| match is_apply_thread() {
-        true => Ok(()),
-        false => Err(MachineError::Command("on the driver".into())),
+    *node.probe.on_apply.lock().unwrap() = Some(Box::new(|_| {
+        if is_apply_thread() {
+            Ok(())
+        } else {
+            Err(MachineError::Command("on the driver".into()))
+        }
     }));
     for command in ["slow".to_owned(), "quick".repeat(10_000)]
         .iter()

@@ -160,9 +160,10 @@ async fn restrict(
 ) -> Result<Json<Access>, ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
     let Access { restricted } = json_body::parse(&body, HINT_ACCESS)?;
-    let what = match restricted {
-        true => "enable authentication",
-        false => "disable authentication",
+    let what = if restricted {
+        "enable authentication"
+    } else {
+        "disable authentication"
     };
     shared
         .change_users(what, Change::Enable(restricted))

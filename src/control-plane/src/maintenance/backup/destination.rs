@@ -73,9 +73,10 @@ fn check_vacant(path: &Path, own: Option<&OsStr>) -> Result<bool, RestoreError> 
 
 fn parent(path: &Path) -> &Path {
     let parent = path.parent().unwrap_or(path);
-    match parent.as_os_str().is_empty() {
-        true => Path::new("."),
-        false => parent,
+    if parent.as_os_str().is_empty() {
+        Path::new(".")
+    } else {
+        parent
     }
 }
 

@@ -67,9 +67,10 @@ impl Header {
     fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Header, FileError> {
         if bytes[..MAGIC.len()] != *MAGIC {
             let is_etcds = bytes[ETCD_MAGIC_AT..].starts_with(&ETCD_MAGIC);
-            return Err(match is_etcds {
-                true => FileError::Etcd,
-                false => FileError::Other,
+            return Err(if is_etcds {
+                FileError::Etcd
+            } else {
+                FileError::Other
             });
         }
         let number = |index: usize| {

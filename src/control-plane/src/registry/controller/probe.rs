@@ -95,9 +95,10 @@ async fn http_get(
         .map_err(|error| format!("GET {path}: {error}"))?
         .status()
         .as_u16();
-    match status == expected {
-        true => Ok(format!("GET {path}: {status}")),
-        false => Err(format!("GET {path}: {status}, not {expected}")),
+    if status == expected {
+        Ok(format!("GET {path}: {status}"))
+    } else {
+        Err(format!("GET {path}: {status}, not {expected}"))
     }
 }
 

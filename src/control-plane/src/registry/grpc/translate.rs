@@ -86,11 +86,12 @@ pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, Servic
 fn identity_from(identity: wire::Identity) -> Result<Identity, ServiceError> {
     let incarnation = incarnation_from(&identity.incarnation)?;
     let client_address = || Caller::current()?.client.address;
-    let address = match identity.address.is_empty() && incarnation != 0 {
-        true => client_address().map_or_else(String::new, |client_address| {
+    let address = if identity.address.is_empty() && incarnation != 0 {
+        client_address().map_or_else(String::new, |client_address| {
             client_address.ip().to_string()
-        }),
-        false => identity.address,
+        })
+    } else {
+        identity.address
     };
     Ok(Identity {
         address,

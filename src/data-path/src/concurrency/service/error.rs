@@ -44,11 +44,10 @@ impl QueueError {
                 | ServiceError::TooLarge
         );
         let status = failure.into_etcd_status();
-        match is_refusal {
-            true => {
-                Status::with_metadata(Code::Unknown, status.message(), status.metadata().clone())
-            }
-            false => status,
+        if is_refusal {
+            Status::with_metadata(Code::Unknown, status.message(), status.metadata().clone())
+        } else {
+            status
         }
     }
 }

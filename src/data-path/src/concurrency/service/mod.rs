@@ -103,12 +103,11 @@ impl ConcurrencyService {
         if entry.is_new {
             cleanup.delete(&entry);
         }
-        let revision = match entry.is_alone {
-            true => entry.revision,
-            false => {
-                self.wait_for_predecessors(&entry, &mut cleanup, deadline)
-                    .await?
-            }
+        let revision = if entry.is_alone {
+            entry.revision
+        } else {
+            self.wait_for_predecessors(&entry, &mut cleanup, deadline)
+                .await?
         };
         Ok(QueueHead {
             key: entry.key,
@@ -233,9 +232,10 @@ impl ConcurrencyService {
         let [own, ahead] = ranges(reply)
             .ok_or_else(|| ServiceError::internal("the transaction has an unexpected reply"))?;
         let is_there = own.kvs.first().map(|own| own.create_revision) == Some(entry.created);
-        match is_there {
-            true => Ok((revision, ahead.kvs.into_iter().next().map(|kv| kv.key))),
-            false => Err(QueueError::EntryLost),
+        if is_there {
+            Ok((revision, ahead.kvs.into_iter().next().map(|kv| kv.key)))
+        } else {
+            Err(QueueError::EntryLost)
         }
     }
 

@@ -190,9 +190,10 @@ async fn get(
     let mut found = shared.service.get_key(request, deadline).await?;
     let item = found.kvs.pop().ok_or_else(json::key_not_found)?;
     let tag = condition::etag(item.mod_revision);
-    Ok(match raw {
-        true => (tag, json::raw(item)).into_response(),
-        false => (tag, Json(KeyValue::with_lease(item, false))).into_response(),
+    Ok(if raw {
+        (tag, json::raw(item)).into_response()
+    } else {
+        (tag, Json(KeyValue::with_lease(item, false))).into_response()
     })
 }
 
@@ -263,9 +264,10 @@ async fn delete_prefix(
     let query = Query::parse(&uri, &[PREFIX, ALL])?;
     let prefix = query.bytes(PREFIX).unwrap_or_default().to_vec();
     if prefix.is_empty() != query.flag(ALL)? {
-        let message = match prefix.is_empty() {
-            true => "the prefix is missing or empty, which would delete every key",
-            false => "both prefix and all are given",
+        let message = if prefix.is_empty() {
+            "the prefix is missing or empty, which would delete every key"
+        } else {
+            "both prefix and all are given"
         };
         let hint = "give a ?prefix= that is not empty, or ?all=true to delete every key";
         return Err(ApiError::bad_request(message, hint));

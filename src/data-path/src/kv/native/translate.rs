@@ -197,9 +197,10 @@ pub(super) fn list_response(page: kv::Page) -> ListPrefixResponse {
 /// Key and range end of all keys that start with `prefix`.
 pub fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
     let end = prefix_end(&prefix);
-    match prefix.is_empty() {
-        true => (Bytes::from_static(b"\0"), end),
-        false => (prefix, end),
+    if prefix.is_empty() {
+        (Bytes::from_static(b"\0"), end)
+    } else {
+        (prefix, end)
     }
 }
 

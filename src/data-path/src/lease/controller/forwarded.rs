@@ -49,9 +49,10 @@ impl Leases {
             let response = match LeasesAsked::decode(encoded) {
                 Ok(request) if request.ids.len() <= IDS_MAX => {
                     let lives = async {
-                        match request.renew {
-                            true => self.renew(&request.ids).await,
-                            false => self.lives(&request.ids).await,
+                        if request.renew {
+                            self.renew(&request.ids).await
+                        } else {
+                            self.lives(&request.ids).await
                         }
                     };
                     timeout(RESPONSE_TIMEOUT, lives).await

@@ -131,9 +131,10 @@ impl<'de> DeserializeSeed<'de> for FieldSeed<'_> {
     type Value = Option<Vec<u8>>;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Self::Value, D::Error> {
-        match self.0.is_list() {
-            true => json.deserialize_any(self),
-            false => ElementSeed(self.0).deserialize(json),
+        if self.0.is_list() {
+            json.deserialize_any(self)
+        } else {
+            ElementSeed(self.0).deserialize(json)
         }
     }
 }

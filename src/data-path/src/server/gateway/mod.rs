@@ -90,12 +90,11 @@ impl Gateway {
             Ok(visit) => visit,
             Err(foreign) => return self.reject(ErrorResponse::cross_origin(&foreign)),
         };
-        let mut response = match visit.is_preflight() {
-            true => no_content(),
-            false => {
-                let result = self.call(dispatch, request).await;
-                result.unwrap_or_else(|error| self.reject(error))
-            }
+        let mut response = if visit.is_preflight() {
+            no_content()
+        } else {
+            let result = self.call(dispatch, request).await;
+            result.unwrap_or_else(|error| self.reject(error))
         };
         visit.add_cors_headers(&mut response);
         response

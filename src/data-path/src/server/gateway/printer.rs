@@ -81,9 +81,10 @@ impl JsonPrinter {
             json.push(before);
             json.extend_from_slice(format!("\"{}\":", field.name()).as_bytes());
             self.0.push(Step::Fields(message, fields, b','));
-            self.0.push(match field.is_list() {
-                true => Step::List(inner, encoded, b'['),
-                false => Step::Message(inner, content(encoded)?),
+            self.0.push(if field.is_list() {
+                Step::List(inner, encoded, b'[')
+            } else {
+                Step::Message(inner, content(encoded)?)
             });
             return Ok(());
         }

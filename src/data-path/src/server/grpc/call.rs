@@ -44,9 +44,10 @@ impl Call {
         let call = Call::begin(frontend, rpc, &request)?;
         let is_refused =
             requires_leader(request.metadata()) && frontend.raft.handle.status().leader.is_none();
-        match is_refused {
-            true => Err(call.reject(ServiceError::NoLeader.into_etcd_status())),
-            false => Ok((call, request.into_inner())),
+        if is_refused {
+            Err(call.reject(ServiceError::NoLeader.into_etcd_status()))
+        } else {
+            Ok((call, request.into_inner()))
         }
     }
 
@@ -87,9 +88,10 @@ impl Call {
         if let Err(failure) = frontend.raft.check_integrity()
             && !ADMINISTRATION.contains(&rpc.service())
         {
-            return Err(call.reject(match rpc.service().starts_with("placement.") {
-                true => failure.into_native_status(),
-                false => failure.into_etcd_status(),
+            return Err(call.reject(if rpc.service().starts_with("placement.") {
+                failure.into_native_status()
+            } else {
+                failure.into_etcd_status()
             }));
         }
         match frontend.raft.reauthorize() {
@@ -173,9 +175,10 @@ impl Call {
     pub fn end(&mut self, code: Code) {
         if !std::mem::replace(&mut self.finished, true) {
             // A panic drops the call while unwinding, which would otherwise count as a cancellation.
-            let code = match std::thread::panicking() {
-                true => Code::Internal,
-                false => code,
+            let code = if std::thread::panicking() {
+                Code::Internal
+            } else {
+                code
             };
             self.frontend
                 .metrics

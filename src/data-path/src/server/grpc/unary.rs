@@ -99,9 +99,10 @@ where
     let first = body.frame().await;
     let message = whole_message(&first);
     // The end of the request often arrives in a separate frame.
-    let second = match message.is_some() && !body.is_end_stream() {
-        true => body.frame().await,
-        false => None,
+    let second = if message.is_some() && !body.is_end_stream() {
+        body.frame().await
+    } else {
+        None
     };
     let Some(message) = message.filter(|_| is_end(&second)) else {
         own_task().await;

@@ -124,9 +124,10 @@ fn rejection(failure: ServiceError, is_script: bool) -> Response {
     let needs_challenge = !matches!(failure, ServiceError::Auth(Rejection::PermissionDenied));
     let mut response = ApiError::from(failure).into_response();
     if needs_challenge && response.status() == StatusCode::UNAUTHORIZED {
-        let scheme = match is_script {
-            true => "Bearer realm=\"placement-center\"",
-            false => "Basic realm=\"placement-center\"",
+        let scheme = if is_script {
+            "Bearer realm=\"placement-center\""
+        } else {
+            "Basic realm=\"placement-center\""
         };
         let scheme = HeaderValue::from_static(scheme);
         response

@@ -93,9 +93,10 @@ pub async fn guard(State(limits): State<Limits>, mut request: Request, next: Nex
     let overtime = TimeoutExtension::default();
     request.extensions_mut().insert(overtime.clone());
     let timeout = overtime.over(limits.timeout * WHOLE_REQUEST_FACTOR);
-    let mut response = match declared_too_large(&request, limits.body_bytes_max) {
-        true => ApiError::body_too_large(limits.body_bytes_max).into_response(),
-        false => bounded(&limits, writes, &route, next.run(request), timeout).await,
+    let mut response = if declared_too_large(&request, limits.body_bytes_max) {
+        ApiError::body_too_large(limits.body_bytes_max).into_response()
+    } else {
+        bounded(&limits, writes, &route, next.run(request), timeout).await
     };
     if writes && response.status().is_client_error() {
         // A handler that started a write has already set the outcome.

@@ -27,9 +27,10 @@ pub(super) async fn check_origin(
             return refused.with_outcome(Outcome::NotApplied).into_response();
         }
     };
-    let mut response = match visit.is_preflight() {
-        true => StatusCode::NO_CONTENT.into_response(),
-        false => next.run(request).await,
+    let mut response = if visit.is_preflight() {
+        StatusCode::NO_CONTENT.into_response()
+    } else {
+        next.run(request).await
     };
     visit.add_cors_headers(&mut response);
     response

@@ -31,9 +31,10 @@ fn cross_site_writes_are_rejected() {
     ];
     let origins = Origins::default();
     for (given, is_own) in cases {
-        let expected = match is_own {
-            true => Ok(Cors::NotNeeded),
-            false => Err(OriginError::Page),
+        let expected = if is_own {
+            Ok(Cors::NotNeeded)
+        } else {
+            Err(OriginError::Page)
         };
         assert_eq!(check(&origins, Method::POST, given), expected, "{given:?}");
         let reading = check(&origins, Method::GET, given);

@@ -96,9 +96,10 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
         .iter()
         .find(|id| state.shard(**id).is_some_and(|it| it.leader.is_none()));
     let leaderless = leaderless.map(|id| {
-        let first_step = match waits_for_room(id) {
-            true => "add a worker, raise the workers' caps",
-            false => "start the brokers that are down",
+        let first_step = if waits_for_room(id) {
+            "add a worker, raise the workers' caps"
+        } else {
+            "start the brokers that are down"
         };
         (
             format!("{} has no leader", shard_name(state, *id)),

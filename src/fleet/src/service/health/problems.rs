@@ -34,11 +34,10 @@ pub(super) fn find(
     let has_unreachable = state
         .suspects(cluster)
         .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable);
-    let below_min_isr = match state.nodes(cluster).any(|broker| broker.is_asynchronous) {
-        true => {
-            "refuse writes, or take them with too few copies: fewer than min ISR replicas are in sync"
-        }
-        false => "refuse writes: fewer than min ISR replicas are in sync",
+    let below_min_isr = if state.nodes(cluster).any(|broker| broker.is_asynchronous) {
+        "refuse writes, or take them with too few copies: fewer than min ISR replicas are in sync"
+    } else {
+        "refuse writes: fewer than min ISR replicas are in sync"
     };
     let may_lead_unseen = state.nodes(cluster).any(|broker| {
         broker.labels.others.contains_key(FAILSAFE_LABEL) && outages.failed.contains(&broker.id)

@@ -417,9 +417,10 @@ async fn timed_out_operation_does_not_end_the_stream() {
         };
         late += 1;
         let is_write = number % 2 == 0;
-        let (outcome, code) = match is_write {
-            true => (Outcome::Unknown, Code::DeadlineExceeded),
-            false => (Outcome::NotApplied, Code::Unavailable),
+        let (outcome, code) = if is_write {
+            (Outcome::Unknown, Code::DeadlineExceeded)
+        } else {
+            (Outcome::NotApplied, Code::Unavailable)
         };
         assert_eq!(
             (error.outcome(), Code::from_i32(error.code)),

@@ -119,9 +119,10 @@ struct IsolatedAdmin {
 
 impl Admin for IsolatedAdmin {
     fn members(&self) -> AdminFuture<'_, MembersView> {
-        match self.is_alone.load(Relaxed) {
-            true => Box::pin(std::future::ready(Err(AdminError::NoLeader))),
-            false => self.cluster.members(),
+        if self.is_alone.load(Relaxed) {
+            Box::pin(std::future::ready(Err(AdminError::NoLeader)))
+        } else {
+            self.cluster.members()
         }
     }
 

@@ -16,9 +16,10 @@ pub(super) fn seal(items: Batch) -> wire::Batch {
 
 /// Verifies the checksum.
 pub(super) fn verify(batch: wire::Batch) -> io::Result<Batch> {
-    match checksum(&batch.items) == batch.checksum {
-        true => Ok(batch.items),
-        false => Err(malformed("batch checksum mismatch")),
+    if checksum(&batch.items) == batch.checksum {
+        Ok(batch.items)
+    } else {
+        Err(malformed("batch checksum mismatch"))
     }
 }
 

@@ -210,9 +210,10 @@ async fn silence(http2: Http2, keepalive: Option<Duration>) -> io::Error {
     while silent < SILENT_INTERVALS_MAX {
         let before = http2.meter.received();
         sleep(interval).await;
-        silent = match http2.meter.received() == before {
-            true => silent + 1,
-            false => 0,
+        silent = if http2.meter.received() == before {
+            silent + 1
+        } else {
+            0
         };
     }
     let reason = format!("the member sent nothing for {:?}", interval * silent);

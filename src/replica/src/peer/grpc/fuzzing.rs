@@ -36,9 +36,10 @@ const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCAL
 pub(in crate::peer) async fn run(port: &Arc<Port>, is_raw: bool, input: &[u8]) {
     static STANDARD: OnceCell<StandardServices> = OnceCell::const_new();
     let standard = STANDARD.get_or_init(StandardServices::new).await;
-    let frames = match is_raw {
-        true => vec![input.to_vec()],
-        false => pieces(input).filter_map(frame).take(FRAMES_MAX).collect(),
+    let frames = if is_raw {
+        vec![input.to_vec()]
+    } else {
+        pieces(input).filter_map(frame).take(FRAMES_MAX).collect()
     };
     let (near, far) = duplex(PIPE_BYTES);
     let start = [PREFACE, &EMPTY_SETTINGS].concat();

@@ -89,8 +89,9 @@ where
         },
         () = service.expired() => handshake::timed_out(),
     };
-    match was_used.load(Ordering::Relaxed) {
-        true => Ok(()),
-        false => Err(error),
+    if was_used.load(Ordering::Relaxed) {
+        Ok(())
+    } else {
+        Err(error)
     }
 }

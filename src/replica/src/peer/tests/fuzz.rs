@@ -131,9 +131,10 @@ struct Node {
 /// A node whose clock stands still unless `ticks`: it never campaigns by itself.
 fn start(id: u64, founders: &[u64], disk: &MemoryDisk, wires: &Wires, ticks: bool) -> Node {
     let hours = Duration::from_secs(36_000);
-    let (heartbeat, election) = match ticks {
-        true => (Duration::from_millis(10), Duration::from_millis(100)),
-        false => (hours, hours * 10),
+    let (heartbeat, election) = if ticks {
+        (Duration::from_millis(10), Duration::from_millis(100))
+    } else {
+        (hours, hours * 10)
     };
     let config = Config {
         node_id: id,

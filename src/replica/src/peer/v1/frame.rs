@@ -52,9 +52,10 @@ where
 {
     let (mut head, mut body) = (BytesMut::new(), BytesMut::new());
     if !fill(stream, &mut head, HEAD_BYTES).await? {
-        return match head.is_empty() {
-            true => Ok(None),
-            false => Err(io::ErrorKind::UnexpectedEof.into()),
+        return if head.is_empty() {
+            Ok(None)
+        } else {
+            Err(io::ErrorKind::UnexpectedEof.into())
         };
     }
     let (length, sum) = split_head(&head);

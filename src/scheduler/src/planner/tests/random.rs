@@ -192,10 +192,7 @@ proptest! {
         let candidates: Vec<NodeForGroup> = nodes.iter().zip(loads).map(candidate).collect();
         let racks = if strict { Racks::Strict } else { Racks::Preferred };
         let group = GroupToPlace { shards, replicas, racks, seed };
-        let room = |candidate: &NodeForGroup| match candidate.node.takes_replicas() {
-            true => candidate.node.replicas_max.saturating_sub(candidate.replicas),
-            false => 0,
-        };
+        let room = |candidate: &NodeForGroup| if candidate.node.takes_replicas() { candidate.node.replicas_max.saturating_sub(candidate.replicas) } else { 0 };
         let open = candidates.iter().map(|candidate| NodeInput { replicas_max: room(candidate), ..candidate.node });
         let open: Vec<NodeInput> = open.collect();
         let most = RackLimits::new(&open, |_| true).most(replicas);

@@ -64,9 +64,10 @@ impl Observer {
             self.check_progress(fleet)?;
         }
         let is_calm = fleet.now > self.last_event.max(self.active) + 90_000;
-        match is_calm && fleet.now.is_multiple_of(30_000) {
-            true => check_bound(fleet, fleet.peak()),
-            false => Ok(()),
+        if is_calm && fleet.now.is_multiple_of(30_000) {
+            check_bound(fleet, fleet.peak())
+        } else {
+            Ok(())
         }
     }
 
@@ -193,9 +194,10 @@ pub(super) fn check_settled(fleet: &Fleet, stopped: Millis) -> Result<(), String
         );
     }
     let is_known = |node| fleet.is_open(node) || fleet.machines[&node].process == Process::Dead;
-    match fleet.machines.keys().copied().all(is_known) {
-        true => check_bound(fleet, reached),
-        false => Ok(()),
+    if fleet.machines.keys().copied().all(is_known) {
+        check_bound(fleet, reached)
+    } else {
+        Ok(())
     }
 }
 

@@ -18,9 +18,10 @@ fn with_a_hot_shard() -> (Fleet, NodeId) {
 fn the_hottest_broker_inherits_nothing_when_another_one_leaves() {
     for is_drain in [false, true] {
         let (mut fleet, other) = with_a_hot_shard();
-        match is_drain {
-            true => fleet.drain(other, true),
-            false => fleet.machine(other).process = Process::Dead,
+        if is_drain {
+            fleet.drain(other, true)
+        } else {
+            fleet.machine(other).process = Process::Dead
         }
         for _ in 0..60 {
             fleet.run(1);

@@ -240,9 +240,10 @@ impl Fleet {
         for (id, load) in &self.loads {
             let shard = self.state.shard(*id).expect("a shard");
             for Slot { node, role, .. } in shard.slots() {
-                let mut load = match shard.is_led_by(*node) {
-                    true => load.leader,
-                    false => load.follower,
+                let mut load = if shard.is_led_by(*node) {
+                    load.leader
+                } else {
+                    load.follower
                 };
                 if *role == Role::Learner {
                     let seconds = self.copied.get(&(*id, *node)).copied().unwrap_or(0);

@@ -101,9 +101,10 @@ impl World {
                 Command::SetWatermark(key(node.0), watermarks[usize::from(b % 3)])
             }
         };
-        match b.is_multiple_of(5) {
-            true => self.wire.push(command),
-            false => drop(self.apply(command)),
+        if b.is_multiple_of(5) {
+            self.wire.push(command)
+        } else {
+            drop(self.apply(command))
         }
     }
 

@@ -166,16 +166,17 @@ fn transaction(rng: &mut Random) -> TxnRequest {
         }
         let key = keys.swap_remove(rng.below(keys.len() as u64) as usize);
         let key = Bytes::copy_from_slice(key);
-        operations.push(op(match rng.chance(700) {
-            true => Request::RequestPut(PutRequest {
+        operations.push(op(if rng.chance(700) {
+            Request::RequestPut(PutRequest {
                 key,
                 value: vec![b'v'; rng.below(VALUE_BYTES_MAX) as usize].into(),
                 ..PutRequest::default()
-            }),
-            false => Request::RequestDeleteRange(DeleteRangeRequest {
+            })
+        } else {
+            Request::RequestDeleteRange(DeleteRangeRequest {
                 key,
                 ..DeleteRangeRequest::default()
-            }),
+            })
         }));
     }
     TxnRequest {

@@ -62,12 +62,11 @@ fn large_delete_writes_history_ahead_of_commit() {
     let all: Vec<Bytes> = (0..KEYS).map(key).collect();
     for by_name in [false, true] {
         let mut fixture = filled().crash_during(|store, leases, batch| {
-            let is_deleted = match by_name {
-                true => store.delete_keys(&all, leases, batch).is_ok(),
-                false => {
-                    let deleted = store.delete_range(&delete(b"k", b"l"), leases, batch);
-                    deleted.expect("a delete").is_ok()
-                }
+            let is_deleted = if by_name {
+                store.delete_keys(&all, leases, batch).is_ok()
+            } else {
+                let deleted = store.delete_range(&delete(b"k", b"l"), leases, batch);
+                deleted.expect("a delete").is_ok()
             };
             assert!(is_deleted);
         });

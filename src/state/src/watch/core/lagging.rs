@@ -154,9 +154,10 @@ impl Core {
         }
         watcher.next = watcher.next.max(read.upto + 1);
         watcher.group_max = self.tuning.group_max;
-        match watcher.next > self.distributed {
-            true => self.set_state(id, SyncState::Synced),
-            false => self.fall_behind(id),
+        if watcher.next > self.distributed {
+            self.set_state(id, SyncState::Synced)
+        } else {
+            self.fall_behind(id)
         }
     }
 

@@ -70,9 +70,10 @@ impl Core {
                 {
                     continue;
                 }
-                match list_watchers.watchers.len() < limit {
-                    true => list_watchers.watchers.push(view),
-                    false => list_watchers.more = true,
+                if list_watchers.watchers.len() < limit {
+                    list_watchers.watchers.push(view)
+                } else {
+                    list_watchers.more = true
                 }
             }
         }

@@ -163,9 +163,10 @@ impl RouteDoc {
 
     /// A response described only by its media type.
     pub fn returns_any(mut self, status: u16, media_type: &'static str) -> RouteDoc {
-        let schema = match media_type.starts_with("text/") {
-            true => json!({ "type": "string" }),
-            false => json!({}),
+        let schema = if media_type.starts_with("text/") {
+            json!({ "type": "string" })
+        } else {
+            json!({})
         };
         self.responses.push((status, media_type, schema));
         self

@@ -109,9 +109,10 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         about: RouteDoc,
     ) -> Api<S> {
         let is_conditional = about.takes_condition() || method == Method::GET;
-        let handler = match is_conditional {
-            true => handler,
-            false => handler.layer(from_fn(condition::refuse)),
+        let handler = if is_conditional {
+            handler
+        } else {
+            handler.layer(from_fn(condition::refuse))
         };
         self.router = self.router.route(path, handler);
         self.operations.push(Operation {
