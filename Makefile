@@ -18,7 +18,8 @@ RUN_FLAGS := $(FLAGS)
 BINARIES := $(TARGET_DIR)/release
 else
 QUICK := $(FLAGS) --config .config/quick.toml --config 'build.build-dir="$(TARGET_DIR)"'
-RUN_FLAGS := $(QUICK) --target-dir "$(TARGET_DIR)/quick"
+# The simulator needs these features. They do nothing unless a test plants a mutant.
+RUN_FLAGS := $(QUICK) --features consensus/mutants,state/mutants --target-dir "$(TARGET_DIR)/quick"
 BINARIES := $(TARGET_DIR)/quick/release
 endif
 # The commits of the releases, oldest first.
@@ -157,6 +158,7 @@ python-stubs:
 test-tools: needs-test python-stubs test-programs
 	@bin/cargo-tool.sh "$(TOOLS)" nextest
 
+test: export PLACEMENT_TEST_SMALL_WAL = 1
 test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
 	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet $(filter-out -%,$(ARGS))) \
 	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \

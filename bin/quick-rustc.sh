@@ -6,7 +6,6 @@ set -euo pipefail
 [[ " $* " == *" --test "* ]] || exec "$@"
 case $CARGO_PKG_NAME in
   # Their tests are all computation.
-  consensus | placement-broker | scheduler | storage) level=1 ;;
-  *) level=0 ;;
+  consensus | placement-broker | scheduler | storage) exec "$@" -C opt-level=s ;;
+  *) exec "$@" -C opt-level=0 -C debug-assertions ;;
 esac
-exec "$@" -C opt-level=$level -C debug-assertions

@@ -9,8 +9,8 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-# The Rust tests run at the same time, and take longer.
-MODULES_PER_CPU = 1
+# The Rust tests run at the same time, and take about as long.
+MODULES_PER_CPU = 2
 
 
 def run(module: Path) -> subprocess.CompletedProcess[str]:

@@ -1,4 +1,4 @@
-//! Mutants of the core for the simulator's tests; each disables one safeguard. Not compiled into the product. The
+//! Mutants of the core for the simulator's tests; each disables one safeguard. Not compiled into a package. The
 //! active mutant is thread-local.
 
 use super::{Effects, Message};

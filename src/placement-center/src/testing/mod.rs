@@ -179,15 +179,7 @@ impl Fixture {
             state,
             published,
             peers: Requester::default(),
-            identity: Identity {
-                cluster_id: CLUSTER_ID,
-                node_id: NODE_ID,
-                alias: "seven".to_owned(),
-                cluster_name: "test".to_owned(),
-                client_urls: vec!["http://c:1".to_owned()],
-                peer_urls: vec!["http://p:1".to_owned()],
-                peer_scheme: "http",
-            },
+            identity: identity(),
             limits: options.limits,
             quota_bytes: options.quota_bytes,
             leader_wait: TEST_TIMEOUT,
@@ -315,6 +307,18 @@ impl Fixture {
     pub(crate) async fn stop_group(self) -> (Services, JoinSet<()>) {
         bounded(self.group.shutdown(TEST_TIMEOUT)).await.unwrap();
         (self.services, self.server)
+    }
+}
+
+fn identity() -> Identity {
+    Identity {
+        cluster_id: CLUSTER_ID,
+        node_id: NODE_ID,
+        alias: "seven".to_owned(),
+        cluster_name: "test".to_owned(),
+        client_urls: vec!["http://c:1".to_owned()],
+        peer_urls: vec!["http://p:1".to_owned()],
+        peer_scheme: "http",
     }
 }
 

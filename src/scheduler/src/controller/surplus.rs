@@ -1,5 +1,5 @@
-//! A surplus replica may have the last readable copy of a record. It stays until a leader of the broker library has read
-//! its own log. A move needs no such check, because its copy reads that log.
+//! A surplus replica may have the last readable copy of a record. It stays until a leader of the broker library has
+//! read its own log. A move needs no such check, because its copy reads that log.
 
 use super::readiness::{ShardReports, ShardState};
 use crate::entity::*;

@@ -5,7 +5,7 @@ mod blobs;
 mod compaction;
 
 use super::rocks_options::{
-    LOG_WRITE_BUFFER_BYTES, Profile, RECYCLED_LOG_FILES, database_options, family_options,
+    Profile, RECYCLED_LOG_FILES, database_options, family_options, log_write_buffer_bytes,
 };
 use super::{Cache, Change, Changes, Durability};
 use crate::error::EngineError;
@@ -127,7 +127,7 @@ impl RocksEngine {
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         for _ in 0..RECYCLED_LOG_FILES {
-            for _ in 0..LOG_WRITE_BUFFER_BYTES / FILLER_BYTES {
+            for _ in 0..log_write_buffer_bytes() / FILLER_BYTES {
                 // Log data goes only to the WAL, so it takes no memory.
                 let mut batch = WriteBatch::default();
                 batch.put_log_data(&filler);

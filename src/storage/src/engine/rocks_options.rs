@@ -20,13 +20,16 @@ pub(crate) enum Profile {
     },
 }
 
-/// Also the size of a WAL file. All WAL files are preallocated on open, which takes a moment. Test builds open
+/// Also the size of a WAL file. All WAL files are preallocated on open, which takes a moment. Tests open
 /// a log a thousand times, and with smaller files also reach their reuse sooner.
-pub(super) const LOG_WRITE_BUFFER_BYTES: usize = if cfg!(debug_assertions) {
-    2 << 20
-} else {
-    16 << 20
-};
+pub(super) fn log_write_buffer_bytes() -> usize {
+    if cfg!(debug_assertions) || std::env::var_os("PLACEMENT_TEST_SMALL_WAL").is_some() {
+        2 << 20
+    } else {
+        16 << 20
+    }
+}
+
 /// A write buffer grows by blocks of these sizes. The allocator is slower to reuse RocksDB's default blocks of 1 MiB,
 /// which raised the peak memory of a bulk load by 30 MiB.
 const LOG_ARENA_BLOCK_BYTES: usize = 256 << 10;
@@ -132,7 +135,7 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
         Profile::Log => {
             // Short-lived and already compact: compression would cost CPU on every flush.
             options.set_compression_type(DBCompressionType::None);
-            options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
+            options.set_write_buffer_size(log_write_buffer_bytes());
             options.set_arena_block_size(LOG_ARENA_BLOCK_BYTES);
             options.set_min_blob_size(LOG_BLOB_BYTES_MIN);
         }

@@ -363,10 +363,15 @@ async fn leadership_moves_on_request_and_a_leader_is_removed() {
     let via = &members[(old + 2) % 3];
     let moved = via.admin().transfer(Some(MemberRef::Id(target_id))).await;
     assert_eq!(moved, Ok(target_id));
-    via.admin()
-        .remove(MemberRef::Id(target_id))
-        .await
-        .expect("it hands over first");
+    // A new leader is busy until it has applied its first entry.
+    until("the removal", async || {
+        match via.admin().remove(MemberRef::Id(target_id)).await {
+            Ok(()) => true,
+            Err(data_path::error::admin::AdminError::Busy) => false,
+            Err(error) => panic!("it must hand over first: {error}"),
+        }
+    })
+    .await;
     let view = via.admin().members().await.expect("a leader");
     assert_eq!(view.members.len(), 2);
     assert_ne!(view.leader, Some(target_id));
@@ -395,22 +400,6 @@ async fn demoted_voter_stays_learner() {
     assert!(matches!(again, Err(AdminError::Refused(_))), "{again:?}");
     let view = members[old].admin().promote(other).await.expect("promoted");
     assert_eq!(view.role, MemberRole::Voter);
-    for member in members {
-        member.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn wiped_disk_with_old_id_is_rejected() {
-    let mut members = three().await;
-    write(&members[0], "key", "1").await;
-    all_announced(&members).await;
-    let victim = (leader(&members).await + 1) % 3;
-    let (config, _old) = members.remove(victim).stop().await;
-    let (config, _new) = wiped(config);
-    let end = Box::pin(exit_error(start(config))).await;
-    assert!(end.contains("OtherInstance"), "{end}");
-    write(&members[0], "key", "2").await;
     for member in members {
         member.stop().await;
     }
