@@ -33,7 +33,8 @@ def marked(source: str) -> str:
 
 
 def unformatted_lines(source: str) -> list[int]:
-    if "rustfmt::skip" in source or all(len(line) <= WIDTH or line.lstrip().startswith("//") for line in source.splitlines()):
+    is_narrow = all(len(line) <= WIDTH or line.lstrip().startswith("//") for line in source.splitlines())
+    if is_narrow or "rustfmt::skip" in source:
         return []
     command = ["rustfmt", "--edition", "2024"]
     # It fails for a tab at the end of a line, but prints the result.
