@@ -150,7 +150,7 @@ impl<H: Host> Core<H> {
         failsafe.restrain(&inputs, &mut commands);
         self.removals
             .lock()
-            .restrain(state, &reports, &mut commands);
+            .restrain(state, &reports, now, &mut commands);
         let probes = findings.probes.into_iter().filter_map(|node| {
             let broker = state
                 .node(node)

@@ -155,11 +155,9 @@ impl ShardReports {
         self.brokers.get(&NodeKey { cluster, node })
     }
 
-    /// The revision that a broker had seen at its last report; 0 if there is none.
-    pub(super) fn revision(&self, broker: NodeKey) -> u64 {
-        self.brokers
-            .get(&broker)
-            .map_or(0, |reported| reported.revision)
+    /// The revision that a broker had seen at its last report in this term.
+    pub(super) fn revision(&self, broker: NodeKey) -> Option<u64> {
+        Some(self.brokers.get(&broker)?.revision)
     }
 
     /// The state of a shard on a broker in the current leader epoch; `None` if it is not reported.

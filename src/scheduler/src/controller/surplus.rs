@@ -19,6 +19,7 @@ impl Removals {
         &mut self,
         state: &State,
         reports: &ShardReports,
+        now: Millis,
         commands: &mut Vec<Command>,
     ) {
         let before = std::mem::take(&mut self.0);
@@ -31,7 +32,11 @@ impl Removals {
                 .copied()
                 .unwrap_or(state.revision());
             self.0.insert(operator.id, revision);
-            reports.revision(leader) >= revision
+            let Some(seen) = reports.revision(leader) else {
+                // Reports are optional, so a leader may never send one.
+                return reports.incomplete_for(now) == 0;
+            };
+            seen >= revision
                 && reports.state(state, operator.shard, leader.node) == Some(ShardState::Ready)
                 && reports.detail(state, operator.shard, leader.node) != VERIFYING
         });

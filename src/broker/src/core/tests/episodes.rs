@@ -1,6 +1,6 @@
 //! Faults that last until the cluster has dealt with them, and so need a time of their own within a run.
 
-use scheduler::entity::{Kind, NodeId, Step};
+use scheduler::entity::{Kind, NodeId, Policy, Step};
 use scheduler::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
 
 use super::center::{GROUP, session, shard_id};
@@ -221,4 +221,23 @@ fn wrong_clock_that_a_leader_shares_with_the_center_deletes_nothing() {
         world.run(80_000).unwrap();
         assert_eq!(world.check_last(usize::MAX), Ok(()));
     }
+}
+
+#[test]
+fn replica_count_falls_although_the_brokers_report_no_shards() -> Checked {
+    let mut world = World::new(0);
+    world.reports_shards = false;
+    world.begin(2, None)?;
+    world.center.apply(Command::UpdateGroup(GroupChange {
+        group: GROUP,
+        policy: Some(Policy {
+            replicas: 2,
+            ..Policy::default()
+        }),
+        ..GroupChange::default()
+    }));
+    world.await_shards("lose a replica", |world, number| {
+        let shard = world.center.state().shard(shard_id(number));
+        shard.is_some_and(|shard| shard.slots().len() == 2)
+    })
 }

@@ -83,6 +83,8 @@ pub(super) struct World {
     pub(super) noise: u64,
     /// The chance in a thousand that a broker gets an append in a step.
     pub(super) load: u64,
+    /// Optional for a builder who drives the core.
+    pub(super) reports_shards: bool,
     pub(super) value_bytes: usize,
     pub(super) is_elastic: bool,
     pub(super) elastic: super::elastic::Elastic,
@@ -106,6 +108,7 @@ impl World {
             wrong_clocks: BTreeMap::new(),
             noise: 0,
             load: LOAD,
+            reports_shards: true,
             value_bytes: 0,
             is_elastic: false,
             elastic: Default::default(),
@@ -370,11 +373,13 @@ impl World {
             process.reference.earliest(own_ms)
         });
         let warning = process.reference.warning().map(str::to_owned);
-        self.center.report_status(
-            process.member,
-            process.revision,
-            process.core.status_with(warning),
-        );
+        if self.reports_shards {
+            self.center.report_status(
+                process.member,
+                process.revision,
+                process.core.status_with(warning),
+            );
+        }
         for stray in process.core.strays() {
             let id = stray.shard.unwrap();
             if self.center.state().classify_stray(
