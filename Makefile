@@ -165,8 +165,8 @@ test: test-tools ## run the unit, system and Python tests; ARGS=name selects by 
 	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
 
 stress-test: test-tools ## run what make test leaves out: long waits, packaging, old releases, sweeps, scale and memory
-	@$(SUITES) Rust $(call rust_suite,5,$(if $(ARGS),--no-tests warn) --filterset '$(call listed,slow)' $(ARGS))
-	@$(SUITES) Rust $(call rust_suite,2,$(if $(ARGS),--no-tests warn) --filterset '$(call listed,stress)' $(ARGS))
+	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow)'))
+	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(call listed,stress)$(if $(ARGS), | $(call listed,slow))' $(ARGS))
 
 test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
