@@ -174,6 +174,7 @@ async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
         ("consumer reset orders billing --to 0", "skip or repeat"),
         ("group update orders --replicas 2", "1 replica of each of 7"),
         ("group update orders --shards 9", "7 shards to 9"),
+        ("group settings orders retention=0d", "record"),
         ("broker rm 1 --force", "7 replicas"),
         (&format!("cluster rm {cluster} --force"), "3 brokers"),
         (&format!("lease rm {lease}"), "1 key"),

@@ -6,6 +6,7 @@ use anyhow::Result;
 use harness::{binary, wait};
 use tempfile::TempDir;
 
+use super::DEADLINE;
 use super::tiny::{BROKERS, Fleet};
 
 #[tokio::test]
@@ -30,6 +31,8 @@ async fn restored_retention_deletes_nothing_until_it_is_confirmed() -> Result<()
     (1..=BROKERS).try_for_each(|node| fleet.kill(node))?;
     fleet.center.kill()?;
     std::fs::remove_dir_all(&path)?;
+    // It stands for a broker that joins after the restore.
+    std::fs::remove_file(data.path().join("4/placement-identity-retention"))?;
     let nodes = format!("1=127.0.0.1:{}", fleet.center.peer_port());
     fleet.center.ctl().run(&format!(
         "snapshot restore {path}.backup --data-path {path} --cluster-name test --nodes {nodes}"
@@ -37,6 +40,12 @@ async fn restored_retention_deletes_nothing_until_it_is_confirmed() -> Result<()
     fleet.center.restart()?;
     (1..=BROKERS).try_for_each(|node| fleet.spawn(node))?;
     client.writes_everywhere()?;
+    fleet.healthy()?;
+    fleet
+        .center
+        .ctl()
+        .retry("shard move orders/0 --from 1 --to 4", DEADLINE)?;
+    fleet.transfer_to(4)?;
     wait::rest(Duration::from_secs(3)).await;
     client.check()?;
     fleet.shows("cluster health", "so it still keeps 7d")?;

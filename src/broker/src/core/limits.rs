@@ -75,6 +75,21 @@ impl Limits {
         })
     }
 
+    /// What this broker keeps to in place of the center's value.
+    pub(super) fn dissent(&self, group: u32) -> Option<Box<Setting>> {
+        let setting = self.groups.get(&group)?;
+        setting.outdated.as_ref().map(|_| setting.clone().into())
+    }
+
+    /// Takes over a leader's dissent, because a broker that has joined after the restore knows only the old value.
+    pub(super) fn adopt(&mut self, group: u32, dissent: Setting) {
+        if let Some(own) = self.groups.get_mut(&group)
+            && dissent.outdated.as_ref() == Some(&own.value)
+        {
+            *own = dissent;
+        }
+    }
+
     /// The value in effect for a group, and its version.
     pub(super) fn get(&self, group: u32) -> (&str, u64) {
         self.groups

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use placement_client::cluster::IsrMember;
 use prost::Message as _;
 
+use super::limits::Setting;
 use crate::storage::HEADER_BYTES;
 use crate::{Error, Record, ShardId};
 
@@ -118,6 +119,9 @@ pub(crate) struct Update {
     /// The leader's first offset. A leader of version 0.5.0 leaves it out.
     #[prost(uint64, optional, tag = "12")]
     pub(super) start: Option<u64>,
+    /// The leader's retention, if that is not the center's.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub(super) retention: Option<Box<Setting>>,
 }
 
 /// A record.

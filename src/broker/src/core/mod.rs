@@ -353,8 +353,12 @@ impl Core {
                 replica.receive_position(from, position, &mut self.shared);
             }
         }
-        for update in updates {
+        for mut update in updates {
             if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
+                if let Some(dissent) = update.retention.take() {
+                    self.limits.adopt(update.shard.group, *dissent);
+                    replica.configure(&self.limits, &mut self.shared);
+                }
                 replica.receive_update(from, update, &mut self.shared);
             }
         }

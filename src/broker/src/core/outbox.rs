@@ -93,7 +93,8 @@ impl Core {
                 envelope
                     .positions
                     .extend(replica.next_position(node, shared));
-            } else if let Some(update) = replica.next_update(envelope.to, shared) {
+            } else if let Some(mut update) = replica.next_update(envelope.to, shared) {
+                update.retention = self.limits.dissent(update.shard.group);
                 bytes += entry_bytes(&update.records);
                 envelope.updates.push(update);
             }

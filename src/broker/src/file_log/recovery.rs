@@ -15,7 +15,7 @@ use crate::storage::{is_full, sync_path};
 use crate::{Directory, ShardId};
 
 /// Of the files that are kept after a loss.
-const DAMAGED_EXTENSION: &str = "damaged";
+pub(super) const DAMAGED_EXTENSION: &str = "damaged";
 
 pub(super) fn open(directory: &Directory) -> io::Result<FileLog> {
     let error = match Found::read(directory)?.checkpoint() {

@@ -42,6 +42,9 @@ pub(crate) struct Segment {
     /// It gets no more records.
     #[prost(bool, tag = "7")]
     pub(super) is_closed: bool,
+    /// Of its first record, which tells it from another shard's file. Version 0.5.0 ignores and drops it.
+    #[prost(fixed32, optional, tag = "8")]
+    pub(super) first_checksum: Option<u32>,
 }
 
 impl Segment {
@@ -51,6 +54,27 @@ impl Segment {
             shard.group, shard.number, self.number
         ))
     }
+
+    /// Whether a file begins with an intact record that is not this segment's.
+    pub(super) fn is_foreign(&self, file: &File, path: &Path) -> bool {
+        let mut found = [0; CHECKSUM_BYTES];
+        self.first_checksum.is_some_and(|expected| {
+            file.read_exact_at(&mut found, 0).is_ok() && found != expected.to_be_bytes()
+        }) && find_flaws(path, self.start..self.start + 1, 0)
+            .is_ok_and(|(flaws, _)| flaws.is_empty())
+    }
+}
+
+/// What precedes a record's value.
+pub(super) fn header(offset: u64, record: &Record) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    let mut fields = &mut header[CHECKSUM_BYTES..];
+    fields.put_u32(record.value.len() as u32);
+    fields.put_u64(record.epoch);
+    fields.put_u64(record.time_ms);
+    let checksum = crc32c_append(offset as u32, &header[CHECKSUM_BYTES..]);
+    (&mut header[..]).put_u32(crc32c_append(checksum, &record.value));
+    header
 }
 
 pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
@@ -78,14 +102,8 @@ impl Chunk {
     pub(super) fn write(&self, directory: &Path) -> io::Result<File> {
         let mut bytes = Vec::with_capacity(bytes_of(&self.records) as usize);
         for (offset, record) in (self.segment.end..).zip(&self.records) {
-            let start = bytes.len();
-            bytes.put_u32(0);
-            bytes.put_u32(record.value.len() as u32);
-            bytes.put_u64(record.epoch);
-            bytes.put_u64(record.time_ms);
+            bytes.put_slice(&header(offset, record));
             bytes.put_slice(&record.value);
-            let (checksum, covered) = bytes[start..].split_at_mut(CHECKSUM_BYTES);
-            checksum.copy_from_slice(&crc32c_append(offset as u32, covered).to_be_bytes());
         }
         let file = File::options()
             .write(true)
@@ -201,6 +219,9 @@ impl Reader {
         });
         let mut remembered = position;
         let mut file = BufReader::with_capacity(STRIDE_BYTES, File::open(path)?);
+        if segment.is_foreign(file.get_ref(), path) {
+            return Err(corrupt("it has the records of another segment"));
+        }
         file.seek(SeekFrom::Start(position))?;
         for offset in first..offsets.end {
             let mut header = [0; HEADER_BYTES];

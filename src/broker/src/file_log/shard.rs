@@ -1,11 +1,15 @@
 //! One shard of the file log in memory: its segments, its epochs and its newest records.
 
 use std::collections::VecDeque;
+use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use super::segment::{Chunk, Flaw, Segment, find_flaws};
+use bytes::Buf;
+
+use super::recovery::DAMAGED_EXTENSION;
+use super::segment::{Chunk, Flaw, Segment, find_flaws, header};
 use crate::storage::{corrupt, sync_path};
 use crate::{Extent, Record, Retention, ShardId};
 
@@ -175,8 +179,12 @@ impl ShardLog {
     ) -> io::Result<()> {
         let segment = self.segment_of(offset)?;
         let offsets = offset..segment.end;
-        let (found, intact_bytes) =
-            find_flaws(&segment.path(directory, self.id), offsets.clone(), position)?;
+        let path = segment.path(directory, self.id);
+        // Its later records would pass for intact once the first was repaired.
+        if File::open(&path).is_ok_and(|file| segment.is_foreign(&file, &path)) {
+            fs::rename(&path, path.with_extension(DAMAGED_EXTENSION))?;
+        }
+        let (found, intact_bytes) = find_flaws(&path, offsets.clone(), position)?;
         // The size of a segment that stands for lost batches shows only as it is repaired.
         if let Some(listed) = self
             .segments
@@ -359,7 +367,7 @@ impl ShardLog {
     pub(super) fn plan(&mut self, last_number: &mut u64) -> Option<Chunk> {
         let start = self.segments_end();
         let records: Vec<Record> = self.memory_from(start).cloned().collect();
-        let first_ms = records.first()?.time_ms;
+        let first = records.first()?;
         if self
             .segments
             .last()
@@ -370,7 +378,8 @@ impl ShardLog {
                 number: *last_number,
                 start,
                 end: start,
-                first_ms,
+                first_ms: first.time_ms,
+                first_checksum: Some((&header(start, first)[..]).get_u32()),
                 ..Segment::default()
             });
         }

@@ -317,3 +317,25 @@ fn log_is_not_continued_behind_a_lost_truncation() {
     edit(&log.path.join("wal-0"), "lost", |rest| rest[0] ^= 1);
     assert_eq!(FileLog::open(&directory).unwrap().extent(ONE).offsets, 0..2);
 }
+
+#[test]
+fn segment_of_another_shard_is_not_served() {
+    let (_kept, directory) = written(&[]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let own = ["own 1", "own 2"].map(|value| Record::new(5, 1, value));
+    log.append(ONE, &own).unwrap();
+    log.append(OTHER, &vec![Record::new(5, 1, "other"); 2])
+        .unwrap();
+    log.sync().unwrap();
+    let mut log = FileLog::open(&directory).unwrap();
+    let path = |shard| log.shards[&shard].segments[0].path(&log.path, shard);
+    fs::copy(path(OTHER), path(ONE)).unwrap();
+    for (offset, records) in (0..).zip(own.chunks(1)) {
+        assert_eq!(
+            log.read(ONE, 1, 1).unwrap_err().kind(),
+            ErrorKind::InvalidData
+        );
+        log.repair(ONE, offset, records).unwrap();
+    }
+    assert_eq!(log.read(ONE, 0, 1_000).unwrap(), own);
+}

@@ -72,7 +72,7 @@ pub struct ShardReport {
 #[derive(Debug, Default)]
 pub(super) struct ShardReports {
     /// When this member became the leader.
-    since: Millis,
+    pub(super) since: Millis,
     brokers: BTreeMap<NodeKey, ReportedShards>,
     /// See [`Readiness::taken_from`].
     pub(super) taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,

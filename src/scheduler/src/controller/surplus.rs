@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 /// The detail of a ready leader that is still reading.
 const VERIFYING: &str = "verifying";
+/// Within this time of a new term, a broker that reports has done so, or has given up its lease.
+const FIRST_REPORT_MS: Millis = 20_000;
 
 /// The revision at which each removal was first due.
 #[derive(Debug, Default)]
@@ -34,7 +36,7 @@ impl Removals {
             self.0.insert(operator.id, revision);
             let Some(seen) = reports.revision(leader) else {
                 // Reports are optional, so a leader may never send one.
-                return reports.incomplete_for(now) == 0;
+                return now >= reports.since + FIRST_REPORT_MS;
             };
             seen >= revision
                 && reports.state(state, operator.shard, leader.node) == Some(ShardState::Ready)

@@ -236,6 +236,18 @@ fn replica_count_falls_although_the_brokers_report_no_shards() -> Checked {
         }),
         ..GroupChange::default()
     }));
+    // Until then, a report may only be late.
+    world.run(10_000)?;
+    assert_eq!(
+        world
+            .center
+            .state()
+            .shard(shard_id(0))
+            .unwrap()
+            .slots()
+            .len(),
+        3
+    );
     world.await_shards("lose a replica", |world, number| {
         let shard = world.center.state().shard(shard_id(number));
         shard.is_some_and(|shard| shard.slots().len() == 2)
