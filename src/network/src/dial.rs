@@ -3,13 +3,16 @@
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// The longest that the system resolver takes by default: three servers, two attempts, five seconds each.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(30);
+/// Bounds the threads that hang in the resolver.
+const LOOKUPS_MAX: usize = 512;
 /// How long one address of a name is tried alone before the next one is tried alongside it (RFC 8305).
 const HEAD_START: Duration = Duration::from_millis(250);
 
@@ -18,13 +21,30 @@ const HEAD_START: Duration = Duration::from_millis(250);
 /// # Errors
 /// The name is unknown, or the resolver does not respond.
 pub async fn lookup(address: &str) -> io::Result<Vec<SocketAddr>> {
-    match timeout(LOOKUP_TIME_MAX, lookup_host(address)).await {
-        Ok(found) => Ok(found?.collect()),
+    if let Ok(literal) = address.parse() {
+        return Ok(vec![literal]);
+    }
+    match timeout(LOOKUP_TIME_MAX, resolve(address.to_owned())).await {
+        Ok(found) => found,
         Err(_) => Err(io::Error::new(
             io::ErrorKind::TimedOut,
             format!("the name lookup took more than {LOOKUP_TIME_MAX:?}"),
         )),
     }
+}
+
+/// On a thread of its own, because a runtime that shuts down waits for its blocking pool.
+async fn resolve(address: String) -> io::Result<Vec<SocketAddr>> {
+    static LOOKUPS: Semaphore = Semaphore::const_new(LOOKUPS_MAX);
+    let permit = LOOKUPS.acquire().await;
+    let (reply, found) = oneshot::channel();
+    std::thread::Builder::new()
+        .name("lookup".to_owned())
+        .spawn(move || {
+            let _ = reply.send(address.to_socket_addrs().map(Vec::from_iter));
+            drop(permit);
+        })?;
+    found.await.map_err(io::Error::other)?
 }
 
 /// Connects to the first of the addresses that accepts within `time`.

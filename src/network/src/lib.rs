@@ -1,10 +1,11 @@
 //! Networking shared by the programs and the Rust client: name lookups, TCP connections, gRPC channels,
-//! and certificate validation with its error messages.
+//! certificate validation with its error messages, and the format of metrics.
 
 mod accept;
 mod channel;
 mod dial;
 mod host;
+pub mod prometheus;
 pub mod tls;
 
 pub use accept::serve;

@@ -3,7 +3,7 @@
 //! A metric with the same meaning as in etcd has etcd's name, so that etcd's dashboards and alerts work unchanged. All
 //! other names start with `placement_`.
 
-pub mod text;
+pub use network::prometheus as text;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
