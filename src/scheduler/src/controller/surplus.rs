@@ -1,9 +1,11 @@
 //! A surplus replica may have the last readable copy of a record. It stays until a leader of the broker library has
 //! read its own log. A move needs no such check, because its copy reads that log.
+//!
+//! A deposed leader of the library keeps its replica and its place in the ISR while it commits its last appends.
 
 use super::readiness::{ShardReports, ShardState};
 use crate::entity::*;
-use crate::{Command, State};
+use crate::{Command, Session, State};
 use std::collections::BTreeMap;
 
 /// The detail of a ready leader that is still reading.
@@ -25,6 +27,11 @@ impl Removals {
         commands: &mut Vec<Command>,
     ) {
         let before = std::mem::take(&mut self.0);
+        let deposed = Vec::from_iter(commands.iter().filter_map(|command| match command {
+            Command::ElectBatch { node, .. } => Some(*node),
+            _ => None,
+        }));
+        commands.retain(|command| disturbs_handover(state, command, &deposed) != Some(true));
         commands.retain(|command| {
             let Some((operator, leader)) = checked_removal(state, command) else {
                 return true;
@@ -43,6 +50,28 @@ impl Removals {
                 && reports.detail(state, operator.shard, leader.node) != VERIFYING
         });
     }
+}
+
+/// The `deposed` brokers lose leaderships in this pass.
+fn disturbs_handover(state: &State, command: &Command, deposed: &[NodeKey]) -> Option<bool> {
+    let node = match command {
+        Command::ShrinkBatch { node, .. } => *node,
+        Command::StepOperator { operator, .. } => {
+            let id = state.operator(*operator)?.shard;
+            NodeKey {
+                cluster: state.group(id.group)?.cluster,
+                node: state.shard(id)?.handover.as_ref()?.from.node,
+            }
+        }
+        _ => return None,
+    };
+    let broker = state.node(node)?;
+    let epoch = broker.epoch;
+    Some(
+        broker.uses_library()
+            && broker.liveness == Liveness::Serving
+            && (deposed.contains(&node) || state.has_pending_handover(Session { node, epoch })),
+    )
 }
 
 /// The operator and the leader, if the command removes an in-sync follower of a library broker without a replacement.
