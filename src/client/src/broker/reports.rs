@@ -17,6 +17,29 @@ use wire::shard_service_client::ShardServiceClient;
 /// Maximum logs per request.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
 
+/// What a leader tells [`Broker::report_offsets`] about one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShardOffsets {
+    /// The shard.
+    pub shard: ShardId,
+    /// The offsets of its committed records.
+    pub committed: std::ops::Range<u64>,
+    /// The leader's records that each follower lacks, by broker id, as far as that is known.
+    pub follower_lag: std::collections::BTreeMap<u32, u64>,
+}
+
+impl ShardOffsets {
+    /// Without any follower.
+    pub fn new(shard: ShardId, committed: std::ops::Range<u64>) -> ShardOffsets {
+        ShardOffsets {
+            shard,
+            committed,
+            follower_lag: Default::default(),
+        }
+    }
+}
+
 impl Broker {
     /// Reports the committed offsets of all shards that this broker leads, for the lag of consumer groups. Call it
     /// about every second. Returns whether the cluster has any consumer group; the next report can be empty otherwise.
@@ -24,10 +47,19 @@ impl Broker {
         &self,
         extents: &[(ShardId, std::ops::Range<u64>)],
     ) -> Result<bool, Error> {
-        let shards = extents.iter().map(|(id, offsets)| wire::ShardExtent {
-            shard: Some(*id),
-            start: offsets.start,
-            end: offsets.end,
+        let shards = extents
+            .iter()
+            .map(|(id, committed)| ShardOffsets::new(*id, committed.clone()));
+        self.report_offsets(shards.collect()).await
+    }
+
+    /// Like [`Broker::report_extents`], with the followers' lag. `placement-ctl shard show` has both for ten seconds.
+    pub async fn report_offsets(&self, shards: Vec<ShardOffsets>) -> Result<bool, Error> {
+        let shards = shards.into_iter().map(|offsets| wire::ShardExtent {
+            shard: Some(offsets.shard),
+            start: offsets.committed.start,
+            end: offsets.committed.end,
+            follower_lag: offsets.follower_lag.into_iter().collect(),
         });
         let request = wire::ReportExtentsRequest {
             session: Some(self.session.clone()),

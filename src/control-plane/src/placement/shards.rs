@@ -141,6 +141,9 @@ pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -
         detail: None,
         restarts: None,
         problem: None,
+        start_offset: None,
+        end_offset: None,
+        follower_lag: None,
         id: Some(id),
     }
 }
@@ -270,6 +273,20 @@ async fn one(
         &mut shard,
         &shared.services().readiness().get(&name.cluster).await?,
     );
+    if let Some(id) = shard.id {
+        let offsets = shared
+            .services()
+            .readiness()
+            .offsets(&name.cluster, id)
+            .await?;
+        shard.start_offset = offsets.extents.get(&id).map(|extent| extent.start);
+        shard.end_offset = offsets.extents.get(&id).map(|extent| extent.end);
+        shard.follower_lag = offsets.lags.get(&id).map(|lags| {
+            lags.iter()
+                .map(|(node, lag)| (node.to_string(), *lag))
+                .collect()
+        });
+    }
     Ok((etag(shard.shard_epoch), Json(shard)))
 }
 

@@ -4,7 +4,7 @@ use super::{Controller, Member};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use scheduler::Rejection;
-use scheduler::controller::{Core, NotLeader};
+use scheduler::controller::{Core, NotLeader, Offsets};
 use state::machine::encode_reply;
 pub use state::placement::messages::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse};
 use state::placement::{decode_peer_message, encode_peer_message};
@@ -53,9 +53,18 @@ impl Controller {
                     Response::ShardsReported(core.record_shards(*session, report.clone())?)
                 }
                 Request::ReportExtents(session, extents) => {
-                    core.record_extents(*session, extents.clone())?;
+                    let offsets = Offsets {
+                        extents: extents.clone(),
+                        ..Offsets::default()
+                    };
+                    core.record_extents(*session, offsets)?;
                     Response::Reported
                 }
+                Request::ReportOffsets(session, offsets) => {
+                    core.record_extents(*session, offsets.clone())?;
+                    Response::Reported
+                }
+                Request::Offsets(id) => Response::Offsets(core.offsets(*id)?),
                 Request::Extents(groups) => Response::Extents(core.extents(groups)?),
                 Request::ScalingVerdict(id) => Response::ScalingVerdict(core.scaling_verdict(*id)?),
                 Request::NewerBytes(cluster, id) => {

@@ -6,7 +6,7 @@ use super::translate::{
 use crate::service::consumers::Progress;
 use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
-use scheduler::controller::Extent;
+use scheduler::controller::{Extent, Offsets};
 use wire::*;
 
 fn consumer_from(consumer: Option<Consumer>) -> Result<(ConsumerGroupName, u128)> {
@@ -102,23 +102,27 @@ pub(super) async fn report_extents(
     services: Services<'_>,
     request: ReportExtentsRequest,
 ) -> Result<ReportExtentsResponse> {
-    let extents = request
-        .shards
-        .into_iter()
-        .map(|ShardExtent { shard, start, end }| {
-            Ok((
-                shard_id_from(shard)?,
-                Extent {
-                    start,
-                    end,
-                    overrun: None,
-                },
-            ))
-        });
-    let extents = extents.collect::<Result<_>>()?;
+    let mut offsets = Offsets::default();
+    for reported in request.shards {
+        let id = shard_id_from(reported.shard)?;
+        let ShardExtent { start, end, .. } = reported;
+        offsets.extents.insert(
+            id,
+            Extent {
+                start,
+                end,
+                overrun: None,
+            },
+        );
+        let lags = reported
+            .follower_lag
+            .into_iter()
+            .map(|(node, lag)| (scheduler::entity::NodeId(node), lag));
+        offsets.lags.insert(id, lags.collect());
+    }
     let wanted = services
         .consumer_groups()
-        .report_extents(&session_from(request.session)?, extents)
+        .report_extents(&session_from(request.session)?, offsets)
         .await?;
     Ok(ReportExtentsResponse { wanted })
 }

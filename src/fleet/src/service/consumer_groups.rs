@@ -9,7 +9,7 @@ use data_path::audit::audit_change;
 use rest::consumers::{
     ConsumedShardView, ConsumerGroupView, ConsumerView, OffsetReset, ResetTarget,
 };
-use scheduler::controller::Extents;
+use scheduler::controller::{Extents, Offsets};
 use scheduler::entity::{ClusterId, GroupId, NodeKey, ShardId};
 use scheduler::{Command, ConsumerGroup, Rejection, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -180,7 +180,7 @@ impl ConsumerGroups<'_> {
     pub(crate) async fn report_extents(
         self,
         session: &SessionName,
-        extents: Extents,
+        offsets: Offsets,
     ) -> Result<bool> {
         let session = self.store.session(session).await?;
         let is_wanted = self.store.local().read(|state| {
@@ -188,9 +188,10 @@ impl ConsumerGroups<'_> {
                 .consumer_groups()
                 .any(|group| group.topic.cluster == session.node.cluster)
         });
-        if is_wanted {
+        let request = BrokerRequest::ReportOffsets(session, offsets.clone());
+        if self.leader.ask_once(&request).await?.is_none() && is_wanted {
             self.leader
-                .ask::<()>(BrokerRequest::ReportExtents(session, extents))
+                .ask::<()>(BrokerRequest::ReportExtents(session, offsets.extents))
                 .await?;
         }
         Ok(is_wanted)

@@ -9,10 +9,10 @@ use data_path::raft::peers::BROKERS;
 use data_path::raft::reply::{FromReply, replies, typed};
 use data_path::raft::write::{is_between_leaders, permitted};
 use data_path::raft::{Deadline, Raft, last_known, not_applied};
-use scheduler::controller::Extents;
 use scheduler::controller::Host;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::Readiness;
+use scheduler::controller::{Extents, Offsets};
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, ShardId};
 use scheduler::{DownNodes, Freeze, LogReport, PartialUpdate, Rejection, State};
 use state::machine::decode_reply;
@@ -30,6 +30,7 @@ replies! { BrokerResponse, Placement:
     Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
     Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
     Extents { BrokerResponse::Extents(extents) => extents }
+    Offsets { BrokerResponse::Offsets(offsets) => offsets }
     Option<String> { BrokerResponse::ScalingVerdict(text) => text }
     u64 { BrokerResponse::NewerBytes(bytes) => bytes }
     Readiness { BrokerResponse::Readiness(readiness) => readiness }
@@ -194,6 +195,7 @@ impl Leader<'_> {
         if last_known::is_accepted() {
             return Ok(Some(match request {
                 BrokerRequest::Extents(_) => BrokerResponse::Extents(Extents::new()),
+                BrokerRequest::Offsets(_) => BrokerResponse::Offsets(Offsets::default()),
                 BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
                 BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
                 BrokerRequest::ReadinessWithRuns { .. } => {

@@ -6,6 +6,7 @@ use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::controller::BrokerRequest;
 use data_path::members::features::Feature;
+use scheduler::controller::Offsets;
 use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::entity::ShardId;
 use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session, State};
@@ -162,6 +163,15 @@ impl ShardReports<'_> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// What a shard's leader has reported; empty if the center's leader is too old to know.
+    pub async fn offsets(self, cluster: &ClusterName, id: ShardId) -> Result<Offsets> {
+        let cluster = self.store.known_cluster(cluster).await?;
+        let found = self
+            .leader
+            .ask_if_supported(cluster, BrokerRequest::Offsets(id));
+        Ok(found.await?.unwrap_or_default())
     }
 
     /// What has been reported so far.

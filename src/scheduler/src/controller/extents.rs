@@ -25,6 +25,18 @@ pub struct Extent {
 /// By shard.
 pub type Extents = BTreeMap<ShardId, Extent>;
 
+/// The leader's records that each follower lacks, by shard.
+pub type FollowerLags = BTreeMap<ShardId, BTreeMap<NodeId, u64>>;
+
+/// A broker's report, or the part of it about one shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Offsets {
+    /// Of the shards that it leads.
+    pub extents: Extents,
+    /// As far as it knows them.
+    pub lags: FollowerLags,
+}
+
 impl Extent {
     /// The records that a consumer has yet to read; `None` if its offset is beyond the shard.
     pub fn lag(self, committed: Option<u64>) -> Option<u64> {
@@ -38,7 +50,7 @@ impl Extent {
 #[derive(Debug, Default)]
 pub(super) struct ExtentReports {
     /// Each broker's report, and when it has arrived.
-    brokers: BTreeMap<NodeKey, (Millis, Extents)>,
+    brokers: BTreeMap<NodeKey, (Millis, Offsets)>,
     /// For each shard, a committed offset that no report has reached, and since when.
     ahead: BTreeMap<ShardId, (u64, Millis)>,
     next_scan: Millis,
@@ -61,6 +73,7 @@ impl ExtentReports {
                 node: shard.leader?.node,
             })?;
             let mut extent = *reported
+                .extents
                 .get(&id)
                 .filter(|_| now < received + STALE_AFTER_MS)?;
             let ahead = self
@@ -103,19 +116,37 @@ impl ExtentReports {
 
 impl<H: Host> Core<H> {
     /// Replaces a broker's report, unless its registration has ended.
-    pub fn record_extents(&self, session: Session, extents: Extents) -> Result<(), NotLeader> {
+    pub fn record_extents(&self, session: Session, offsets: Offsets) -> Result<(), NotLeader> {
         self.term().ok_or(NotLeader)?;
         if self.check_session(session).is_ok() {
             let now = self.host.now_ms();
             self.host.read(|state| {
                 let mut reports = self.extents.lock();
-                reports.brokers.insert(session.node, (now, extents));
+                reports.brokers.insert(session.node, (now, offsets));
                 if now >= reports.next_scan {
                     reports.scan(state, now);
                 }
             });
         }
         Ok(())
+    }
+
+    /// What the current leader has lately reported about a shard.
+    pub fn offsets(&self, id: ShardId) -> Result<Offsets, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let now = self.host.now_ms();
+        let found = self.host.read(|state| {
+            let reports = self.extents.lock();
+            let (received, reported) = reports.brokers.get(&NodeKey {
+                cluster: state.group(id.group)?.cluster,
+                node: state.shard(id)?.acting_leader()?.node,
+            })?;
+            (now < received + STALE_AFTER_MS).then_some(Offsets {
+                extents: [(id, *reported.extents.get(&id)?)].into(),
+                lags: [(id, reported.lags.get(&id).cloned().unwrap_or_default())].into(),
+            })
+        });
+        Ok(found.unwrap_or_default())
     }
 
     /// What the current leaders have lately reported about the shards of some groups.

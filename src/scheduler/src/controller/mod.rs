@@ -21,7 +21,7 @@ mod succession;
 mod surplus;
 mod suspects;
 
-pub use extents::{Extent, Extents};
+pub use extents::{Extent, Extents, FollowerLags, Offsets};
 pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
 pub use load::Sample;
 pub use log_ends::LogEnd;

@@ -3,10 +3,10 @@
 
 #[cfg(doc)]
 use scheduler::controller::Core;
-use scheduler::controller::Extents;
 use scheduler::controller::LogEnd;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::{Readiness, ShardReport};
+use scheduler::controller::{Extents, Offsets};
 use scheduler::entity::GroupId;
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::load::{LoadExplanation, Report, Summary};
@@ -38,6 +38,10 @@ pub enum BrokerRequest {
     ReportExtents(Session, Extents),
     /// See [`Core::extents`].
     Extents(BTreeSet<GroupId>),
+    /// Replaces `ReportExtents`. To this and the next request, version 0.5.0 sends an empty response.
+    ReportOffsets(Session, Offsets),
+    /// See [`Core::offsets`].
+    Offsets(ShardId),
     /// See [`Core::scaling_verdict`].
     ScalingVerdict(ShardId),
     /// See [`Core::newer_bytes`].
@@ -60,6 +64,7 @@ pub enum BrokerResponse {
     ShardsReported(Result<bool, Rejection>),
     Readiness(Readiness),
     Extents(Extents),
+    Offsets(Offsets),
     ScalingVerdict(Option<String>),
     NewerBytes(u64),
     TakesUpdates,

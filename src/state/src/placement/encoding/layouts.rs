@@ -9,7 +9,7 @@ use scheduler::CopyStatus;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
 use scheduler::controller::readiness::{CopyProgress, Runs};
 use scheduler::controller::readiness::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
-use scheduler::controller::{Extent, LogEnd};
+use scheduler::controller::{Extent, LogEnd, Offsets};
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
 use scheduler::*;
@@ -230,6 +230,7 @@ structs! {
     LastHeartbeat { silent_ms, heartbeat };
     ExpiredLease { session, frozen };
     Extent { start, end, overrun };
+    Offsets { extents, lags };
     LogEnd { shard, leader_epoch, last_epoch, end };
     ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms } since 4 { 1: restarts };
     ShardReport { sequence, revision, shards } since 4 { 1: copies };
@@ -263,12 +264,13 @@ enums! {
         8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns { cluster, complete },
         11 @ 4 ReportExtents(session, extents), 12 @ 4 Extents(groups),
         13 @ 4 ScalingVerdict(id), 14 @ 4 NewerBytes(cluster, id),
+        15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
         5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
         8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
-        11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes),
+        11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),
