@@ -77,7 +77,16 @@ class Release:
         return until(f"{count} ready voters", members)
 
     def delete_pods(self, *ordinals: int) -> None:
-        run("kubectl", "delete", "pod", *map(pod_name, ordinals))
+        """Waits by UID, because the StatefulSet reuses the names at once."""
+        names = [pod_name(ordinal) for ordinal in ordinals]
+
+        def uids() -> set[str]:
+            columns = "--output=custom-columns=UID:.metadata.uid"
+            return set(run("kubectl", "get", "pod", *names, "--ignore-not-found", "--no-headers", columns).split())
+
+        old = uids()
+        run("kubectl", "delete", "pod", *names, "--wait=false")
+        until(f"the end of {names}", lambda: not old & uids())
 
     def lose_volumes(self, *ordinals: int) -> None:
         """Kills the members, and has their pods recreated with new volumes."""
