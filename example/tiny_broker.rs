@@ -5,6 +5,7 @@
 //! curl -L 'localhost:9301/orders/2?offset=0&wait_ms=5000'
 //! ```
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use placement_broker::client::{self, Client, Tls};
 use placement_broker::{Broker, Bytes, Error, FileLog, Options};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 const RESPONSE_BYTES: usize = 1 << 20;
@@ -68,22 +69,49 @@ async fn main() -> anyhow::Result<()> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
     let flags = Flags::parse();
     let center = connect(&flags)?;
-    let listener = TcpListener::bind(&flags.listen).await?;
+    // Only checks the port: until the broker has started, a client is better refused than kept waiting.
+    drop(TcpListener::bind(&flags.listen).await?);
 
     let registration = Registration::new(cluster("tiny", flags.cluster), flags.node)?
-        .address(flags.listen)
+        .address(&flags.listen)
         .rack(flags.rack);
     let options = Options::new(registration, flags.data)
         .replication(&flags.replication)
         .bind(flags.bind_replication.unwrap_or(flags.replication));
     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
+    let listener = TcpListener::bind(&flags.listen).await?;
 
     let routes = Router::new()
-        .route("/{topic}", post(produce))
+        .route("/{topic}", post(produce).get(metrics))
         .route("/{topic}/{shard}", get(consume))
-        .with_state(broker);
-    tokio::spawn(axum::serve(listener, routes).into_future());
-    Ok(running.until_signal().await?.finish()?)
+        .with_state(broker.clone());
+    let stopping = broker.stopping();
+    let server = axum::serve(Clients(broker, listener), routes).with_graceful_shutdown(stopping);
+    Ok(running.with_server(server).until_signal().await?.finish()?)
+}
+
+/// Accepts through the broker, which keeps file descriptors for its log.
+struct Clients(Broker, TcpListener);
+
+impl axum::serve::Listener for Clients {
+    type Io = TcpStream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
+        self.0.accept(&self.1).await
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        self.1.local_addr()
+    }
+}
+
+/// Shares its route with the writes, because a topic can be named `metrics` too.
+async fn metrics(State(broker): State<Broker>, uri: Uri) -> Result<String, StatusCode> {
+    match uri.path() {
+        "/metrics" => Ok(broker.metrics().await),
+        _ => Err(StatusCode::METHOD_NOT_ALLOWED),
+    }
 }
 
 fn connect(flags: &Flags) -> anyhow::Result<Client> {

@@ -271,3 +271,45 @@ tests:
         exp_samples:
           - labels: '{instance="a"}'
             value: 1
+
+  - name: every rule of the broker library fires for the troubled broker alone
+    interval: 1m
+    input_series:
+      - series: 'placement_broker_appends_total{instance="a", outcome="overloaded"}'
+        values: "0+9x20"
+      - series: 'placement_broker_appends_total{instance="b", outcome="overloaded"}'
+        values: "5x20"
+      - series: 'placement_broker_sync_seconds_bucket{instance="a", le="1"}'
+        values: "0x20"
+      - series: 'placement_broker_sync_seconds_bucket{instance="b", le="1"}'
+        values: "0+9x20"
+      - series: 'placement_broker_sync_seconds_bucket{instance="a", le="5"}'
+        values: "0+9x20"
+      - series: 'placement_broker_sync_seconds_bucket{instance="b", le="5"}'
+        values: "0+9x20"
+      - series: 'placement_broker_sync_seconds_bucket{instance="a", le="+Inf"}'
+        values: "0+9x20"
+      - series: 'placement_broker_sync_seconds_bucket{instance="b", le="+Inf"}'
+        values: "0+9x20"
+      - series: 'placement_broker_follower_slow{instance="a", follower="3"}'
+        values: "1x20"
+      - series: 'placement_broker_follower_slow{instance="b", follower="3"}'
+        values: "0x20"
+      - series: 'placement_broker_blocked{instance="a"}'
+        values: "1x20"
+      - series: 'placement_broker_blocked{instance="b"}'
+        values: "0x20"
+      - series: 'placement_broker_damages_total{instance="a"}'
+        values: "0 1x20"
+      - series: 'placement_broker_damages_total{instance="b"}'
+        values: "0x20"
+      - series: 'placement_broker_refused_connections_total{instance="a"}'
+        values: "0+9x20"
+      - series: 'placement_broker_refused_connections_total{instance="b"}'
+        values: "5x20"
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname=~"PlacementLibrary.*", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - labels: '{instance="a"}'
+            value: 6

@@ -271,3 +271,58 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} would not work with its {{ $labels.ports }} TLS files after a restart"
           description: "Its log says why. Correct the files before you restart any member."
+
+      # From the brokers of the library, if they are scraped.
+      - alert: PlacementLibraryOverloaded
+        expr: rate(placement_broker_appends_total{outcome="overloaded"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Broker {{ $labels.instance }} refuses appends for overload"
+          description: "Its replicas cannot store them fast enough. Slow the producers, or add brokers or faster disks."
+
+      - alert: PlacementLibrarySlowDisk
+        expr: histogram_quantile(0.9, rate(placement_broker_sync_seconds_bucket[5m])) > 1
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Broker {{ $labels.instance }} takes over a second to sync"
+          description: "Appends wait for these syncs. Check its disk."
+
+      - alert: PlacementLibrarySlowFollower
+        expr: placement_broker_follower_slow == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Broker {{ $labels.instance }} has a slow follower, broker {{ $labels.follower }}"
+          description: "Check that broker's disk and network."
+
+      - alert: PlacementLibraryBlocked
+        expr: placement_broker_blocked == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "Broker {{ $labels.instance }} is blocked in its log"
+          description: "It serves no request. Check its disk."
+
+      - alert: PlacementLibraryCorruption
+        expr: increase(placement_broker_damages_total[1h]) > 0 or placement_broker_local_replicas{state="damaged"} > 0
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Broker {{ $labels.instance }} has found corrupt records"
+          description: "Its log says whether they were repaired. Check its disk."
+
+      - alert: PlacementLibraryOutOfDescriptors
+        expr: rate(placement_broker_refused_connections_total[5m]) > 0
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Broker {{ $labels.instance }} refuses connections for lack of file descriptors"
+          description: "Raise its limit, or close idle clients."

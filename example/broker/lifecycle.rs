@@ -48,9 +48,9 @@ pub struct Serve {
     /// Data directory.
     #[arg(long)]
     data: PathBuf,
-    /// Maximum follower lag in milliseconds before it leaves the ISR.
-    #[arg(long, default_value_t = 10_000)]
-    lag_ms: u64,
+    /// Maximum follower lag in milliseconds before it leaves the ISR. By default 10000, and less for an outlier.
+    #[arg(long)]
+    lag_ms: Option<u64>,
     /// Maximum wait in milliseconds for leadership transfers at shutdown.
     #[arg(long, default_value_t = 10_000)]
     shutdown_timeout_ms: u64,
@@ -93,7 +93,6 @@ impl Serve {
         let network = u64::from(self.network_kib) << 10;
         let mut options = Options::new(registration, self.data)
             .shared_port()
-            .lag(Duration::from_millis(self.lag_ms))
             .shutdown_timeout(Duration::from_millis(self.shutdown_timeout_ms))
             .capacity(Resources {
                 disk_bytes: u64::from(self.disk_mib) << 20,
@@ -105,6 +104,9 @@ impl Serve {
                 println!("broadcast {id}: {subject:?} {payload:?}");
                 Ok(String::new())
             });
+        if let Some(lag_ms) = self.lag_ms {
+            options = options.lag(Duration::from_millis(lag_ms));
+        }
         if self.not_durable {
             options = options.not_durable();
         }
@@ -127,7 +129,7 @@ pub async fn run(center: Client, cluster: ClusterName, flags: Serve) -> Result<(
         started = Broker::start(center, flags.options(cluster)?, journal::open) => started?,
         () = signals.next() => return Ok(()),
     };
-    tokio::spawn(serve::serve(broker, listener));
+    let running = running.with_server(serve::serve(broker, listener));
     let exit = running.until_each(async || signals.next().await).await?;
     Ok(exit.finish()?)
 }

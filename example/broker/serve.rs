@@ -4,47 +4,55 @@ use crate::wire::{Consume, Consumed, Produce, Produced, RESPONSE_BYTES_MAX, Reco
 use placement_broker::Broker;
 use placement_client::Outcome;
 use std::io::Result;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::io::BufReader;
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
 
 use crate::wire::{Operation, Request, receive, send};
 
-/// Maximum concurrent connections; further ones wait. Each buffers at most one message.
-const CONNECTIONS_MAX: usize = 1_000;
+/// Maximum concurrent requests; further ones wait. Each buffers one message.
+const REQUESTS_MAX: usize = 1_000;
 
 /// Other brokers begin with a TLS handshake or HTTP/2's preface. No length of this protocol begins so.
 const PEER_FIRST_BYTES: [u8; 2] = [0x16, b'P'];
 
-/// Runs the accept loop.
+/// Accepts connections until the broker stops, and then answers the requests in flight.
 pub async fn serve(broker: Broker, listener: TcpListener) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
     let mut connections = JoinSet::new();
     loop {
-        let permit = permits.clone().acquire_owned().await;
-        let Ok((stream, _)) = listener.accept().await else {
-            // Out of file descriptors: wait for connections to close.
-            sleep(Duration::from_millis(100)).await;
-            continue;
+        let (stream, _) = tokio::select! {
+            accepted = broker.accept(&listener) => accepted,
+            () = broker.stopping() => break,
         };
-        let broker = broker.clone();
-        connections.spawn(async move {
-            let _permit = permit;
-            // The peer disconnected or speaks another protocol.
-            let _ = serve_connection(&broker, stream).await;
-        });
+        connections.spawn(serve_connection(
+            broker.clone(),
+            stream,
+            Arc::clone(&permits),
+        ));
+        // An error means that the peer disconnected or speaks another protocol.
         while connections.try_join_next().is_some() {}
     }
+    drop(listener);
+    connections.join_all().await;
 }
 
-async fn serve_connection(broker: &Broker, stream: TcpStream) -> Result<()> {
+async fn serve_connection(
+    broker: Broker,
+    stream: TcpStream,
+    permits: Arc<Semaphore>,
+) -> Result<()> {
+    let mut stopping = pin!(broker.stopping());
     let mut first = [0];
-    stream.peek(&mut first).await?;
+    tokio::select! {
+        biased;
+        peeked = stream.peek(&mut first) => peeked?,
+        () = &mut stopping => return Ok(()),
+    };
     if PEER_FIRST_BYTES.contains(&first[0]) {
         broker.serve_peer(stream);
         return Ok(());
@@ -52,13 +60,19 @@ async fn serve_connection(broker: &Broker, stream: TcpStream) -> Result<()> {
     stream.set_nodelay(true)?;
     let mut stream = BufReader::new(stream);
     loop {
+        tokio::select! {
+            biased;
+            filled = stream.fill_buf() => filled?,
+            () = &mut stopping => return Ok(()),
+        };
+        let _permit = permits.acquire().await;
         let request: Request = receive(&mut stream).await?;
         match request.operation {
             Some(Operation::Produce(request)) => {
-                send(&mut stream, &produce(broker, request).await).await?
+                send(&mut stream, &produce(&broker, request).await).await?
             }
             Some(Operation::Consume(request)) => {
-                send(&mut stream, &consume(broker, request).await).await?
+                send(&mut stream, &consume(&broker, request).await).await?
             }
             None => return Ok(()),
         }

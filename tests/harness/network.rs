@@ -38,6 +38,8 @@ struct Fault {
     /// The source cannot open connections to the destination.
     refused: bool,
     delay: Duration,
+    /// In bytes per second, for all connections together.
+    rate: Option<u32>,
     /// Number of times the connections were cut.
     cuts: u64,
 }
@@ -55,6 +57,8 @@ pub struct Network {
 struct Shared {
     faults: watch::Sender<BTreeMap<Link, Fault>>,
     members: Mutex<Members>,
+    /// Until when each throttled link is busy.
+    busy: Mutex<BTreeMap<Link, Instant>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -64,6 +68,15 @@ struct Members {
 }
 
 impl Shared {
+    /// When a link has carried these bytes, if it is throttled.
+    fn reserve(&self, link: Link, bytes: usize) -> Option<Instant> {
+        let rate = self.faults.borrow().get(&link)?.rate?;
+        let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+        let free = busy.entry(link).or_insert_with(Instant::now);
+        *free = Instant::now().max(*free) + Duration::from_secs(bytes as u64) / rate;
+        Some(*free)
+    }
+
     fn members(&self) -> MutexGuard<'_, Members> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -81,6 +94,7 @@ impl Network {
         let shared = Arc::new(Shared {
             faults: watch::Sender::default(),
             members: Mutex::default(),
+            busy: Mutex::default(),
         });
         let mut network = Self {
             shared,
@@ -141,6 +155,11 @@ impl Network {
         self.change(from, to, |fault| fault.delay = delay);
     }
 
+    /// Limits what `from` sends to `to`.
+    pub fn throttle(&self, from: u64, to: u64, bytes_per_second: u32) {
+        self.change(from, to, |fault| fault.rate = Some(bytes_per_second));
+    }
+
     /// Closes the connections between two members; new ones are accepted.
     pub fn sever(&self, one: u64, other: u64) {
         self.change(one, other, |fault| fault.cuts += 1);
@@ -152,6 +171,7 @@ impl Network {
             for fault in faults.values_mut() {
                 (fault.held, fault.refused) = (false, false);
                 fault.delay = Duration::ZERO;
+                fault.rate = None;
             }
         });
     }
@@ -227,8 +247,8 @@ async fn relay(
     reached.set_nodelay(true)?;
     let ((opened_rx, opened_tx), (reached_rx, reached_tx)) =
         (opened.into_split(), reached.into_split());
-    let there = pump(opened_rx, reached_tx, (from, to), faults.clone());
-    let back = pump(reached_rx, opened_tx, (to, from), faults.clone());
+    let there = pump(opened_rx, reached_tx, (from, to), &shared);
+    let back = pump(reached_rx, opened_tx, (to, from), &shared);
     tokio::select! {
         _ = async { tokio::join!(there, back) } => Ok(()),
         cut = faults.wait_for(|faults| cuts(faults) != before) => {
@@ -269,12 +289,8 @@ async fn wait_until_open(
 }
 
 /// Relays one direction, delaying each chunk by the link's delay at the time it was read.
-async fn pump(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    link: Link,
-    mut faults: watch::Receiver<BTreeMap<Link, Fault>>,
-) {
+async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: Link, shared: &Shared) {
+    let mut faults = shared.faults.subscribe();
     let (chunks_tx, mut chunks_rx) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS);
     let delays = faults.clone();
     let reading = async move {
@@ -292,7 +308,8 @@ async fn pump(
     };
     let writing = async move {
         while let Some((due, chunk)) = chunks_rx.recv().await {
-            tokio::time::sleep_until(due).await;
+            tokio::time::sleep_until(due.max(shared.reserve(link, chunk.len()).unwrap_or(due)))
+                .await;
             let passed = wait_until_open(&mut faults, link).await.is_ok();
             if !passed || to.write_all(&chunk).await.is_err() {
                 return;

@@ -2,5 +2,5 @@
 
 mod brokers;
 mod disasters;
-mod library;
+pub(crate) mod library;
 mod scheduling;

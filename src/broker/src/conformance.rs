@@ -152,6 +152,18 @@ impl Content {
                 log.epoch_at(id, content.end())? == records[0].epoch,
                 "epoch_at differs from the record's epoch",
             )?;
+            let jobs = [
+                log.start_read(id, content.end(), bytes),
+                log.start_scrub(id, content.end(), bytes),
+            ];
+            for job in jobs.into_iter().flatten() {
+                let found = job()?;
+                ensure(
+                    !found.is_empty()
+                        && (found.starts_with(&records) || records.starts_with(&found)),
+                    "a job returns other records than a read",
+                )?;
+            }
             content.records.extend(records);
         }
         ensure(

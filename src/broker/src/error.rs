@@ -53,6 +53,10 @@ impl Error {
         Error::Unavailable(reason.to_owned())
     }
 
+    pub(crate) fn overloaded() -> Error {
+        Error::unavailable("the broker is overloaded, or a replica is not storing records")
+    }
+
     pub(crate) fn of_center(error: placement_client::Error) -> Error {
         match (error.outcome(), error) {
             (Outcome::Unknown, error) => Error::OutcomeUnknown(error.to_string()),

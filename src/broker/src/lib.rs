@@ -39,7 +39,7 @@ pub use placement_client as client;
 pub use placement_client::cluster::ShardId;
 pub use producer::{Delivery, Producer, Written};
 pub use runtime::{Broker, Exit, Options, Running};
-pub use storage::{Directory, Extent, Log, Record, Retention, SyncJob};
+pub use storage::{Directory, Extent, Log, ReadJob, Record, Retention, SyncJob};
 
 pub use crate::core::Batch;
 

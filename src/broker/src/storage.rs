@@ -102,6 +102,9 @@ impl Retention {
 /// The part of a sync that runs on another thread.
 pub type SyncJob = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
+/// A read that runs on another thread.
+pub type ReadJob = Box<dyn FnOnce() -> io::Result<Vec<Record>> + Send>;
+
 /// The logs of all shards of one broker. Test an implementation with [`conformance::check`](crate::conformance::check).
 ///
 /// One thread calls it, and all shards wait while a call blocks. A shard that it does not have is empty at offset 0.
@@ -140,6 +143,17 @@ pub trait Log: Send + 'static {
     fn start_sync(&mut self) -> SyncJob {
         let result = self.sync();
         Box::new(|| result)
+    }
+
+    /// Like [`Log::read`], as a job, if the records are not in memory. Jobs run beside each other and beside the other
+    /// methods, or are dropped. If one fails, as it may when its records were deleted meanwhile, `read` is called.
+    fn start_read(&mut self, _shard: ShardId, _offset: u64, _bytes: usize) -> Option<ReadJob> {
+        None
+    }
+
+    /// Like [`Log::start_read`], past any cache, for the search for damage in the background. `None` ends the shard.
+    fn start_scrub(&mut self, _shard: ShardId, _offset: u64, _bytes: usize) -> Option<ReadJob> {
+        None
     }
 
     /// The epoch of the record at `offset`, which exists.

@@ -5,27 +5,40 @@ use crate::quantity::Unit;
 /// The name of the setting.
 pub const RETENTION: &str = "retention";
 
-/// How much of a shard is kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Limit {
+/// How much of a shard is kept. A record goes once it is beyond either limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Limit {
     /// The records up to this age.
-    AgeMs(u64),
+    pub age_ms: Option<u64>,
     /// The newest records of this size.
-    Bytes(u64),
+    pub bytes: Option<u64>,
 }
 
 impl Limit {
     /// Needs a unit. `M` could mean minutes, months or megabytes, and a wrong guess would delete records.
     ///
-    /// It must never accept more: a stored value that keeps everything today would delete records after an upgrade.
+    /// It must accept nothing more that a user may have stored, or an upgrade would begin to delete records. So two
+    /// limits need their labels, as in `time:7d,size:10GiB`.
     pub fn parse(text: &str) -> Option<Limit> {
-        match text.trim().chars().last()? {
-            'B' | 'b' => Unit::Bytes.parse(text.trim()).map(Limit::Bytes),
-            unit if unit.is_alphabetic() && !text.contains('M') => {
-                Unit::Milliseconds.parse(text.trim()).map(Limit::AgeMs)
-            }
-            _ => None,
+        let mut limit = Limit::default();
+        if let [first, second] = Vec::from_iter(text.split(','))[..] {
+            let part = |label| {
+                [first, second]
+                    .iter()
+                    .find_map(|part| part.trim().strip_prefix(label))
+            };
+            limit.age_ms = Some(Limit::parse(part("time:")?)?.age_ms?);
+            limit.bytes = Some(Limit::parse(part("size:")?)?.bytes?);
+            return Some(limit);
         }
+        match text.trim().chars().last()? {
+            'B' | 'b' => limit.bytes = Some(Unit::Bytes.parse(text.trim())?),
+            unit if unit.is_alphabetic() && !text.contains('M') => {
+                limit.age_ms = Some(Unit::Milliseconds.parse(text.trim())?)
+            }
+            _ => return None,
+        }
+        Some(limit)
     }
 }
 
@@ -39,6 +52,20 @@ pub fn as_size(text: &str) -> Option<String> {
 
 /// What to write instead of a value that [`Limit::parse`] refuses.
 pub fn suggestion(text: &str) -> String {
+    let parts = Vec::from_iter(text.split([',', ';', '+', '/', ' ', ':', '=']));
+    let find = |field: fn(Limit) -> Option<u64>| {
+        parts
+            .iter()
+            .find(|part| Limit::parse(part).and_then(field).is_some())
+    };
+    match (find(|limit| limit.age_ms), find(|limit| limit.bytes)) {
+        (Some(time), Some(size)) => return format!("time:{time},size:{size}"),
+        _ if text.contains(',') && text.contains(':') => {
+            return "both limits like time:7d,size:10GiB".to_owned();
+        }
+        (Some(one), None) | (None, Some(one)) if text.contains(':') => return one.to_string(),
+        _ => {}
+    }
     let mut time = text.trim().to_lowercase();
     if time.ends_with('m') {
         time.push_str("in");
@@ -59,6 +86,9 @@ mod tests {
     fn ignored_values_stay_ignored_and_get_a_suggestion() {
         for (text, wanted) in [
             ("10G", "10GiB"),
+            ("10GiB, 7d", "time:7d,size:10GiB"),
+            ("time:1GiB,size:7d", "time:7d,size:1GiB"),
+            ("time:20s", "20s"),
             ("10Gi", "10GiB"),
             ("1.5t", "1.5TiB"),
             ("500M", "500MiB for a size or 500min for a time"),
@@ -68,8 +98,13 @@ mod tests {
         ] {
             assert_eq!((Limit::parse(text), &*suggestion(text)), (None, wanted));
         }
-        assert_eq!(Limit::parse("500m"), Some(Limit::AgeMs(30_000_000)));
-        assert_eq!(Limit::parse("30minutes"), Some(Limit::AgeMs(1_800_000)));
-        assert_eq!(Limit::parse("32kb"), Some(Limit::Bytes(32_768)));
+        for (text, age_ms, bytes) in [
+            ("500m", Some(30_000_000), None),
+            ("30minutes", Some(1_800_000), None),
+            ("32kb", None, Some(32_768)),
+            ("size:1KiB, time:1s", Some(1_000), Some(1_024)),
+        ] {
+            assert_eq!(Limit::parse(text), Some(Limit { age_ms, bytes }));
+        }
     }
 }

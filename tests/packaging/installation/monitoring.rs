@@ -13,6 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::printed;
+use crate::placement::library::tiny::Fleet;
 
 /// Prefixes of this server's metric names.
 const PREFIXES: [&str; 4] = ["etcd_", "grpc_server_", "placement_", "process_"];
@@ -66,8 +67,11 @@ fn alerts_and_dashboard_use_existing_metrics() -> Result<()> {
         .call()?
         .body_mut()
         .read_to_string()?;
+    let (_fleet, brokers) = Fleet::start(&dir.path().join("brokers"))?;
+    let (_, of_broker) = brokers.ask(1, "metrics", None)?;
     let known = page
         .lines()
+        .chain(of_broker.lines())
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let known: BTreeSet<&str> = known.collect();
     let named = [

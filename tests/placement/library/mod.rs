@@ -6,9 +6,13 @@ mod corruption;
 mod disks;
 mod faults;
 mod in_process;
+mod orderly;
+mod own_log;
+mod pressure;
 mod restore;
-mod tiny;
+pub(crate) mod tiny;
 mod upgrade;
+mod visibility;
 
 use std::time::Duration;
 

@@ -27,6 +27,8 @@ pub struct Launch {
     /// `None` is this build.
     pub program: Option<PathBuf>,
     pub environment: Vec<(String, String)>,
+    /// The address for replication, in place of its proxy's.
+    pub replication: Option<String>,
 }
 
 pub struct Fleet {
@@ -97,11 +99,12 @@ impl Fleet {
     pub fn spawn(&mut self, node: u64) -> Result<()> {
         let [http, replication] = self.ports[&node];
         let proxies = self.network.addresses();
+        let launch = self.launches.entry(node).or_default();
         let flags = format!(
             "--node {node} --listen 127.0.0.1:{http} --bind-replication 127.0.0.1:{replication} --replication {} --center {}",
-            proxies[&node], proxies[&CENTER]
+            launch.replication.as_ref().unwrap_or(&proxies[&node]),
+            proxies[&CENTER]
         );
-        let launch = self.launches.entry(node).or_default();
         let mut command = Command::new(
             launch
                 .program
@@ -147,12 +150,48 @@ impl Fleet {
         wait::until(text, DEADLINE, || printed().contains(text).then_some(())).with_context(printed)
     }
 
+    /// Stops a broker in order.
+    pub fn stop(&mut self, node: u64) -> Result<()> {
+        let mut process = self.processes.remove(&node).context("a broker")?;
+        process.signal(harness::process::Signal::Terminate)?;
+        ensure!(process.wait(DEADLINE)?.success(), process.printed());
+        Ok(())
+    }
+
+    /// Creates a topic of one shard on the first three brokers, which broker 1 leads.
+    pub fn add_topic(&self, name: &str) -> Result<()> {
+        self.center.ctl().run(&format!("broker cordon {BROKERS}"))?;
+        self.center
+            .ctl()
+            .run(&format!("group create {name} --shards 1"))?;
+        self.transfer(name, 1)
+    }
+
+    /// The first shard of a topic.
+    pub fn shard(&self, topic: &str) -> Result<Value> {
+        let shown = self
+            .center
+            .ctl()
+            .run(&format!("shard show {topic}/0 -o json"))?;
+        Ok(serde_json::from_str(&shown)?)
+    }
+
+    pub fn has_in_sync(&self, topic: &str, count: usize) -> Result<()> {
+        wait::until(&format!("{count} in sync"), DEADLINE, || {
+            (self.shard(topic).ok()?["isr"].as_array()?.len() == count).then_some(())
+        })
+    }
+
     /// Makes a broker the leader of shard 0.
     pub fn transfer_to(&self, node: u64) -> Result<()> {
-        let line = format!("shard transfer orders/0 --to {node}");
+        self.transfer("orders", node)
+    }
+
+    pub fn transfer(&self, topic: &str, node: u64) -> Result<()> {
+        let line = format!("shard transfer {topic}/0 --to {node}");
         wait::until(&line, DEADLINE, || {
             self.center.ctl().output(&line).ok()?;
-            (self.leader().ok()? == node).then_some(())
+            (self.shard(topic).ok()?["leader"] == node).then_some(())
         })
     }
 
@@ -164,9 +203,7 @@ impl Fleet {
     }
 
     pub fn leader(&self) -> Result<u64> {
-        let shard: Value =
-            serde_json::from_str(&self.center.ctl().run("shard show orders/0 -o json")?)?;
-        shard["leader"].as_u64().context("a leader")
+        self.shard("orders")?["leader"].as_u64().context("a leader")
     }
 
     pub fn shows(&self, command: &str, text: &str) -> Result<()> {
@@ -194,6 +231,37 @@ impl Fleet {
 }
 
 impl Client {
+    pub fn address(&self, node: u64) -> String {
+        format!("127.0.0.1:{}", self.ports[node as usize - 1])
+    }
+
+    /// The status and the text of one broker's response, however long it takes.
+    pub fn ask(&self, node: u64, path: &str, body: Option<&str>) -> Result<(u16, String)> {
+        let agent = ureq::Agent::config_builder()
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .timeout_global(Some(DEADLINE))
+            .build()
+            .new_agent();
+        let url = format!("http://{}/{path}", self.address(node));
+        let mut response = body.map_or_else(
+            || agent.get(&url).call(),
+            |body| agent.post(&url).send(body),
+        )?;
+        Ok((
+            response.status().as_u16(),
+            response.body_mut().read_to_string()?,
+        ))
+    }
+
+    /// The sample of a broker's metric, which is named without its prefix.
+    pub fn metric(&self, node: u64, series: &str) -> Option<f64> {
+        let (_, page) = self.ask(node, "metrics", None).ok()?;
+        let prefix = format!("placement_broker_{series} ");
+        page.lines()
+            .find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
+    }
+
     /// Asks the next broker, and follows its redirect.
     pub fn request(&self, path: &str, body: Option<&str>) -> Result<Value> {
         let agent = ureq::Agent::config_builder()
@@ -295,4 +363,26 @@ impl Client {
         println!("{} acknowledged records, all there", acknowledged.len());
         Ok(())
     }
+}
+
+/// Repeats `request` on several threads, without a pause, while `work` runs.
+pub fn beside<T>(
+    threads: usize,
+    request: impl Fn() + Sync,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let has_ended = AtomicBool::new(false);
+    let began = tokio::time::Instant::now();
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                while !has_ended.load(Relaxed) && began.elapsed() < 4 * DEADLINE {
+                    request();
+                }
+            });
+        }
+        let result = work();
+        has_ended.store(true, Relaxed);
+        result
+    })
 }

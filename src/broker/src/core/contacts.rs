@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::pace::{Pace, Wait};
 use super::{RETRY_MS, mistake};
 
 /// After this silence, one shard probes a broker.
@@ -22,6 +23,9 @@ struct Contact {
     is_probed: bool,
     /// Its wall clock, which is 0 until it is heard, and `None` if it does not tell.
     wall_ms: Option<u64>,
+    /// `None` until it is heard.
+    level: Option<u32>,
+    pace: Pace,
 }
 
 impl Contacts {
@@ -42,13 +46,48 @@ impl Contacts {
         }
     }
 
-    pub(super) fn heard_from(&mut self, node: u32, wall_ms: Option<u64>) {
+    pub(super) fn heard_from(&mut self, node: u32, wall_ms: Option<u64>, level: u32) {
         self.0.entry(node).and_modify(|contact| {
             *contact = Contact {
                 wall_ms,
+                level: Some(level),
+                pace: contact.pace,
                 ..Contact::default()
             }
         });
+    }
+
+    pub(super) fn silent_ms(&self, node: u32) -> u64 {
+        self.0
+            .get(&node)
+            .map_or(u64::MAX, |contact| contact.silent_ms)
+    }
+
+    /// A follower of version 0.5.0 neither stays in a handover nor supplies patches.
+    pub(super) fn is_outdated(&self, node: u32) -> bool {
+        self.0
+            .get(&node)
+            .is_some_and(|contact| contact.level == Some(0))
+    }
+
+    pub(super) fn note_wait(&mut self, node: u32, wait: Wait, limit_ms: u64) {
+        self.0
+            .entry(node)
+            .and_modify(|contact| contact.pace.note(wait, limit_ms));
+    }
+
+    /// Whether a follower keeps taking much longer than the other replicas.
+    pub(super) fn is_slow(&self, node: u32, now_ms: u64) -> bool {
+        self.0
+            .get(&node)
+            .is_some_and(|contact| contact.pace.is_slow(now_ms))
+    }
+
+    pub(super) fn slow(&self, now_ms: u64) -> impl Iterator<Item = u32> {
+        self.0
+            .keys()
+            .copied()
+            .filter(move |node| self.is_slow(*node, now_ms))
     }
 
     /// The followers' clocks. They are the only second opinion for a leader on the center's machine.

@@ -8,8 +8,8 @@
 use placement_client::broker::CopyProgress;
 use placement_client::cluster::Layout;
 
-use super::leader::Progress;
 use super::message::{Update, entry_bytes};
+use super::progress::Progress;
 use super::replica::Replica;
 use super::{Core, Key, MESSAGE_BYTES, Shared};
 
@@ -153,7 +153,7 @@ impl Replica {
                     .iter()
                     .filter(|progress| self.shard.learners.contains(&progress.member.node));
                 let records =
-                    self.tip.end - learners.map(|learner| learner.sent).max().unwrap_or(0);
+                    self.tip.end - learners.map(|learner| learner.sent.end).max().unwrap_or(0);
                 bytes / (self.tip.end - self.start).max(1) * records
             }
             (_, follower) => follower.as_ref().map_or(0, |follower| {

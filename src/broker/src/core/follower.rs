@@ -4,6 +4,7 @@ use placement_client::cluster::IsrMember;
 
 use super::copies::Intake;
 use super::message::{Kind, Position, Update};
+use super::outbox::Queue;
 use super::replica::{Replica, Tip};
 use super::{Link, RETRY_MS, Shared};
 use crate::Record;
@@ -17,6 +18,7 @@ pub(super) struct Follower {
     outdated: u64,
     pub(super) intake: Intake,
     pub(super) leader_start: LeaderStart,
+    pub(super) leader_end: u64,
     /// A leader of version 0.5.0 knows no patches, but sends damaged records again if the next position ends here.
     pub(super) refetch_from: Option<u64>,
 }
@@ -34,7 +36,7 @@ pub(super) enum LeaderStart {
 impl Replica {
     pub(super) fn tell_leader(&self, shared: &mut Shared) {
         if self.follower.is_some() {
-            shared.queue(Link::ToLeader(self.shard.leader), self.id, true);
+            shared.queue(Link::ToLeader(self.shard.leader), self.id, Queue::Main);
         }
     }
 
@@ -86,15 +88,15 @@ impl Replica {
     }
 
     pub(super) fn receive_update(&mut self, from: IsrMember, update: Update, shared: &mut Shared) {
-        let is_from_leader = (from.node, from.epoch, update.leader_epoch)
-            == (
-                self.shard.leader,
-                self.shard.leader_node_epoch,
-                self.shard.leader_epoch,
-            );
-        let Some(follower) = self.follower.as_mut().filter(|_| is_from_leader) else {
+        if (from.node, from.epoch) != (self.shard.leader, self.shard.leader_node_epoch) {
+            return;
+        }
+        self.learn_epoch(update.leader_epoch, shared);
+        let is_current = update.leader_epoch == self.shard.leader_epoch;
+        let Some(follower) = self.follower.as_mut().filter(|_| is_current) else {
             return;
         };
+        follower.leader_end = follower.leader_end.max(update.end);
         let leader_start = update.start.map_or(LeaderStart::NotSent, LeaderStart::At);
         let has_start_moved = leader_start > follower.leader_start;
         follower.leader_start = follower.leader_start.max(leader_start);
@@ -157,6 +159,7 @@ impl Replica {
         let new = update.records.into_iter().skip(known as usize);
         let records: Vec<Record> = new.map(Record::from).collect();
         if records.is_empty() || self.write(&records, shared).is_ok() {
+            shared.totals.replicated.add(&records);
             self.commit(update.committed.min(self.tip.end), shared);
         }
     }

@@ -4,14 +4,20 @@ use placement_client::Outcome;
 use placement_client::broker::Broker;
 use placement_client::cluster::IsrMember;
 
-use super::leader::{Leader, Progress};
+use super::leader::Leader;
+use super::pace::Wait;
+use super::progress::Progress;
 use super::replica::Replica;
-use super::{Event, RETRY_MS, Shared, mistake};
+use super::{Event, RETRY_MS, SLOW_FACTOR, Shared, mistake};
 use crate::ShardId;
 
 /// Commits wait for a follower outside the ISR that is at most this far behind. Under steady load, one with a slower
 /// disk would otherwise never have all committed records, and so never join.
-const NEAR_MS: u64 = 200;
+const NEAR_MS: u64 = 500;
+/// Or at most this many times as far as the other replicas.
+const NEAR_FACTOR: u64 = 2;
+/// A follower is an outlier if it keeps taking this many times as long as they do, and is not near.
+const OUTLIER_FACTOR: u64 = 4;
 /// A learner that is at most this far behind has caught up.
 const CAUGHT_UP_MS: u64 = 1_000;
 /// The pause after a proposal without a response. A center below data format 4 cannot void it, so it gets this time to
@@ -113,27 +119,52 @@ impl Proposals {
     }
 }
 
-impl Progress {
-    fn is_within(&self, limit_ms: u64, now_ms: u64) -> bool {
-        let was_quick = self
-            .last_goal
-            .is_some_and(|(took_ms, reached_ms)| took_ms.max(now_ms - reached_ms) <= limit_ms);
-        self.matched.is_some() && (self.goal.is_none() || was_quick)
-    }
-
-    fn is_live(&self, shared: &Shared) -> bool {
-        let peer = shared.peer(self.member.node);
-        peer.is_live && peer.epoch == self.member.epoch
-    }
-
-    fn may_join(&self, shared: &Shared) -> bool {
-        self.is_live(shared)
-            && !shared.peer(self.member.node).is_stopping
-            && !self.position.is_failing
-    }
-}
-
 impl Replica {
+    /// How long the leader and its quickest follower besides `node` take to store a record.
+    fn usual_ms(&self, node: u32, shared: &Shared) -> u64 {
+        let others = self
+            .in_sync_followers()
+            .filter(|progress| progress.member.node != node);
+        let waits = others.map(|progress| {
+            progress
+                .last_wait
+                .map_or(0, Wait::took_ms)
+                .max(progress.behind_ms(shared.now_ms))
+        });
+        waits.min().unwrap_or(0).max(shared.syncs.last_ms)
+    }
+
+    pub(super) fn compare_wait(&self, node: u32, wait: Wait, grace_ms: u64, shared: &mut Shared) {
+        // A follower that catches up takes long for a good reason.
+        if self.shard.isr.contains(&node) || shared.contacts.is_slow(node, shared.now_ms) {
+            let limit_ms =
+                NEAR_MS.max(OUTLIER_FACTOR * self.usual_ms(node, shared)) + grace_ms / SLOW_FACTOR;
+            shared.contacts.note_wait(node, wait, limit_ms);
+        }
+    }
+
+    fn is_near(&self, progress: &Progress, least_ms: u64, shared: &Shared) -> bool {
+        let limit_ms =
+            (NEAR_FACTOR * self.usual_ms(progress.member.node, shared)).min(shared.lag_ms);
+        progress.is_within(limit_ms.max(least_ms), shared.now_ms)
+    }
+
+    /// Whether commits wait for a follower outside the ISR, so that it can join.
+    fn is_joining(&self, progress: &Progress, shared: &Shared) -> bool {
+        let node = progress.member.node;
+        let is_wanted = if shared.is_outlier(node) {
+            let staying = self
+                .in_sync_followers()
+                .filter(|other| other.may_join(shared));
+            let is_needed =
+                1 + staying.count() < self.min_isr || shared.peer(shared.me.node).is_stopping;
+            is_needed && progress.is_within(shared.lag_ms, shared.now_ms)
+        } else {
+            self.is_near(progress, NEAR_MS, shared)
+        };
+        is_wanted && self.shard.replicas.contains(&node) && progress.may_join(shared)
+    }
+
     /// Whether the center may have a replica in the ISR, and so may elect it.
     pub(super) fn counts_on(&self, node: u32) -> bool {
         self.shard.isr.contains(&node)
@@ -181,15 +212,9 @@ impl Replica {
             }
             return;
         }
-        let is_joining = |progress: &Progress| {
-            self.shard.replicas.contains(&progress.member.node)
-                && progress.is_within(NEAR_MS, shared.now_ms)
-                && progress.may_join(shared)
-        };
-        let awaited = leader
-            .followers
-            .iter()
-            .filter(|progress| self.counts_on(progress.member.node) || is_joining(progress));
+        let awaited = leader.followers.iter().filter(|progress| {
+            self.counts_on(progress.member.node) || self.is_joining(progress, shared)
+        });
         let end = awaited
             .map(|progress| progress.matched)
             .fold(self.synced.map(|tip| tip.end), Ord::min);
@@ -198,9 +223,7 @@ impl Replica {
 
     fn is_in_sync(&self, leader: &Leader, progress: &Progress, shared: &Shared) -> bool {
         let node = progress.member.node;
-        let lags = progress
-            .goal
-            .is_some_and(|(_, since_ms)| shared.now_ms > since_ms + shared.lag_ms);
+        let lags = progress.lags(shared);
         if self.shard.isr.contains(&node) {
             return (!lags || self.keeps_silent_followers()) && !progress.position.is_failing;
         }
@@ -223,8 +246,8 @@ impl Replica {
     /// this broker's address.
     pub(super) fn keeps_silent_followers(&self) -> bool {
         let is_sealing = !self.is_open() && self.sealed_end().is_none();
-        let mut followers = self.leader.iter().flat_map(|leader| &leader.followers);
-        let has_worked = self.tip.end > 0 || followers.any(|progress| progress.matched.is_some());
+        let has_worked =
+            self.tip.end > 0 || self.followers().any(|progress| progress.matched.is_some());
         self.min_isr <= 1
             && has_worked
             && self.shard.isr.len() > 1
@@ -248,11 +271,20 @@ impl Replica {
             .count()
             >= self.min_isr
             && self.damage.is_none();
-        let wanted = || {
+        let sound = || {
             in_sync()
                 .filter(|progress| !(spares_damaged && progress.position.is_damaged))
                 .map(|progress| progress.member.node)
         };
+        // So does a slow one, and one that takes the place of a broker that stops.
+        let is_spared = |node: u32| {
+            shared.is_outlier(node) && {
+                let quick = sound()
+                    .filter(|other| !shared.is_outlier(*other) && !shared.peer(*other).is_stopping);
+                1 + quick.count() >= self.min_isr && !shared.peer(shared.me.node).is_stopping
+            }
+        };
+        let wanted = || sound().filter(|node| !is_spared(*node));
         if 1 + wanted().count() != self.shard.isr.len()
             || wanted().any(|node| !self.shard.isr.contains(&node))
             || !leader.proposals.doubtful.is_empty()
@@ -265,7 +297,7 @@ impl Replica {
         }
         let caught_up = leader.followers.iter().find(|progress| {
             self.shard.learners.contains(&progress.member.node)
-                && progress.is_within(CAUGHT_UP_MS, shared.now_ms)
+                && self.is_near(progress, CAUGHT_UP_MS, shared)
                 && progress.may_join(shared)
                 && !shared.copies.is_paused
         });
@@ -276,7 +308,9 @@ impl Replica {
     /// Makes the report that is due, if any. A shard has one in flight at a time.
     pub(super) fn report(&mut self, shared: &mut Shared) -> Option<()> {
         let leader = self.leader.as_ref().filter(|leader| {
-            !leader.proposals.is_in_flight && leader.proposals.next_ms <= shared.now_ms
+            self.handover.is_none()
+                && !leader.proposals.is_in_flight
+                && leader.proposals.next_ms <= shared.now_ms
         })?;
         let subject = self.due_subject(leader, shared)?;
         if let Subject::Expired(_) = subject {
@@ -306,13 +340,15 @@ impl Replica {
         };
         let proposals = &mut leader.proposals;
         proposals.is_in_flight = false;
-        if report.shard_epoch != self.shard.shard_epoch {
+        if report.shard_epoch != self.shard.shard_epoch || self.handover.is_some() {
             return;
         }
         let proposed = std::mem::take(&mut proposals.proposed);
         match (verdict, &report.subject) {
             (Verdict::Accepted(shard_epoch), Subject::Isr(_)) => {
                 proposals.settle();
+                let text = format!("the ISR is {proposed:?}, and was {:?}", self.shard.isr);
+                shared.events.push(Event::Notice(self.id, text));
                 self.shard.isr = proposed;
                 // Unknown until the layout shows this shard epoch.
                 self.shard.elr.clear();

@@ -26,12 +26,10 @@ pub(crate) struct Setting {
 }
 
 fn may_delete_more(offered: &str, current: &str) -> bool {
-    match (Limit::parse(offered), Limit::parse(current)) {
-        (None, _) => false,
-        (Some(Limit::AgeMs(offered)), Some(Limit::AgeMs(current)))
-        | (Some(Limit::Bytes(offered)), Some(Limit::Bytes(current))) => offered < current,
-        (Some(_), _) => true,
-    }
+    let [offered, current] = [offered, current].map(|text| Limit::parse(text).unwrap_or_default());
+    let is_lower =
+        |new: Option<u64>, old: Option<u64>| new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);
+    is_lower(offered.age_ms, current.age_ms) || is_lower(offered.bytes, current.bytes)
 }
 
 impl Setting {

@@ -8,6 +8,9 @@ use super::limits::Setting;
 use crate::storage::HEADER_BYTES;
 use crate::{Error, Record, ShardId};
 
+/// Of the protocol. Version 0.5.0 has 0. From 1 on, a follower stays with its leader during a handover.
+pub(super) const LEVEL: u32 = 1;
+
 /// What one broker tells another about any number of shards.
 #[derive(Clone, Debug)]
 pub struct Message(pub(crate) Envelope);
@@ -42,6 +45,9 @@ pub(crate) struct Envelope {
     /// The sender's wall clock. Version 0.5.0 and a builder's own driver leave it out.
     #[prost(uint64, optional, tag = "5")]
     pub(super) wall_ms: Option<u64>,
+    /// The sender's [`LEVEL`].
+    #[prost(uint32, tag = "6")]
+    pub(super) level: u32,
 }
 
 /// Asks for records that the sender cannot read, or supplies the first of them.
@@ -122,6 +128,9 @@ pub(crate) struct Update {
     /// The leader's retention, if that is not the center's.
     #[prost(message, optional, boxed, tag = "13")]
     pub(super) retention: Option<Box<Setting>>,
+    /// Of the leader's log; 0 from version 0.5.0.
+    #[prost(uint64, tag = "14")]
+    pub(super) end: u64,
 }
 
 /// A record.

@@ -8,41 +8,57 @@
 //! A follower tells its leader where its synced log ends. The leader has it truncate until that log is a prefix of its
 //! own, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
 
+mod admission;
 mod contacts;
 mod copies;
 mod follower;
+mod handover;
+mod invariants;
 mod isr;
 mod leader;
 mod limits;
 mod message;
+mod metrics;
 mod outbox;
+mod pace;
+mod progress;
+mod reads;
 mod repair;
 mod replica;
 mod retention;
 mod sealing;
+mod sending;
 mod status;
+mod syncs;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 use placement_client::cluster::{IsrMember, Layout, NodeState, is_assignment_group};
 
+pub(crate) use admission::append_bytes;
 pub use isr::{Report, Verdict};
 pub(crate) use limits::Limits;
 pub(crate) use message::Envelope;
 pub use message::Message;
+pub(crate) use metrics::Snapshot;
+pub(crate) use outbox::Lane;
+pub(crate) use reads::{Read, Reader};
 pub use status::Status;
 
-use crate::{Error, Log, Record, ShardId, SyncJob};
+use crate::{Error, Log, Record, ShardId};
+use admission::Admission;
 use contacts::Contacts;
 use copies::Copies;
+use metrics::Totals;
 use outbox::Outbox;
+use reads::Scrubber;
 use repair::VERIFY_BYTES;
 use replica::Replica;
+use syncs::Syncs;
 
 /// A message is full at this size, so that a copy delays the records behind it only briefly.
 const MESSAGE_BYTES: u64 = 512 << 10;
@@ -50,6 +66,16 @@ const MESSAGE_BYTES: u64 = 512 << 10;
 const SCAN_MS: u64 = 100;
 /// How often an unanswered message, a refused report or a failed write is repeated.
 const RETRY_MS: u64 = 500;
+/// That of a disk of 1 MiB/s that writes each record twice. A slower disk or link counts as faulty.
+const SLOWEST_BYTES_PER_MS: u64 = 512;
+/// Below this many times that speed, it may count as slow.
+const SLOW_FACTOR: u64 = 8;
+const TRANSFER_MS_MAX: u64 = 32_000;
+
+/// What a timeout allows for an amount of data.
+fn transfer_ms(bytes: u64) -> u64 {
+    TRANSFER_MS_MAX.min(bytes / SLOWEST_BYTES_PER_MS)
+}
 
 /// Whether a test has put this mistake in, to show that the simulation finds it.
 macro_rules! mistake {
@@ -84,7 +110,8 @@ pub enum Link {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// Answer the append with this ticket: the offset of its first record, or why its outcome is unknown.
+    /// Answer the append with this ticket: the offset of its first record, or an error. One that has waited for
+    /// admission can be refused here.
     Appended(u64, Result<u64, Error>),
     /// Wake the readers of a shard, which has committed records or changed its leader.
     Advanced(ShardId),
@@ -92,6 +119,8 @@ pub enum Event {
     Report(Report),
     /// Tell the administrator.
     Warning(ShardId, String),
+    /// Log a change of role or of the ISR.
+    Notice(ShardId, String),
 }
 
 /// Committed records of one shard.
@@ -110,9 +139,7 @@ pub struct Batch {
 pub struct Core {
     replicas: BTreeMap<Key, Replica>,
     shared: Shared,
-    /// The replicas that the running sync covers, and when it began.
-    syncing: Option<(BTreeSet<Key>, u64)>,
-    sync_retry_ms: u64,
+    scrubber: Scrubber,
     scanned_ms: u64,
     /// Why the log would refuse records, although no replica may have tried.
     refusal: Option<String>,
@@ -129,9 +156,17 @@ struct Shared {
     peers: BTreeMap<u32, Peer>,
     /// Numbers the positions and the appends.
     sequence: u64,
-    unsynced: BTreeSet<Key>,
-    unsynced_bytes: u64,
-    sync_failure: Option<String>,
+    /// The builder has not set `lag_ms`, so an outlier gets less time, and much data more.
+    adapts_lag: bool,
+    /// Of the last layout.
+    revision: u64,
+    /// The shards that it hands over with appends in flight, each with the last revision in which it led.
+    resigning: BTreeMap<Key, u64>,
+    syncs: Syncs,
+    admission: Admission,
+    /// `None` if the driver runs none.
+    reads: Option<Vec<Read>>,
+    totals: Totals,
     outboxes: BTreeMap<Link, Outbox>,
     events: Vec<Event>,
     copies: Copies,
@@ -155,6 +190,15 @@ impl Shared {
         self.sequence
     }
 
+    /// How long a follower or a sync may take.
+    fn patience_ms(&self, grace_ms: u64) -> u64 {
+        self.lag_ms + u64::from(self.adapts_lag) * grace_ms
+    }
+
+    fn is_outlier(&self, node: u32) -> bool {
+        self.adapts_lag && self.contacts.is_slow(node, self.now_ms) && !mistake!(KeepsOutliers)
+    }
+
     fn peer(&self, node: u32) -> Peer {
         self.peers.get(&node).copied().unwrap_or_default()
     }
@@ -171,9 +215,13 @@ impl Core {
             lag_ms,
             peers: BTreeMap::new(),
             sequence: 0,
-            unsynced: BTreeSet::new(),
-            unsynced_bytes: 0,
-            sync_failure: None,
+            adapts_lag: false,
+            revision: 0,
+            resigning: BTreeMap::new(),
+            syncs: Syncs::default(),
+            admission: Admission::default(),
+            reads: None,
+            totals: Totals::default(),
             outboxes: BTreeMap::new(),
             events: Vec::new(),
             copies: Copies::default(),
@@ -188,8 +236,7 @@ impl Core {
         Core {
             replicas,
             shared,
-            syncing: None,
-            sync_retry_ms: 0,
+            scrubber: Scrubber::default(),
             scanned_ms: 0,
             refusal: None,
             limits: Limits::default(),
@@ -197,8 +244,8 @@ impl Core {
         }
     }
 
-    /// Leads, follows and sets aside replicas as the broker's own view says. Afterwards, report its revision as
-    /// applied.
+    /// Leads, follows and sets aside replicas as the broker's own view says. Report the
+    /// [applied revision](Core::applied_revision) whenever that changes.
     pub fn apply(&mut self, layout: &Layout) {
         self.limits_warning = self.limits.update(layout);
         let shared = &mut self.shared;
@@ -238,13 +285,16 @@ impl Core {
                 None => replica.set_aside(shared),
             }
         }
-        let leaders = self.replicas.values().flat_map(|replica| &replica.leader);
-        let followers = leaders
-            .flat_map(|leader| &leader.followers)
+        shared.revision = layout.revision;
+        let followers = self
+            .replicas
+            .values()
+            .flat_map(Replica::followers)
             .map(|progress| progress.member.node)
             .filter(|node| shared.peer(*node).is_live);
         shared.contacts.set_followers(followers.collect());
         self.configure_copies(layout);
+        self.admit_waiting();
     }
 
     /// Sets the time, in milliseconds since the core was created, and returns in how many it wants the next call.
@@ -254,25 +304,29 @@ impl Core {
             .refill(now_ms.saturating_sub(self.shared.now_ms));
         self.shared.now_ms = now_ms;
         if now_ms >= self.scanned_ms + SCAN_MS {
-            self.shared.contacts.tick(now_ms - self.scanned_ms);
-            self.shared.verify_bytes = VERIFY_BYTES;
-            self.scanned_ms = now_ms;
-            if let Some((keys, _)) = self
-                .syncing
-                .as_ref()
-                .filter(|(_, began)| now_ms > began + self.shared.lag_ms)
-            {
-                self.fail_sync(
-                    keys.clone(),
-                    format!("a sync takes more than {} ms", self.shared.lag_ms),
-                );
-            }
+            let elapsed_ms = now_ms - std::mem::replace(&mut self.scanned_ms, now_ms);
+            self.tick_syncs(elapsed_ms);
+            let shared = &mut self.shared;
+            shared.contacts.tick(elapsed_ms);
+            shared
+                .admission
+                .tick(elapsed_ms, now_ms, &mut shared.events);
+            shared.verify_bytes = VERIFY_BYTES;
             for replica in self.replicas.values_mut() {
-                replica.tick(&mut self.shared);
+                replica.tick(shared);
             }
+            self.admit_waiting();
+            self.scrub();
+        }
+        if cfg!(any(test, debug_assertions)) {
+            self.assert_invariants();
         }
         self.schedule_copies();
         self.shared.copies.tick_ms().unwrap_or(SCAN_MS)
+    }
+
+    pub(crate) fn adapt_lag(&mut self) {
+        self.shared.adapts_lag = true;
     }
 
     /// Has this broker compare clocks with the others.
@@ -312,7 +366,12 @@ impl Core {
         bytes: usize,
         has_lease: bool,
     ) -> Result<Batch, Error> {
-        led(&mut self.replicas, id, has_lease)?.read_committed(offset, bytes, &mut self.shared)
+        led(&mut self.replicas, id, has_lease)?.read_committed(
+            offset,
+            bytes,
+            None,
+            &mut self.shared,
+        )
     }
 
     /// The offsets of the committed records, which include every one that any leader has acknowledged.
@@ -336,12 +395,13 @@ impl Core {
             updates,
             patches,
             wall_ms,
+            level,
         } = message.0;
         if to != self.shared.me {
             return;
         }
         if !positions.is_empty() {
-            self.shared.contacts.heard_from(from.node, wall_ms);
+            self.shared.contacts.heard_from(from.node, wall_ms, level);
         }
         for patch in patches {
             if let Some(replica) = self.replicas.get_mut(&key(patch.shard)) {
@@ -362,6 +422,7 @@ impl Core {
                 replica.receive_update(from, update, &mut self.shared);
             }
         }
+        self.admit_waiting();
         self.schedule_copies();
     }
 
@@ -387,65 +448,6 @@ impl Core {
             replica.resolve(report, verdict, &mut self.shared);
         }
     }
-
-    /// The bytes that wait for the next sync. Stop receiving records while there are many.
-    pub fn unsynced_bytes(&self) -> u64 {
-        self.shared.unsynced_bytes
-    }
-
-    /// Whether [`Core::start_sync`] would start one.
-    pub fn needs_sync(&self) -> bool {
-        self.syncing.is_none()
-            && !self.shared.unsynced.is_empty()
-            && self.shared.now_ms >= self.sync_retry_ms
-    }
-
-    /// Starts a sync if one is due. Run the job, and pass its result to [`Core::finish_sync`].
-    pub fn start_sync(&mut self) -> Option<SyncJob> {
-        if !self.needs_sync() {
-            return None;
-        }
-        let keys = std::mem::take(&mut self.shared.unsynced);
-        for key in &keys {
-            self.replicas.entry(*key).and_modify(Replica::begin_sync);
-        }
-        self.shared.unsynced_bytes = 0;
-        self.syncing = Some((keys, self.shared.now_ms));
-        Some(self.shared.log.start_sync())
-    }
-
-    /// Takes the result of a sync.
-    pub fn finish_sync(&mut self, result: io::Result<()>) {
-        let Some((keys, _)) = self.syncing.take() else {
-            return;
-        };
-        if let Err(error) = result {
-            self.sync_retry_ms = self.shared.now_ms + RETRY_MS;
-            self.shared.unsynced.extend(&keys);
-            return self.fail_sync(keys, format!("cannot sync: {error}"));
-        }
-        self.shared.sync_failure = None;
-        for key in keys {
-            self.replicas
-                .entry(key)
-                .and_modify(|replica| replica.finish_sync(&mut self.shared));
-        }
-    }
-
-    fn fail_sync(&mut self, mut keys: BTreeSet<Key>, cause: String) {
-        keys.extend(&self.shared.unsynced);
-        for key in keys {
-            self.replicas
-                .entry(key)
-                .and_modify(|replica| replica.fail(cause.clone(), &mut self.shared));
-        }
-        self.shared.sync_failure = Some(cause);
-    }
-
-    /// Syncs the log for the last time. No sync may be running.
-    pub fn close(mut self) -> io::Result<()> {
-        self.shared.log.sync()
-    }
 }
 
 fn led(
@@ -453,15 +455,10 @@ fn led(
     id: ShardId,
     has_lease: bool,
 ) -> Result<&mut Replica, Error> {
-    let replica = replicas
-        .get_mut(&key(id))
-        .filter(|replica| replica.leader.is_some())
-        .ok_or(Error::NotLeader(None))?;
+    let replica = replicas.get_mut(&key(id)).ok_or(Error::NotLeader(None))?;
+    replica.check_leads()?;
     if !has_lease && !mistake!(IgnoresLease) {
         return Err(Error::unavailable("the broker's lease has expired"));
-    }
-    if replica.shard.recovering {
-        return Err(Error::unavailable("the leader is recovering"));
     }
     Ok(replica)
 }

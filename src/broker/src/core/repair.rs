@@ -5,8 +5,11 @@
 //!
 //! A log that cannot be patched, or a surplus replica, is discarded only after the leader has read all of its own.
 
+use std::ops::Range;
+
 use super::follower::LeaderStart;
 use super::message::{Entry, Patch};
+use super::reads::{Fetched, Reader};
 use super::replica::Replica;
 use super::{Event, Link, MESSAGE_BYTES, RETRY_MS, Shared, key, mistake};
 use crate::Record;
@@ -18,6 +21,8 @@ pub(super) const PATCH_BYTES: u64 = MESSAGE_BYTES / 2;
 pub(super) const VERIFY_BYTES: u64 = 4 << 20;
 /// Damage that is patched within this time causes no failover.
 const GRACE_MS: u64 = 1_000;
+/// Records that no follower supplies within this time would be unreadable under any leader.
+const LOST_MS: u64 = 10_000;
 /// The ranges of one shard that are requested at a time.
 const RANGES_MAX: usize = 64;
 
@@ -25,6 +30,8 @@ pub(super) struct Damage {
     cause: String,
     remedy: Remedy,
     since_ms: u64,
+    /// Since when no replica has supplied a patch.
+    unanswered_ms: u64,
     retry_ms: u64,
 }
 
@@ -35,6 +42,16 @@ enum Remedy {
     CopyUnlessExpired,
     /// The log does not say where the damage is.
     Copy,
+}
+
+/// What a leader has yet to read before another replica may be discarded.
+#[derive(Default)]
+pub(super) enum Verification {
+    #[default]
+    Unneeded,
+    Due(Range<u64>),
+    Reading(Range<u64>),
+    Done,
 }
 
 /// A patch that is built once its link can send.
@@ -49,6 +66,7 @@ impl Replica {
         if self.damage.is_some() {
             return;
         }
+        shared.totals.damages += 1;
         let is_located = !shared.log.damaged_ranges(self.id).is_empty();
         shared.events.push(Event::Warning(self.id, cause.clone()));
         self.damage = Some(Damage {
@@ -59,6 +77,7 @@ impl Replica {
                 Remedy::Copy
             },
             since_ms: shared.now_ms,
+            unanswered_ms: shared.now_ms,
             retry_ms: 0,
         });
     }
@@ -73,6 +92,21 @@ impl Replica {
     pub(super) fn lasting_damage(&self, now_ms: u64) -> Option<&str> {
         let damage = self.damage.as_ref()?;
         (self.needs_copy() || now_ms >= damage.since_ms + GRACE_MS).then_some(&damage.cause)
+    }
+
+    /// Whether this leader has damage that a failover would not cure. It serves its other records, and takes writes.
+    pub(super) fn has_lost_records(&self, shared: &Shared) -> bool {
+        let would_supply = |node| !shared.contacts.is_outdated(node);
+        self.leader.is_some()
+            && !self.has_surplus()
+            && self.damage.as_ref().is_some_and(|damage| {
+                self.shard.replicas.len() == 1
+                    || damage.remedy == Remedy::Patch
+                        && shared.now_ms >= damage.unanswered_ms + LOST_MS
+                        && self
+                            .followers()
+                            .all(|progress| would_supply(progress.member.node))
+            })
     }
 
     pub(super) fn tick_repair(&mut self, shared: &mut Shared) {
@@ -111,7 +145,7 @@ impl Replica {
             }
             self.queue_patch(self.shard.leader, PatchTask::Request, shared);
         }
-        for progress in self.leader.iter().flat_map(|leader| &leader.followers) {
+        for progress in self.followers() {
             self.queue_patch(progress.member.node, PatchTask::Request, shared);
         }
     }
@@ -147,7 +181,12 @@ impl Replica {
             }
             PatchTask::Supply { begin, .. } if begin < self.start => Vec::new(),
             PatchTask::Supply { begin, end } => {
-                let records = self.read(begin..end.min(self.tip.end), PATCH_BYTES as usize, shared);
+                let records = self.read(
+                    begin..end.min(self.tip.end),
+                    PATCH_BYTES as usize,
+                    None,
+                    shared,
+                );
                 let entries = Vec::from_iter(records.into_iter().flatten().map(Entry::from));
                 Vec::from_iter((!entries.is_empty()).then(|| patch(begin, end, entries)))
             }
@@ -186,6 +225,7 @@ impl Replica {
         if records.is_empty() {
             return;
         }
+        damage.unanswered_ms = shared.now_ms;
         match shared.log.repair(self.id, begin, &records) {
             Ok(()) => self.request_patches(shared),
             Err(error) if is_full(&error) => {}
@@ -204,20 +244,53 @@ impl Replica {
         let is_awaited = self.leader.as_ref()?.followers.iter().any(|progress| {
             progress.position.is_damaged && self.can_do_without(progress.member.node)
         });
-        let unverified = self.leader.as_mut()?.unverified.take();
-        if !(is_awaited || self.has_surplus()) || mistake!(DiscardsDamagedLog) {
+        let is_needed = (is_awaited || self.has_surplus()) && !mistake!(DiscardsDamagedLog);
+        match &mut self.leader.as_mut()?.verification {
+            state if !is_needed => *state = Verification::Unneeded,
+            state @ Verification::Unneeded => *state = Verification::Due(0..self.tip.end),
+            _ => {}
+        }
+        while shared.verify_bytes > 0
+            && let Verification::Due(rest) = &self.leader.as_ref()?.verification
+        {
+            let rest = rest.start.max(self.start)..rest.end;
+            if !rest.is_empty()
+                && let Some(read) =
+                    self.start_read(Reader::Verifier, rest.start, VERIFY_BYTES as usize, shared)
+            {
+                shared.verify_bytes = shared
+                    .verify_bytes
+                    .saturating_sub(shared.log.extent(self.id).bytes);
+                shared.reads.as_mut()?.push(read);
+                self.leader.as_mut()?.verification = Verification::Reading(rest);
+            } else {
+                self.verify_next(None, shared)?;
+            }
+        }
+        Some(())
+    }
+
+    /// After an error, the verification begins again.
+    pub(super) fn verify_next(
+        &mut self,
+        fetched: Option<Fetched>,
+        shared: &mut Shared,
+    ) -> Option<()> {
+        let state = std::mem::take(&mut self.leader.as_mut()?.verification);
+        let (Verification::Due(mut rest) | Verification::Reading(mut rest)) = state else {
             return None;
-        }
-        let mut rest = unverified.unwrap_or(0..self.tip.end);
+        };
         rest.start = rest.start.max(self.start);
-        while !rest.is_empty() && shared.verify_bytes > 0 {
-            let records = self
-                .read(rest.clone(), MESSAGE_BYTES as usize, shared)
-                .ok()?;
-            rest.start += records.len() as u64;
-            shared.verify_bytes = shared.verify_bytes.saturating_sub(bytes_of(&records));
-        }
-        self.leader.as_mut()?.unverified = Some(rest);
+        let records = self
+            .read(rest.clone(), MESSAGE_BYTES as usize, fetched, shared)
+            .ok()?;
+        rest.start += records.len() as u64;
+        shared.verify_bytes = shared.verify_bytes.saturating_sub(bytes_of(&records));
+        self.leader.as_mut()?.verification = if rest.is_empty() {
+            Verification::Done
+        } else {
+            Verification::Due(rest)
+        };
         Some(())
     }
 
@@ -226,11 +299,8 @@ impl Replica {
     }
 
     fn is_verified(&self) -> bool {
-        let unverified = self
-            .leader
-            .as_ref()
-            .and_then(|leader| leader.unverified.as_ref());
-        unverified.is_some_and(|rest| rest.is_empty()) || mistake!(DiscardsDamagedLog)
+        let state = self.leader.as_ref().map(|leader| &leader.verification);
+        matches!(state, Some(Verification::Done)) || mistake!(DiscardsDamagedLog)
     }
 
     /// Whether this leader may yet need records from a replica that the center is about to remove.

@@ -7,7 +7,9 @@ use input::retention::Limit;
 use placement_client::cluster::Lineage;
 use placement_client::cluster::{Policy, Shard};
 
+use super::admission::Charge;
 use super::follower::Follower;
+use super::handover::Handover;
 use super::leader::Leader;
 use super::repair::Damage;
 use super::retention::Sighting;
@@ -40,13 +42,20 @@ pub(super) struct Replica {
     commit_sync_ms: Option<u64>,
     /// They outlast the leadership, because the successor usually commits them.
     pub(super) appends: VecDeque<PendingAppend>,
-    /// Why it cannot write, and when it tries again.
-    pub(super) failure: Option<(String, u64)>,
+    pub(super) charges: Vec<Charge>,
+    pub(super) handover: Option<Box<Handover>>,
+    pub(super) failure: Option<Failure>,
     pub(super) damage: Option<Damage>,
     pub(super) traffic: Traffic,
     settings_version: u64,
     pub(super) limit: Option<Limit>,
     pub(super) sightings: Vec<Sighting>,
+}
+
+/// Why a replica cannot write.
+pub(super) struct Failure {
+    pub(super) cause: String,
+    retry_ms: u64,
 }
 
 /// The end of a log.
@@ -63,7 +72,11 @@ pub(super) const UNREADABLE: u64 = 1;
 pub(super) struct PendingAppend {
     pub(super) ticket: u64,
     pub(super) offsets: std::ops::Range<u64>,
-    pub(super) deadline_ms: u64,
+    /// Its place among the bytes of the pending appends.
+    pub(super) bytes: std::ops::Range<u64>,
+    pub(super) admitted_ms: u64,
+    /// The time that the data in flight has explained at most.
+    pub(super) grace_ms: u64,
 }
 
 impl Replica {
@@ -104,7 +117,7 @@ impl Replica {
     fn await_sync(&mut self, shared: &mut Shared) {
         self.synced = None;
         self.syncing = None;
-        shared.unsynced.insert(key(self.id));
+        shared.syncs.next.replicas.insert(key(self.id));
     }
 
     pub(super) fn configure(&mut self, limits: &Limits, shared: &mut Shared) {
@@ -138,29 +151,60 @@ impl Replica {
             }
             return;
         }
+        if !self.defer(shard, lineage, shared) {
+            self.take_up(shard, lineage, shared);
+        }
+    }
+
+    pub(super) fn take_up(
+        &mut self,
+        shard: &Shard,
+        lineage: Option<&Lineage>,
+        shared: &mut Shared,
+    ) {
+        self.end_handover(shared);
         let is_new_epoch = !self.is_assigned || shard.leader_epoch != self.shard.leader_epoch;
         self.is_assigned = true;
         self.shard = shard.clone();
         self.lineage = lineage.cloned().map(Box::new);
         if is_new_epoch {
-            // The new leader must check the whole log, and not only its synced part.
-            if self.synced != Some(self.tip) {
-                self.await_sync(shared);
-            }
-            let leads =
-                (shard.leader, shard.leader_node_epoch) == (shared.me.node, shared.me.epoch);
-            // After an unclean election, it may have records that were never committed.
-            if let Some(end) = self.sealed_end().filter(|end| leads && self.tip.end > *end) {
-                let _ = self.truncate(end, shared);
-            }
-            self.leader = leads.then(|| Box::new(Leader::new(self.tip.end)));
-            self.follower = (![0, shared.me.node].contains(&shard.leader)).then(Follower::default);
-            self.ask_leader(shared);
+            self.begin_epoch(shared);
         }
         if is_new_epoch || !self.is_open() {
             shared.events.push(Event::Advanced(self.id));
         }
         self.lead(shared);
+    }
+
+    pub(super) fn begin_epoch(&mut self, shared: &mut Shared) {
+        // The new leader must check the whole log, and not only its synced part.
+        if !self.is_synced() {
+            self.await_sync(shared);
+        }
+        let Shard {
+            leader,
+            leader_epoch,
+            ..
+        } = self.shard;
+        let leads = (leader, self.shard.leader_node_epoch) == (shared.me.node, shared.me.epoch);
+        // After an unclean election, it may have records that were never committed.
+        if let Some(end) = self.sealed_end().filter(|end| leads && self.tip.end > *end) {
+            let _ = self.truncate(end, shared);
+        }
+        self.leader = leads.then(|| Box::new(Leader::new(self.tip.end, shared.now_ms)));
+        self.follower = (![0, shared.me.node].contains(&leader)).then(Follower::default);
+        let role = match self.follower {
+            Some(_) => format!("follows broker {leader}"),
+            None if leads => format!("leads from offset {}", self.tip.end),
+            None => "waits for a leader".to_owned(),
+        };
+        let text = format!("{role}, in leader epoch {leader_epoch}");
+        shared.events.push(Event::Notice(self.id, text));
+        self.ask_leader(shared);
+    }
+
+    pub(super) fn is_synced(&self) -> bool {
+        self.synced == Some(self.tip)
     }
 
     /// That the center does not list a replica is no reason to delete it.
@@ -170,24 +214,22 @@ impl Replica {
         }
         self.leader = None;
         self.follower = None;
-        self.abandon_appends(0, "the replica has left this broker", shared);
+        let reason = "the replica has left this broker";
+        self.abandon_appends(0, reason, shared);
+        self.end_handover(shared);
+        self.update_charges(shared);
+        shared
+            .events
+            .push(Event::Notice(self.id, reason.to_owned()));
         shared.events.push(Event::Advanced(self.id));
     }
 
     pub(super) fn tick(&mut self, shared: &mut Shared) {
-        while let Some(late) = self
-            .appends
-            .pop_front_if(|append| append.deadline_ms <= shared.now_ms)
-        {
-            shared.events.push(Event::Appended(
-                late.ticket,
-                Err(Error::unknown("timed out waiting for the in-sync replicas")),
-            ));
-        }
+        self.tick_appends(shared);
         if self
             .failure
             .as_ref()
-            .is_some_and(|(_, retry_ms)| *retry_ms <= shared.now_ms)
+            .is_some_and(|failure| failure.retry_ms <= shared.now_ms)
             && self.write(&[], shared).is_ok()
         {
             self.failure = None;
@@ -200,8 +242,9 @@ impl Replica {
             .commit_sync_ms
             .take_if(|due_ms| *due_ms <= shared.now_ms);
         if due.is_some() && shared.log.stored_commit(self.id) > 0 {
-            shared.unsynced.insert(key(self.id));
+            shared.syncs.next.replicas.insert(key(self.id));
         }
+        self.tick_handover(shared);
         self.tick_repair(shared);
         self.tick_follower(shared);
         self.tick_leader(shared);
@@ -229,7 +272,10 @@ impl Replica {
     pub(super) fn fail(&mut self, cause: String, shared: &mut Shared) {
         if self
             .failure
-            .replace((cause.clone(), shared.now_ms + RETRY_MS))
+            .replace(Failure {
+                cause: cause.clone(),
+                retry_ms: shared.now_ms + RETRY_MS,
+            })
             .is_none()
         {
             shared.events.push(Event::Warning(self.id, cause));
@@ -238,7 +284,7 @@ impl Replica {
     }
 
     pub(super) fn write(&mut self, records: &[Record], shared: &mut Shared) -> Result<(), Error> {
-        let refusal = shared.sync_failure.clone().map(io::Error::other);
+        let refusal = shared.syncs.failure.clone().map(io::Error::other);
         self.access(shared, |log, id| {
             refusal.map_or_else(|| log.append(id, records), Err)
         })?;
@@ -250,29 +296,9 @@ impl Replica {
             epoch: last.epoch,
         };
         self.traffic.bytes_in += bytes_of(records);
-        shared.unsynced_bytes += bytes_of(records);
-        shared.unsynced.insert(key(self.id));
+        shared.syncs.next.bytes += bytes_of(records);
+        shared.syncs.next.replicas.insert(key(self.id));
         Ok(())
-    }
-
-    pub(super) fn read(
-        &mut self,
-        offsets: std::ops::Range<u64>,
-        bytes: usize,
-        shared: &mut Shared,
-    ) -> Result<Vec<Record>, Error> {
-        if offsets.is_empty() {
-            return Ok(Vec::new());
-        }
-        let mut records = self.access(shared, |log, id| {
-            match log.read(id, offsets.start, bytes.max(1))? {
-                records if records.is_empty() => Err(io::Error::other("a read returned no record")),
-                records => Ok(records),
-            }
-        })?;
-        records.truncate((offsets.end - offsets.start) as usize);
-        self.traffic.bytes_out += bytes_of(&records);
-        Ok(records)
     }
 
     pub(super) fn epoch_at(&mut self, offset: u64, shared: &mut Shared) -> Result<u64, Error> {
@@ -332,6 +358,7 @@ impl Replica {
                 tip
             }
         });
+        self.update_charges(shared);
         self.tell_leader(shared);
         self.advance_commit(shared);
         if !self.is_open() {
@@ -354,6 +381,9 @@ impl Replica {
             shared
                 .events
                 .push(Event::Appended(append.ticket, Ok(append.offsets.start)));
+        }
+        if self.appends.is_empty() {
+            shared.resigning.remove(&key(self.id));
         }
         shared.events.push(Event::Advanced(self.id));
     }

@@ -1,7 +1,5 @@
 //! Which records a replica deletes. The leader decides the first offset, and its followers take that over.
 
-use input::retention::Limit;
-
 use super::follower::LeaderStart;
 use super::replica::Replica;
 use super::{Shared, key, mistake};
@@ -35,16 +33,14 @@ impl Replica {
             Some(LeaderStart::At(_) | LeaderStart::Unknown) | None => self.start,
         };
         let mut retention = Retention::older_than(0, keep_from);
-        match limit {
-            Limit::Bytes(bytes) => retention.bytes_max = bytes,
-            Limit::AgeMs(age_ms) => {
-                retention.oldest_ms = confirmed_ms.saturating_sub(age_ms);
-                retention.newest_ms = time_ms.saturating_add(TOLERANCE_MS);
-                if let Some(end) = self.held_for(age_ms, time_ms, shared.now_ms)
-                    && !mistake!(TrustsRecordTimes)
-                {
-                    self.delete_before(end.min(keep_from), shared);
-                }
+        retention.bytes_max = limit.bytes.unwrap_or(u64::MAX);
+        if let Some(age_ms) = limit.age_ms {
+            retention.oldest_ms = confirmed_ms.saturating_sub(age_ms);
+            retention.newest_ms = time_ms.saturating_add(TOLERANCE_MS);
+            if let Some(end) = self.held_for(age_ms, time_ms, shared.now_ms)
+                && !mistake!(TrustsRecordTimes)
+            {
+                self.delete_before(end.min(keep_from), shared);
             }
         }
         self.apply_retention(retention, shared);
@@ -74,7 +70,7 @@ impl Replica {
         let _ = self.access(shared, |log, id| log.expire(id, retention));
         let start = shared.log.extent(self.id).offsets.start;
         if std::mem::replace(&mut self.start, start) != start {
-            shared.unsynced.insert(key(self.id));
+            shared.syncs.next.replicas.insert(key(self.id));
         }
     }
 

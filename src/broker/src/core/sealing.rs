@@ -1,7 +1,5 @@
 //! The leader of an elastic shard: when it reports the shard's end, and when it asks for its deletion.
 
-use input::retention::Limit;
-
 use super::isr::Subject;
 use super::leader::Leader;
 use super::replica::Replica;
@@ -42,11 +40,11 @@ impl Replica {
         let end = self
             .sealed_end()
             .filter(|_| shared.now_ms >= leader.expiry_ms)?;
-        match self.limit? {
-            _ if self.start >= end => Some(Subject::Expired(0)),
-            // An ancestor may stay for good, because it also has the keys of a quiet range.
-            Limit::Bytes(bytes) => Some(Subject::Expired(bytes)),
-            Limit::AgeMs(_) => None,
+        let limit = self.limit?;
+        if self.start >= end {
+            return Some(Subject::Expired(0));
         }
+        // An ancestor may stay for good, because it also has the keys of a quiet range.
+        limit.bytes.map(Subject::Expired)
     }
 }

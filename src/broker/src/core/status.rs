@@ -1,6 +1,6 @@
 //! What a broker tells the center periodically: the states, ends and load of its replicas.
 
-use placement_client::broker::CopyProgress;
+use placement_client::broker::{CopyProgress, ShardOffsets};
 use placement_client::cluster::{Resources, ShardLogEnd, ShardState, ShardStatus};
 
 use super::replica::Replica;
@@ -9,6 +9,9 @@ use crate::ShardId;
 
 /// While a leader reports this detail, the center keeps its shard's surplus replicas.
 const VERIFYING: &str = "verifying";
+const SLOW_SYNCS: &str = "its syncs are slow, at more than a second each; remedy: check its disk";
+const OVERLOADED: &str = "it refuses appends, because its replicas cannot store them fast enough; \
+                          remedy: slow the producers, or add brokers or faster disks";
 
 /// Counted since the last load report.
 #[derive(Default)]
@@ -39,6 +42,19 @@ fn broken_link(follower: u32) -> String {
     )
 }
 
+fn lost_records(cause: &str) -> String {
+    format!(
+        "{cause}, and no other supplies the records; remedy: restore that file, or let them expire"
+    )
+}
+
+fn slow_follower(follower: u32) -> String {
+    format!(
+        "its follower, broker {follower}, is much slower than the other replicas; remedy: check that \
+         broker's disk and network"
+    )
+}
+
 impl Replica {
     fn log_end(&self) -> ShardLogEnd {
         ShardLogEnd {
@@ -47,11 +63,6 @@ impl Replica {
             last_epoch: self.tip.epoch,
             end: self.tip.end,
         }
-    }
-
-    /// A record that could still be lost must not decide an election.
-    fn is_synced(&self) -> bool {
-        self.synced == Some(self.tip)
     }
 }
 
@@ -72,9 +83,22 @@ impl Core {
     pub(crate) fn status_with(&self, warning: Option<String>) -> Status {
         let contacts = &self.shared.contacts;
         let is_isolated = contacts.is_isolated();
+        let now_ms = self.shared.now_ms;
         let refusal = self.refusal.as_deref().map(refused_writes);
         let mut warning = refusal
             .or(contacts.lost().next().map(broken_link))
+            .or(contacts.slow(now_ms).next().map(slow_follower))
+            .or(self
+                .shared
+                .admission
+                .is_overloaded(now_ms)
+                .then(|| OVERLOADED.to_owned()))
+            .or(self
+                .shared
+                .syncs
+                .pace
+                .is_slow(now_ms)
+                .then(|| SLOW_SYNCS.to_owned()))
             .or(self.limits_warning.clone())
             .or(warning);
         let mut status = Status::default();
@@ -83,29 +107,35 @@ impl Core {
             // The center finds other isolated leaders by their shrinking ISRs.
             let needs_successor =
                 is_isolated && replica.leader.is_some() && replica.keeps_silent_followers();
+            let mut damage = replica.lasting_damage(now_ms);
+            let loss = damage
+                .take_if(|_| replica.has_lost_records(&self.shared))
+                .map(lost_records);
             let cause = replica
                 .failure
                 .as_ref()
-                .map(|(cause, _)| cause.as_str())
-                .or(replica.lasting_damage(self.shared.now_ms))
+                .map(|failure| failure.cause.as_str())
+                .or(damage)
                 .or(needs_successor.then_some("no follower reaches this broker"));
             let (state, detail) = match cause {
                 Some(cause) => (ShardState::Failing, cause.to_owned()),
                 None if copy.is_some() => (ShardState::Starting, "copying".to_owned()),
                 None if !replica.shard.isr.contains(&self.shared.me.node) => continue,
                 None if replica.needs_surplus() => (ShardState::Ready, VERIFYING.to_owned()),
-                None => match warning.take() {
+                None => match loss.or_else(|| warning.take()) {
                     Some(text) => (ShardState::Ready, format!("warning: {text}")),
                     None if replica.leader.is_some() => (ShardState::Ready, String::new()),
                     None => continue,
                 },
             };
+            let resigning = replica.leader.as_ref().and(replica.handover.as_ref());
             status.copies.extend(copy);
             status.shards.push(ShardStatus {
                 shard: Some(replica.id),
                 leader_epoch: replica.shard.leader_epoch,
                 state: state.into(),
                 detail,
+                stopping_ms: resigning.map_or(0, |handover| 1 + now_ms - handover.since_ms),
                 ..ShardStatus::default()
             });
         }
@@ -115,12 +145,24 @@ impl Core {
     /// The committed offsets of the shards that it leads, for
     /// [`report_extents`](placement_client::broker::Broker::report_extents).
     pub fn extents(&self) -> Vec<(ShardId, std::ops::Range<u64>)> {
-        let led = self
-            .replicas
-            .values()
-            .filter(|replica| replica.leader.is_some());
-        led.filter_map(|replica| Some((replica.id, replica.committed_offsets().ok()?)))
+        let offsets = self.offsets().into_iter();
+        offsets
+            .map(|offsets| (offsets.shard, offsets.committed))
             .collect()
+    }
+
+    /// The same with the followers' lag, for [`report_offsets`](placement_client::broker::Broker::report_offsets).
+    pub fn offsets(&self) -> Vec<ShardOffsets> {
+        let of = |replica: &Replica| {
+            let mut offsets = ShardOffsets::new(replica.id, replica.committed_offsets().ok()?);
+            offsets
+                .follower_lag
+                .extend(replica.followers().filter_map(|progress| {
+                    Some((progress.member.node, replica.tip.end - progress.matched?))
+                }));
+            Some(offsets)
+        };
+        self.replicas.values().filter_map(of).collect()
     }
 
     /// The logs of leaderless shards, for [`report_log_ends`](placement_client::broker::Broker::report_log_ends).
@@ -128,6 +170,7 @@ impl Core {
         self.replicas
             .values()
             .filter(|replica| replica.is_assigned && replica.shard.leader == 0)
+            // A record that could still be lost must not decide an election.
             .filter(|replica| replica.is_synced())
             .map(Replica::log_end)
             .collect()
@@ -141,7 +184,7 @@ impl Core {
             .values()
             .filter(|replica| has_layout && !replica.is_assigned)
             // On a full disk, the sync may need the room that only the deletion makes.
-            .filter(|replica| replica.is_synced() || self.shared.sync_failure.is_some())
+            .filter(|replica| replica.is_synced() || self.shared.syncs.failure.is_some())
             .map(Replica::log_end)
             .collect()
     }

@@ -4,9 +4,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{Builder, JoinHandle};
 
 use crc32c::crc32c;
+use parking_lot::{Condvar, Mutex};
 use prost::Message;
 
 use super::Shards;
@@ -24,7 +26,7 @@ const BLOCK_BYTES: usize = 4_096;
 /// From this size on, and for more than a block, the length of the padding is encoded in two bytes.
 const PADDING_BYTES_MIN: usize = 128;
 /// This many segments are written before the first is synced, so that they share a commit of the file system's journal.
-const OPEN_FILES_MAX: usize = 64;
+const OPEN_FILES_MAX: usize = 32;
 
 /// The state of the log when a generation of the write-ahead log began.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -85,6 +87,11 @@ pub(super) struct Checkpoint {
     pub(super) path: PathBuf,
     pub(super) chunks: Vec<Chunk>,
     pub(super) manifest: Manifest,
+    /// The chunks that this attempt has synced, and `usize::MAX` once it has ended.
+    progress: Mutex<usize>,
+    advanced: Condvar,
+    /// The start or the next checkpoint waits. Only then are segments synced side by side, which delays other syncs.
+    is_late: AtomicBool,
 }
 
 impl Checkpoint {
@@ -117,18 +124,17 @@ impl Checkpoint {
             path: path.to_owned(),
             chunks,
             manifest,
+            progress: Mutex::new(0),
+            advanced: Condvar::new(),
+            is_late: AtomicBool::new(true),
         }
     }
 
     /// Can be repeated after a failure, because it writes everything again.
     pub(super) fn write(&self) -> io::Result<()> {
-        for chunks in self.chunks.chunks(OPEN_FILES_MAX) {
-            let files: Vec<_> = chunks
-                .iter()
-                .map(|chunk| chunk.write(&self.path))
-                .collect::<io::Result<_>>()?;
-            files.iter().try_for_each(fs::File::sync_data)?;
-        }
+        self.chunks
+            .chunks(OPEN_FILES_MAX)
+            .try_for_each(|chunks| self.write_chunks(chunks))?;
         let mut copy = self.manifest.encode_to_vec();
         copy.extend(crc32c(&copy).to_be_bytes());
         let temporary = self.path.join(FILE).with_extension("new");
@@ -138,34 +144,81 @@ impl Checkpoint {
         fs::rename(temporary, self.path.join(FILE))?;
         sync_path(&self.path)
     }
+
+    fn write_chunks(&self, chunks: &[Chunk]) -> io::Result<()> {
+        let files: Vec<_> = chunks
+            .iter()
+            .map(|chunk| chunk.write(&self.path))
+            .collect::<io::Result<_>>()?;
+        let sync = |file: &fs::File| {
+            file.sync_data()?;
+            *self.progress.lock() += 1;
+            self.advanced.notify_all();
+            Ok(())
+        };
+        let mut rest = files.iter();
+        while !self.is_late.load(Relaxed)
+            && let Some(file) = rest.next()
+        {
+            sync(file)?;
+        }
+        std::thread::scope(|scope| {
+            let threads = rest.map(|file| Builder::new().spawn_scoped(scope, || sync(file)));
+            Vec::from_iter(threads)
+                .into_iter()
+                .try_for_each(|thread| thread?.join().unwrap_or_else(panicked))
+        })
+    }
+
+    /// Blocks until this part of the work is done, or the attempt has failed.
+    pub(super) fn wait_for(&self, part: f64) {
+        self.is_late.store(part > 0.0, Relaxed);
+        let wanted = ((self.chunks.len() + 1) as f64 * part) as usize;
+        self.advanced
+            .wait_while(&mut self.progress.lock(), |done| *done < wanted);
+    }
+}
+
+fn panicked<P>(_: P) -> io::Result<()> {
+    Err(io::Error::other("the checkpoint has panicked"))
+}
+
+/// Wakes those who wait, also after a panic or without a thread.
+struct Attempt(Arc<Checkpoint>);
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        *self.0.progress.lock() = usize::MAX;
+        self.0.advanced.notify_all();
+    }
 }
 
 pub(super) struct Running {
-    checkpoint: Arc<Checkpoint>,
+    pub(super) checkpoint: Arc<Checkpoint>,
     thread: io::Result<JoinHandle<io::Result<()>>>,
 }
 
 impl Running {
     pub(super) fn start(checkpoint: Arc<Checkpoint>) -> Running {
-        let written = Arc::clone(&checkpoint);
+        *checkpoint.progress.lock() = 0;
+        checkpoint.is_late.store(false, Relaxed);
+        let attempt = Attempt(Arc::clone(&checkpoint));
         Running {
             checkpoint,
             thread: Builder::new()
                 .name("checkpoint".to_owned())
-                .spawn(move || written.write()),
+                .spawn(move || attempt.0.write()),
         }
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.thread.as_ref().map_or(true, JoinHandle::is_finished)
+        *self.checkpoint.progress.lock() == usize::MAX
     }
 
     pub(super) fn join(self) -> (Arc<Checkpoint>, io::Result<()>) {
-        let result = self.thread.and_then(|thread| {
-            thread
-                .join()
-                .unwrap_or_else(|_| Err(io::Error::other("the checkpoint has panicked")))
-        });
+        let result = self
+            .thread
+            .and_then(|thread| thread.join().unwrap_or_else(panicked));
         (self.checkpoint, result)
     }
 }

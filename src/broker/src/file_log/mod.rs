@@ -27,11 +27,15 @@ use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::storage::bytes_of;
-use crate::{Directory, Extent, Log, Record, Retention, ShardId, SyncJob};
+use crate::{Directory, Extent, Log, ReadJob, Record, Retention, ShardId, SyncJob};
 use checkpoint::{Checkpoint, Running};
-use segment::{Reader, Segment};
+use segment::{Cache, Reader, Segment};
 use shard::ShardLog;
 use wal::{Change, Wal};
 
@@ -39,6 +43,12 @@ const SUBDIRECTORY: &str = "logs";
 /// A checkpoint begins when the write-ahead log has this size, and as much again for this many shards.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
 const CHECKPOINT_SHARDS: u64 = 1_000;
+/// Syncs slow down so that a checkpoint ends before this many further ones are due, which bounds the memory.
+const CHECKPOINTS_BEHIND_MAX: u64 = 3;
+/// Records stay in memory for this long after their checkpoint, for the readers that are just behind.
+const LINGER: Duration = Duration::from_millis(500);
+/// A small value is copied, because it would keep its whole network buffer in memory until the checkpoint.
+const COPIED_BYTES_MAX: usize = 64 << 10;
 /// Appends leave this much of the disk free, besides what the next checkpoint needs.
 const RESERVED_BYTES: u64 = 8 << 20;
 /// The free space is checked again after this many appended bytes.
@@ -56,6 +66,8 @@ pub struct FileLog {
     unstored_commits: HashSet<ShardId>,
     reader: Reader,
     checkpoint: Option<Running>,
+    /// When the records of the last checkpoint leave the memory.
+    release: Option<Instant>,
     /// Why the last attempt at the checkpoint failed.
     checkpoint_failure: Option<String>,
     checkpoint_bytes: u64,
@@ -80,6 +92,7 @@ impl FileLog {
             unstored_commits: HashSet::new(),
             reader: Reader::default(),
             checkpoint: None,
+            release: None,
             checkpoint_failure: None,
             checkpoint_bytes: CHECKPOINT_BYTES,
             last_segment,
@@ -105,7 +118,32 @@ impl FileLog {
         garbage.extend(dropped.iter().map(|segment| segment.path(&self.path, id)));
     }
 
+    fn release_memory(&mut self) {
+        if self.release.take().is_some() {
+            self.shards.values_mut().for_each(ShardLog::release_memory);
+        }
+    }
+
+    fn read_job(
+        &mut self,
+        shard: ShardId,
+        offset: u64,
+        bytes: usize,
+        cache: Cache,
+    ) -> Option<ReadJob> {
+        let log = holding(&mut self.shards, shard, offset)
+            .ok()
+            .filter(|log| offset < log.memory_start())?;
+        let segment = log.segment_of(offset).ok()?;
+        let path = segment.path(&self.path, shard);
+        let reader = self.reader.clone();
+        Some(Box::new(move || {
+            reader.read(&path, &segment, offset, bytes as u64, cache)
+        }))
+    }
+
     fn plan_checkpoint(&mut self) -> Checkpoint {
+        self.release_memory();
         let checkpoint = Checkpoint::plan(
             &self.path,
             &mut self.shards,
@@ -121,11 +159,11 @@ impl FileLog {
     }
 
     /// Takes the result of a checkpoint that has ended, and repeats one that has failed.
-    fn poll_checkpoint(&mut self, waits: bool) {
-        let Some(running) = self
-            .checkpoint
-            .take_if(|running| waits || running.has_ended())
-        else {
+    fn poll_checkpoint(&mut self) {
+        if self.release.is_some_and(|due| due <= Instant::now()) {
+            self.release_memory();
+        }
+        let Some(running) = self.checkpoint.take_if(|running| running.has_ended()) else {
             return;
         };
         let (checkpoint, result) = running.join();
@@ -136,7 +174,7 @@ impl FileLog {
             self.checkpoint = Some(Running::start(checkpoint));
             return;
         }
-        self.shards.values_mut().for_each(ShardLog::release_memory);
+        self.release = Some(Instant::now() + LINGER);
         // It may have created a file again that was deleted meanwhile.
         for chunk in &checkpoint.chunks {
             let is_listed = |shard: &ShardLog| {
@@ -161,7 +199,7 @@ impl FileLog {
 
     /// A full disk must not stop checkpoints and deletions, so appends end earlier.
     fn admit(&mut self, bytes: u64) -> io::Result<()> {
-        self.poll_checkpoint(false);
+        self.poll_checkpoint();
         if let Some(cause) = &self.checkpoint_failure {
             return Err(io::Error::other(cause.clone()));
         }
@@ -235,7 +273,7 @@ impl Log for FileLog {
         let path = segment.path(&self.path, shard);
         let result = self
             .reader
-            .read(&path, &segment, offset..segment.end, bytes as u64);
+            .read(&path, &segment, offset, bytes as u64, Cache::Use);
         if result
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::InvalidData)
@@ -247,9 +285,17 @@ impl Log for FileLog {
             // The error may have been a passing one.
             return self
                 .reader
-                .read(&path, &segment, offset..segment.end, bytes as u64);
+                .read(&path, &segment, offset, bytes as u64, Cache::Use);
         }
         result
+    }
+
+    fn start_read(&mut self, shard: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
+        self.read_job(shard, offset, bytes, Cache::Use)
+    }
+
+    fn start_scrub(&mut self, shard: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
+        self.read_job(shard, offset, bytes, Cache::Bypass)
     }
 
     fn damaged_ranges(&self, shard: ShardId) -> Vec<Range<u64>> {
@@ -279,15 +325,11 @@ impl Log for FileLog {
     fn append(&mut self, shard: ShardId, records: &[Record]) -> io::Result<()> {
         self.admit(bytes_of(records))?;
         for record in records {
-            // A slice would keep its whole network buffer in memory until the checkpoint.
-            self.change(
-                shard,
-                Change::Append(Record::new(
-                    record.epoch,
-                    record.time_ms,
-                    record.value.to_vec(),
-                )),
-            );
+            let mut record = record.clone();
+            if record.value.len() <= COPIED_BYTES_MAX {
+                record.value = record.value.to_vec().into();
+            }
+            self.change(shard, Change::Append(record));
         }
         Ok(())
     }
@@ -310,8 +352,13 @@ impl Log for FileLog {
     }
 
     fn start_sync(&mut self) -> SyncJob {
-        // Waiting for a checkpoint that has fallen behind bounds the memory.
-        self.poll_checkpoint(self.wal.bytes() >= 4 * self.checkpoint_size());
+        self.poll_checkpoint();
+        let excess = self.wal.bytes().saturating_sub(self.checkpoint_size());
+        let part = excess as f64 / (CHECKPOINTS_BEHIND_MAX * self.checkpoint_size()) as f64;
+        let awaited = self
+            .checkpoint
+            .as_ref()
+            .map(|running| Arc::clone(&running.checkpoint));
         let begins_checkpoint = self.checkpoint.is_none()
             && self.wal.bytes() >= self.checkpoint_size()
             && self.wal.is_written();
@@ -322,7 +369,10 @@ impl Log for FileLog {
         if begins_checkpoint {
             self.checkpoint = Some(Running::start(self.plan_checkpoint().into()));
         }
-        job
+        Box::new(move || {
+            awaited.inspect(|checkpoint| checkpoint.wait_for(part));
+            job()
+        })
     }
 
     fn epoch_at(&mut self, shard: ShardId, offset: u64) -> io::Result<u64> {

@@ -7,18 +7,24 @@ use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use crc32c::crc32c_append;
+use parking_lot::Mutex;
 
 use super::sectors::{is_corruption, salvage};
-use crate::storage::{HEADER_BYTES, bytes_of, corrupt};
+use crate::storage::{HEADER_BYTES, corrupt};
 use crate::{Record, ShardId};
 
 const EXTENSION: &str = "log";
 const CHECKSUM_BYTES: usize = size_of::<u32>();
-/// The distance between remembered positions, and the size of the read buffer.
+/// The distance between remembered positions.
 const STRIDE_BYTES: usize = 64 << 10;
+/// About this much is read or written at a time.
+const BUFFER_BYTES_MAX: u64 = 256 << 10;
+/// The scrubber leaves a younger segment in the page cache, for the consumers.
+const HOT_MS: u64 = 3_600_000;
 /// About 4 MiB of them.
 const POSITIONS_MAX: usize = 100_000;
 
@@ -100,17 +106,23 @@ pub(super) struct Chunk {
 impl Chunk {
     /// Returns the file, which is not synced yet.
     pub(super) fn write(&self, directory: &Path) -> io::Result<File> {
-        let mut bytes = Vec::with_capacity(bytes_of(&self.records) as usize);
-        for (offset, record) in (self.segment.end..).zip(&self.records) {
-            bytes.put_slice(&header(offset, record));
-            bytes.put_slice(&record.value);
-        }
         let file = File::options()
             .write(true)
             .create(true)
             .truncate(false)
             .open(self.segment.path(directory, self.shard))?;
-        file.write_all_at(&bytes, self.segment.bytes)?;
+        let mut bytes = Vec::new();
+        let mut position = self.segment.bytes;
+        for (offset, record) in (self.segment.end..).zip(&self.records) {
+            bytes.put_slice(&header(offset, record));
+            bytes.put_slice(&record.value);
+            if bytes.len() as u64 >= BUFFER_BYTES_MAX {
+                file.write_all_at(&bytes, position)?;
+                position += bytes.len() as u64;
+                bytes.clear();
+            }
+        }
+        file.write_all_at(&bytes, position)?;
         Ok(file)
     }
 }
@@ -160,31 +172,40 @@ pub(super) fn find_flaws(
 }
 
 /// Reads segments. It remembers where it has seen records, by segment and offset, in place of an index on disk.
-#[derive(Default)]
-pub(super) struct Reader(BTreeMap<(u64, u64), u64>);
+#[derive(Clone, Default)]
+pub(super) struct Reader(Arc<Mutex<BTreeMap<(u64, u64), u64>>>);
+
+/// Whether a read may come from the page cache.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cache {
+    Use,
+    Bypass,
+}
 
 impl Reader {
-    pub(super) fn remember(&mut self, segment: u64, offset: u64, position: u64) {
-        if self.0.len() >= POSITIONS_MAX {
-            self.0.clear();
+    pub(super) fn remember(&self, segment: u64, offset: u64, position: u64) {
+        let mut positions = self.0.lock();
+        if positions.len() >= POSITIONS_MAX {
+            positions.clear();
         }
-        self.0.insert((segment, offset), position);
+        positions.insert((segment, offset), position);
     }
 
     /// Positions that were derived from a corrupt length are wrong.
-    pub(super) fn forget(&mut self, segment: u64) {
-        self.0.retain(|(number, _), _| *number != segment);
+    pub(super) fn forget(&self, segment: u64) {
+        self.0.lock().retain(|(number, _), _| *number != segment);
     }
 
     pub(super) fn read(
-        &mut self,
+        &self,
         path: &Path,
         segment: &Segment,
-        offsets: Range<u64>,
+        start: u64,
         bytes: u64,
+        cache: Cache,
     ) -> io::Result<Vec<Record>> {
         let mut records = Vec::new();
-        match self.scan(path, segment, offsets, bytes, &mut records) {
+        match self.scan(path, segment, start, bytes, cache, &mut records) {
             Err(error) if records.is_empty() => {
                 let is_lost =
                     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
@@ -203,27 +224,35 @@ impl Reader {
     }
 
     fn scan(
-        &mut self,
+        &self,
         path: &Path,
         segment: &Segment,
-        offsets: Range<u64>,
+        start: u64,
         mut bytes: u64,
+        cache: Cache,
         records: &mut Vec<Record>,
     ) -> io::Result<()> {
-        let known = self
+        let (first, mut position) = self
             .0
-            .range((segment.number, 0)..=(segment.number, offsets.start))
-            .next_back();
-        let (first, mut position) = known.map_or((segment.start, 0), |((_, offset), position)| {
-            (*offset, *position)
-        });
+            .lock()
+            .range((segment.number, 0)..=(segment.number, start))
+            .next_back()
+            .map_or((segment.start, 0), |((_, offset), position)| {
+                (*offset, *position)
+            });
         let mut remembered = position;
-        let mut file = BufReader::with_capacity(STRIDE_BYTES, File::open(path)?);
+        let capacity = STRIDE_BYTES + bytes.min(BUFFER_BYTES_MAX) as usize;
+        let mut file = BufReader::with_capacity(capacity, File::open(path)?);
+        let is_cold = segment.last_ms.abs_diff(crate::clock::unix_ms()) > HOT_MS;
+        if cache == Cache::Bypass && start == segment.start && is_cold {
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(file.get_ref(), 0, None, rustix::fs::Advice::DontNeed);
+        }
         if segment.is_foreign(file.get_ref(), path) {
             return Err(corrupt("it has the records of another segment"));
         }
         file.seek(SeekFrom::Start(position))?;
-        for offset in first..offsets.end {
+        for offset in first..segment.end {
             let mut header = [0; HEADER_BYTES];
             file.read_exact(&mut header)?;
             let mut fields = &header[..];
@@ -233,7 +262,7 @@ impl Reader {
             if position > segment.bytes {
                 return Err(corrupt(format!("record {offset} has a wrong length")));
             }
-            if offset < offsets.start {
+            if offset < start {
                 file.seek_relative(length.into())?;
             } else {
                 let mut value = vec![0; length as usize];

@@ -26,6 +26,8 @@ const MARK_BYTES: usize = size_of::<u64>();
 /// What precedes the part of a batch that its checksum covers.
 const UNCOVERED_BYTES: usize = MARK_BYTES + size_of::<u32>();
 const HEADER_BYTES: usize = UNCOVERED_BYTES + size_of::<u32>();
+/// Of a new batch.
+const CAPACITY_BYTES_MAX: usize = 4 << 20;
 /// A file grows by this many zeros at a time.
 const GROWTH_BYTES: usize = 256 << 10;
 /// It grows when less than this is left, so that deletions and commit offsets still fit once the disk is full.
@@ -216,7 +218,10 @@ impl Wal {
             self.batch.put_u8(LAST);
         }
         if self.batch.len() > HEADER_BYTES {
-            let bytes = std::mem::replace(&mut self.batch, vec![0; HEADER_BYTES]);
+            // Growing it would copy its records again.
+            let mut next = Vec::with_capacity(CAPACITY_BYTES_MAX.min(2 * self.batch.len()));
+            next.resize(HEADER_BYTES, 0);
+            let bytes = std::mem::replace(&mut self.batch, next);
             let batch = Batch {
                 generation: self.generation,
                 position: self.position,

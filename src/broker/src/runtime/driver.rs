@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::task::Waker;
 use std::time::Duration;
 
+use log::Level;
 use parking_lot::Mutex;
 use placement_client::broker::{Broker as Session, LeadershipLease};
 use placement_client::cluster::ClusterView;
@@ -14,56 +14,24 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
-use super::peers::{self, Upstreams};
+use super::calls::{Call, Calls};
+use super::journal::Journal;
+use super::metrics::Meters;
+use super::peers::{self, Outlet, Upstreams};
 use super::tls::Identity;
-use crate::core::{Core, Event, Link, Report};
+use crate::core::{Core, Event, Lane, Link, Read, Reader, Report};
 use crate::{Error, ShardId, clock};
 
-const CALLS_MAX: usize = 1_024;
 /// Reports about single shards that are in flight. They share a connection with the heartbeats.
 const REPORTS_MAX: usize = 64;
-/// No more records are taken while this many bytes wait for a sync.
-const UNSYNCED_BYTES_MAX: u64 = 16 << 20;
-/// A disk that fails does so for thousands of replicas at once, and the center has the state of each.
-const WARNINGS_PER_SECOND: u32 = 10;
+/// The reads for followers that wait for the disk at a time.
+const READS_MAX: usize = 2;
+/// A queue of calls gives way to the other tasks after this time.
+const TURN: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 /// With thousands of replicas a layout takes long to apply. The pause after one is this many times as long.
 const LAYOUT_PAUSE_FACTOR: u32 = 10;
 const LAYOUT_PAUSE_MAX: Duration = Duration::from_millis(100);
-
-type Call = Box<dyn FnOnce(&mut State) + Send>;
-
-/// Runs functions on the driver's thread.
-#[derive(Clone)]
-pub(super) struct Calls(mpsc::Sender<Call>);
-
-pub(super) fn stopped() -> Error {
-    Error::unavailable("the broker has stopped")
-}
-
-impl Calls {
-    pub(super) fn new() -> (Calls, mpsc::Receiver<Call>) {
-        let (sender, receiver) = mpsc::channel(CALLS_MAX);
-        (Calls(sender), receiver)
-    }
-
-    pub(super) async fn send(
-        &self,
-        call: impl FnOnce(&mut State) + Send + 'static,
-    ) -> Result<(), Error> {
-        self.0.send(Box::new(call)).await.map_err(|_| stopped())
-    }
-
-    pub(super) async fn ask<T: Send + 'static>(
-        &self,
-        call: impl FnOnce(&mut State) -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let (reply, result) = oneshot::channel();
-        self.send(move |state| drop(reply.send(call(state))))
-            .await?;
-        result.await.map_err(|_| stopped())
-    }
-}
 
 pub(super) struct State {
     pub(super) core: Core,
@@ -75,10 +43,17 @@ pub(super) struct State {
     pub(super) appends: HashMap<u64, oneshot::Sender<Result<u64, Error>>>,
     /// Dropping one wakes the readers that wait at the end of its shard.
     pub(super) readers: HashMap<ShardId, watch::Sender<()>>,
-    /// The number of each link's newest stream, and its task if that waits for a message.
-    pub(super) streams: BTreeMap<Link, (u64, Option<Waker>)>,
-    reports: JoinSet<()>,
-    warnings: u32,
+    pub(super) outlets: BTreeMap<(Link, Lane), Outlet>,
+    /// When the last sync has ended.
+    pub(super) synced: Instant,
+    /// It takes no more appends.
+    pub(super) is_closing: bool,
+    /// What the heartbeats report.
+    applied_revision: u64,
+    config_version: u64,
+    /// Reports and reads.
+    jobs: JoinSet<()>,
+    journal: Journal,
     is_poisoned: bool,
 }
 
@@ -92,13 +67,16 @@ pub(super) struct Driver {
     /// The caller's runtime, which has the connections to the center.
     outside: tokio::runtime::Handle,
     report_permits: Arc<Semaphore>,
+    copy_permits: Arc<Semaphore>,
+    check_permits: Arc<Semaphore>,
+    pub(super) meters: Arc<Mutex<Meters>>,
     wants_sync: Notify,
     sync_began: Notify,
 }
 
 /// What other threads send to the driver.
 pub(super) struct Inputs {
-    pub(super) calls: mpsc::Receiver<Call>,
+    pub(super) calls: Vec<mpsc::Receiver<Call>>,
     pub(super) connections: mpsc::Receiver<std::net::TcpStream>,
     pub(super) stop: oneshot::Receiver<Infallible>,
 }
@@ -119,9 +97,13 @@ impl Driver {
             revision: 0,
             appends: HashMap::new(),
             readers: HashMap::new(),
-            streams: BTreeMap::new(),
-            reports: JoinSet::new(),
-            warnings: 0,
+            outlets: BTreeMap::new(),
+            synced: Instant::now(),
+            is_closing: false,
+            applied_revision: 0,
+            config_version: 0,
+            jobs: JoinSet::new(),
+            journal: Journal::default(),
             is_poisoned: false,
         };
         Driver {
@@ -132,6 +114,9 @@ impl Driver {
             calls,
             outside: tokio::runtime::Handle::current(),
             report_permits: Arc::new(Semaphore::new(REPORTS_MAX)),
+            copy_permits: Arc::new(Semaphore::new(READS_MAX)),
+            check_permits: Arc::new(Semaphore::new(1)),
+            meters: Arc::default(),
             wants_sync: Notify::new(),
             sync_began: Notify::new(),
         }
@@ -147,18 +132,27 @@ impl Driver {
             .map_err(Error::cannot("start a runtime"))?;
         runtime.block_on(async {
             let mut tasks = JoinSet::new();
-            tasks.spawn(Arc::clone(&driver).serve_calls(inputs.calls));
+            let (close, closing) = watch::channel(());
+            for calls in inputs.calls {
+                tasks.spawn(Arc::clone(&driver).serve_calls(calls, closing.clone()));
+            }
+            drop(closing);
             tasks.spawn(Arc::clone(&driver).apply_layouts());
             tasks.spawn(Arc::clone(&driver).sync());
             tasks.spawn(Arc::clone(&driver).tick());
             tasks.spawn(peers::serve(Arc::clone(&driver), inputs.connections));
             tokio::select! {
                 biased;
-                _ = inputs.stop => Ok(()),
+                _ = inputs.stop => {}
                 ended = tasks.join_next() => {
-                    Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}")))
+                    return Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}")));
                 }
             }
+            // An append that was dropped from its queue would have an unknown outcome.
+            driver.with(|state| state.is_closing = true);
+            close.send_replace(());
+            close.closed().await;
+            Ok(())
         })?;
         // Waits for the running sync.
         drop(runtime);
@@ -182,7 +176,9 @@ impl Driver {
         );
         let result = call(state);
         state.is_poisoned = false;
-        for event in state.core.take_events() {
+        // Before the first layout, the warnings of the start would lack their groups' names.
+        let events = (state.revision > 0).then(|| state.core.take_events());
+        for event in events.into_iter().flatten() {
             match event {
                 Event::Appended(ticket, result) => drop(
                     state
@@ -192,24 +188,23 @@ impl Driver {
                 ),
                 Event::Advanced(shard) => drop(state.readers.remove(&shard)),
                 Event::Report(report) => {
-                    drop(state.reports.spawn_on(self.send(report), &self.outside))
+                    drop(state.jobs.spawn_on(self.send(report), &self.outside))
                 }
-                Event::Warning(ShardId { group, number }, text) => {
-                    state.warnings += 1;
-                    if state.warnings <= WARNINGS_PER_SECOND {
-                        log::warn!("shard {number} of group id {group}: {text}");
-                    }
-                }
+                Event::Warning(shard, text) => state.journal.write(Level::Warn, shard, &text),
+                Event::Notice(shard, text) => state.journal.write(Level::Info, shard, &text),
             }
         }
-        for link in state.core.ready_links() {
-            if let Some(waker) = state
-                .streams
-                .get_mut(&link)
-                .and_then(|(_, waker)| waker.take())
-            {
-                waker.wake();
+        for read in state.core.take_reads() {
+            state.jobs.spawn(self.read(read));
+        }
+        for lane in [Lane::Main, Lane::Bulk] {
+            for link in state.core.ready_on(lane) {
+                state.outlets.entry((link, lane)).and_modify(Outlet::wake);
             }
+        }
+        let applied = state.core.applied_revision();
+        if std::mem::replace(&mut state.applied_revision, applied) != applied {
+            self.session.acted_on(applied, state.config_version);
         }
         if state.core.needs_sync() {
             self.wants_sync.notify_one();
@@ -230,16 +225,59 @@ impl Driver {
         }
     }
 
+    fn read(&self, read: Read) -> impl Future<Output = ()> + use<> {
+        let permits = match read.reader {
+            Reader::Follower(_) => &self.copy_permits,
+            _ => &self.check_permits,
+        };
+        let permit = Arc::clone(permits).acquire_owned();
+        let calls = self.calls.clone();
+        async move {
+            let _permit = permit.await;
+            let fetched = spawn_blocking(|| read.run()).await;
+            let finish = |state: &mut State| {
+                state
+                    .core
+                    .finish_read(fetched.expect("the log has panicked"))
+            };
+            let _ = calls.send(finish).await;
+        }
+    }
+
     /// Waits while the disk is behind.
-    pub(super) async fn has_room(&self) {
-        while self.state.lock().core.unsynced_bytes() > UNSYNCED_BYTES_MAX {
+    pub(super) async fn has_room(&self, lane: Lane) {
+        while !self.state.lock().core.has_room(lane) {
             self.sync_began.notified().await;
         }
     }
 
-    async fn serve_calls(self: Arc<Self>, mut calls: mpsc::Receiver<Call>) {
+    async fn serve_calls(
+        self: Arc<Self>,
+        mut calls: mpsc::Receiver<Call>,
+        mut closing: watch::Receiver<()>,
+    ) {
+        let serving = async {
+            while let Some(first) = calls.recv().await {
+                let end = Instant::now() + TURN;
+                self.with(|state| {
+                    first(state);
+                    while Instant::now() < end
+                        && let Ok(call) = calls.try_recv()
+                    {
+                        call(state);
+                    }
+                });
+                if !calls.is_empty() {
+                    tokio::task::yield_now().await;
+                }
+            }
+        };
+        tokio::select! {
+            () = serving => {}
+            _ = closing.changed() => {}
+        }
+        calls.close();
         while let Some(call) = calls.recv().await {
-            self.has_room().await;
             self.with(call);
         }
     }
@@ -247,24 +285,24 @@ impl Driver {
     async fn apply_layouts(self: Arc<Self>) {
         let mut view = self.view.clone();
         let mut upstreams = Upstreams::default();
-        loop {
-            let pause = match view.changed().await {
-                Err(_) => return,
-                // A member that lags shows a state from before this registration.
-                Ok(layout) if layout.revision < self.session.member().epoch => continue,
-                Ok(layout) => {
-                    let began = Instant::now();
-                    self.with(|state| {
-                        state.core.apply(&layout);
-                        state.revision = layout.revision;
-                    });
-                    self.session
-                        .acted_on(layout.revision, layout.config_version());
-                    upstreams.update(&self, &layout);
-                    (LAYOUT_PAUSE_FACTOR * began.elapsed()).min(LAYOUT_PAUSE_MAX)
-                }
-            };
-            sleep(pause).await;
+        while view.changed().await.is_ok() {
+            let began = Instant::now();
+            // A copy, because the log may block, and the builder's tasks need the view's lock.
+            let layout = view.layout().clone();
+            // A member that lags shows a state from before this registration.
+            if layout.revision < self.session.member().epoch {
+                continue;
+            }
+            let leaders = self.with(|state| {
+                state.journal.learn_names(&layout);
+                state.core.apply(&layout);
+                state.revision = layout.revision;
+                state.config_version = layout.config_version();
+                state.core.leaders()
+            });
+            self.with(|state| state.journal.forget_deleted(&layout));
+            upstreams.update(&self, &layout, &leaders);
+            sleep((LAYOUT_PAUSE_FACTOR * began.elapsed()).min(LAYOUT_PAUSE_MAX)).await;
         }
     }
 
@@ -273,6 +311,7 @@ impl Driver {
             self.wants_sync.notified().await;
             // The records go to the followers first, in case the log syncs on this thread.
             tokio::task::yield_now().await;
+            let began = Instant::now();
             let Some(job) = self.with(|state| state.core.start_sync()) else {
                 continue;
             };
@@ -280,17 +319,26 @@ impl Driver {
             let Ok(result) = spawn_blocking(job).await else {
                 return;
             };
-            self.with(|state| state.core.finish_sync(result));
+            self.meters.lock().syncs.observe(began.elapsed());
+            self.with(|state| {
+                state.synced = Instant::now();
+                state.core.finish_sync(result);
+            });
         }
     }
 
     async fn tick(self: Arc<Self>) {
-        let origin = Instant::now();
-        let mut next_second = origin;
+        let mut last = Instant::now();
+        let mut next_second = last;
+        let mut time = Duration::ZERO;
         loop {
             let pause_ms = self.with(|state| {
-                while state.reports.try_join_next().is_some() {}
-                let now_ms = origin.elapsed().as_millis() as u64;
+                while state.jobs.try_join_next().is_some() {}
+                // While this thread was blocked, no follower was late and no sync was slow.
+                time += std::mem::replace(&mut last, Instant::now())
+                    .elapsed()
+                    .min(SECOND);
+                let now_ms = time.as_millis() as u64;
                 state.reference.lock().tick(now_ms);
                 state.core.set_wall_clock(clock::unix_ms());
                 let pause_ms = state.core.tick(now_ms);
@@ -299,7 +347,7 @@ impl Driver {
                 }
                 if Instant::now() >= next_second {
                     next_second = Instant::now() + SECOND;
-                    state.warnings = 0;
+                    state.journal.end_second();
                     state.core.probe_log();
                     // A broker that is cut off may have missed that the retention was extended.
                     if state.lease.holds() {

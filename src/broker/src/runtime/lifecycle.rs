@@ -1,71 +1,30 @@
-//! Opens the data, registers, and at the end moves the leaderships away and closes the log.
+//! Opens the data, registers, and starts the driver and the tasks.
 
 use std::convert::Infallible;
 use std::io;
-use std::os::unix::process::CommandExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt, Stream, StreamExt, stream};
 use placement_client::Client;
-use placement_client::broker::{Broker as Session, FleetCommand, ShutdownEnd};
+use placement_client::broker::{Broker as Session, FleetCommand};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
-use super::driver::{Calls, Driver, Inputs};
-use super::options::OnBroadcast;
+use super::calls::Calls;
+use super::connections::{TRIALS_MAX, accept_peers, raise_descriptor_limit};
+use super::driver::{Driver, Inputs};
+use super::options::{LAG, OnBroadcast};
+use super::requests::Requests;
 use super::tls::Identity;
-use super::{Broker, Handle, Options, REPLICATION_LISTENER, limits, reports};
+use super::{Broker, Handle, Options, REPLICATION_LISTENER, Running, limits, reports};
 use crate::core::Core;
 use crate::{Directory, Error, Log};
 
-const CLOSE_TIME: Duration = Duration::from_secs(30);
 const ACCEPT_BACKLOG: usize = 256;
-/// After `accept` has failed, or the center has refused the watch for commands.
+/// After the center has refused the watch for commands.
 const PAUSE: Duration = Duration::from_millis(500);
-
-/// Why a broker has shut down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[must_use]
-pub enum Exit {
-    /// A signal or the caller has stopped it.
-    Stop,
-    /// It is its turn in a rolling restart, which waits until it is back.
-    Restart,
-}
-
-impl Exit {
-    /// For a restart, replaces this process with a new one of the same command line, so that a new binary takes effect.
-    pub fn finish(self) -> Result<(), Error> {
-        if self == Exit::Stop {
-            return Ok(());
-        }
-        let mut words = std::env::args_os();
-        Err(Error::cannot("restart")(
-            std::process::Command::new(words.next().unwrap_or_default())
-                .args(words)
-                .exec(),
-        ))
-    }
-}
-
-/// Keeps a broker running. Dropping it stops the broker without a handover.
-#[must_use]
-pub struct Running {
-    session: Arc<Session>,
-    directory: Directory,
-    shutdown_timeout: Duration,
-    tasks: JoinSet<Result<Infallible, Error>>,
-    restart: Arc<Notify>,
-    stop: oneshot::Sender<Infallible>,
-    /// The result of the driver's thread, which is not joined, because a disk that hangs would then block the runtime.
-    closed: oneshot::Receiver<Result<(), Error>>,
-    _broker: Broker,
-}
 
 impl Broker {
     /// Locks the data directory, opens the log with `open`, and registers. It waits while the center is unreachable or
@@ -77,8 +36,10 @@ impl Broker {
         options: Options,
         open: impl FnOnce(&Directory) -> io::Result<L> + Send + 'static,
     ) -> Result<(Broker, Running), Error> {
+        raise_descriptor_limit();
         let listener = listen(&options).await?;
         let path = options.directory.clone();
+        log::info!("opening {}", path.display());
         let (directory, log) = blocking(format!("open {}", path.display()), move || {
             let directory = Directory::open(path)?;
             let log = open(&directory)?;
@@ -105,15 +66,37 @@ impl Broker {
         let opened = directory.clone();
         let core = blocking("remove the mark of the last shutdown", move || {
             opened.set_clean_shutdown(0)?;
-            let lag_ms = options.lag.as_millis().min(u32::MAX.into()) as u64;
+            let lag_ms = options.lag.unwrap_or(LAG).as_millis().min(u32::MAX.into()) as u64;
             let mut core = Core::new(me, Box::new(log), lag_ms);
             core.limits = limits::read(opened.path()).unwrap_or_default();
+            core.read_in_background();
+            if options.lag.is_none() {
+                core.adapt_lag();
+            }
             Ok(core)
         })
         .await?;
+        Box::pin(Broker::launch(
+            center, options, session, core, directory, identity, listener,
+        ))
+        .await
+    }
 
+    async fn launch(
+        center: Client,
+        options: Options,
+        session: Arc<Session>,
+        core: Core,
+        directory: Directory,
+        identity: Option<Identity>,
+        listener: Option<TcpListener>,
+    ) -> Result<(Broker, Running), Error> {
+        let me = session.member();
         let mut view = session.follow();
-        let (calls, calls_rx) = Calls::new();
+        let mut calls_rx = Vec::new();
+        let calls = Calls::new(&mut calls_rx);
+        let requests = Requests::new(&mut calls_rx);
+        let serving = watch::Sender::new(());
         let (connections, connections_rx) = mpsc::channel(ACCEPT_BACKLOG);
         let (stop, stop_rx) = oneshot::channel();
         let (closed_tx, closed) = oneshot::channel();
@@ -126,6 +109,7 @@ impl Broker {
             calls.clone(),
             Arc::clone(&reference),
         );
+        let meters = Arc::clone(&driver.meters);
         let inputs = Inputs {
             calls: calls_rx,
             connections: connections_rx,
@@ -136,7 +120,13 @@ impl Broker {
             .spawn(move || closed_tx.send(driver.run(inputs)))
             .map_err(Error::cannot("start a thread"))?;
         let broker = Broker(Arc::new(Handle {
-            calls: calls.clone(),
+            control: calls.clone(),
+            requests,
+            meters,
+            trials: options
+                .shares_port
+                .then(|| Arc::new(Semaphore::new(TRIALS_MAX))),
+            serving: serving.subscribe(),
             connections,
             view: view.clone(),
             session: Arc::downgrade(&session),
@@ -153,8 +143,12 @@ impl Broker {
             calls.clone(),
             reference,
         ));
-        tasks.spawn(reports::extents(Arc::clone(&session), calls.clone()));
-        tasks.spawn(reports::logs(Arc::clone(&session), calls.clone()));
+        tasks.spawn(reports::offsets(Arc::clone(&session), calls.clone()));
+        tasks.spawn(reports::logs(
+            Arc::clone(&session),
+            calls.clone(),
+            view.clone(),
+        ));
         tasks.spawn(limits::store(calls.clone(), directory.path().to_owned()));
         tasks.spawn(reports::load(
             Arc::clone(&session),
@@ -163,7 +157,7 @@ impl Broker {
             directory.path().to_owned(),
         ));
         if let Some(listener) = listener {
-            tasks.spawn(accept(listener, broker.clone()));
+            tasks.spawn(accept_peers(listener, broker.clone()));
         }
         if let Some(answer) = options.on_broadcast {
             tasks.spawn(obey(Arc::clone(&session), answer, Arc::clone(&restart)));
@@ -183,7 +177,9 @@ impl Broker {
                 restart,
                 stop,
                 closed,
-                _broker: broker,
+                broker,
+                serving,
+                servers: JoinSet::new(),
             },
         ))
     }
@@ -258,15 +254,6 @@ async fn register(
     Ok(session)
 }
 
-async fn accept(listener: TcpListener, broker: Broker) -> Result<Infallible, Error> {
-    loop {
-        match listener.accept().await {
-            Ok((connection, _)) => broker.serve_peer(connection),
-            Err(_) => sleep(PAUSE).await,
-        }
-    }
-}
-
 async fn obey(
     session: Arc<Session>,
     answer: OnBroadcast,
@@ -292,93 +279,4 @@ async fn obey(
             Err(_) => sleep(PAUSE).await,
         }
     }
-}
-
-impl Running {
-    /// Runs until SIGTERM, Ctrl-C or a rolling restart, then moves the leaderships away and closes the log. Go on
-    /// serving your protocol meanwhile. After an error, such as a second signal, the process should exit.
-    pub async fn until_signal(self) -> Result<Exit, Error> {
-        let listen = |kind| {
-            let mut signals = signal(kind).map_err(Error::cannot("listen for signals"))?;
-            Ok(stream::poll_fn(move |context| signals.poll_recv(context)))
-        };
-        self.run(stream::select(
-            listen(SignalKind::terminate())?,
-            listen(SignalKind::interrupt())?,
-        ))
-        .await
-    }
-
-    /// Like [`Running::until_signal`], with `stop` in place of the signals.
-    pub async fn until(self, stop: impl Future<Output = ()>) -> Result<Exit, Error> {
-        self.run(std::pin::pin!(stream::once(stop).chain(stream::pending())))
-            .await
-    }
-
-    /// Like [`Running::until_signal`], for a program that listens for the signals itself, as it must to handle one during
-    /// [`Broker::start`]. `signal` waits for the next one. A new listener would miss a signal that has come already.
-    pub async fn until_each(self, signal: impl AsyncFnMut()) -> Result<Exit, Error> {
-        let signals = stream::unfold(signal, |mut signal| async {
-            signal().await;
-            Some(((), signal))
-        });
-        self.run(std::pin::pin!(signals)).await
-    }
-
-    async fn run(mut self, mut stops: impl Stream<Item = ()> + Unpin) -> Result<Exit, Error> {
-        let exit = tokio::select! {
-            reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
-            ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
-            exit = hand_over(&self.session, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
-        };
-        self.tasks.shutdown().await;
-        drop(self.stop);
-        let closing = tokio::time::timeout(CLOSE_TIME, self.closed)
-            .await
-            .map_err(Error::cannot("close the log"))?;
-        closing.map_err(Error::cannot("close the log"))??;
-        let me = self.session.member();
-        blocking("mark the shutdown as clean", move || {
-            self.directory.set_clean_shutdown(me.epoch)
-        })
-        .await?;
-        let exit = exit?;
-        log::info!("node {}: stopped cleanly", me.node);
-        // A restart would discard a signal that came while the log was closing.
-        let is_stopped = stops.next().now_or_never().is_some();
-        Ok(if is_stopped { Exit::Stop } else { exit })
-    }
-}
-
-async fn hand_over(
-    session: &Session,
-    restart: &Notify,
-    mut stops: impl Stream<Item = ()> + Unpin,
-    limit: Duration,
-) -> Result<Exit, Error> {
-    let exit = tokio::select! {
-        _ = stops.next() => Exit::Stop,
-        () = restart.notified() => Exit::Restart,
-    };
-    log::info!("transferring leadership; a second signal stops the broker immediately");
-    let ending = session.shut_down_within(limit, |left| {
-        log::info!(
-            "stopping: leads {} shards, in sync for {}",
-            left.leaders_left,
-            left.in_sync_left
-        )
-    });
-    let end = tokio::select! {
-        end = ending => end.map_err(Error::cannot("shut down"))?,
-        _ = stops.next() => return Err(Error::Fatal("stopped by a second signal".to_owned())),
-    };
-    match end {
-        ShutdownEnd::NoSuccessor(shards) => log::warn!(
-            "no broker is left to take over {shards} shards: they are offline until one returns"
-        ),
-        ShutdownEnd::TimedOut => log::warn!("the handover did not finish within {limit:?}"),
-        ShutdownEnd::CenterUnreachable(error) => log::warn!("stopping without a handover: {error}"),
-        _ => {}
-    }
-    Ok(exit)
 }

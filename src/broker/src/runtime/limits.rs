@@ -10,7 +10,7 @@ use crc32c::crc32c;
 use prost::Message;
 use tokio::time::sleep;
 
-use super::driver::Calls;
+use super::calls::Calls;
 use super::lifecycle::blocking;
 use crate::Error;
 use crate::core::Limits;

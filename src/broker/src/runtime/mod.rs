@@ -1,12 +1,18 @@
 //! The broker on tokio. One thread of its own runs the core, the log and the replication, so that a log that blocks
 //! delays neither the heartbeats nor the caller's tasks.
 
+mod calls;
+mod connections;
 mod driver;
+mod journal;
 mod lifecycle;
 mod limits;
+mod metrics;
 pub(crate) mod options;
 mod peers;
 mod reports;
+mod requests;
+mod shutdown;
 mod tls;
 
 use std::collections::HashMap;
@@ -14,22 +20,19 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, ShardWriter};
 use placement_client::cluster::{
     ClusterName, ClusterView, Layout, LeaderTables, Leaders, is_assignment_group,
 };
-use tokio::net::TcpStream;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
-pub use lifecycle::{Exit, Running};
 pub use options::Options;
+pub use shutdown::{Exit, Running};
 
-use crate::{APPEND_BYTES_MAX, Batch, Error, ShardId, clock};
-use driver::Calls;
+use crate::{Error, ShardId};
 
 /// The listener at which other brokers replicate. Without it they use the default address.
 const REPLICATION_LISTENER: &str = "replication";
@@ -43,7 +46,13 @@ const LOOKUPS_MAX: usize = 10_000;
 pub struct Broker(Arc<Handle>);
 
 struct Handle {
-    calls: Calls,
+    control: calls::Calls,
+    requests: requests::Requests,
+    meters: Arc<Mutex<metrics::Meters>>,
+    /// Set for a shared port.
+    trials: Option<Arc<Semaphore>>,
+    /// Closed once the builder is to finish its requests.
+    serving: watch::Receiver<()>,
     connections: mpsc::Sender<std::net::TcpStream>,
     view: ClusterView,
     /// Weak, so that the heartbeats end with [`Running`].
@@ -88,52 +97,13 @@ impl Broker {
         }
     }
 
-    /// Appends records, and returns the offset of the first one once all in-sync replicas have synced them. Concurrent
-    /// calls share messages and syncs. Dropping the future abandons the reply, not the records.
-    pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
-        let (reply, result) = oneshot::channel();
-        self.0
-            .calls
-            .send(move |state| {
-                let time_ms = state.reference.lock().latest(clock::unix_ms());
-                match state
-                    .core
-                    .append(shard, values, time_ms, state.lease.holds())
-                {
-                    Ok(ticket) => drop(state.appends.insert(ticket, reply)),
-                    Err(error) => drop(reply.send(Err(error))),
-                }
-            })
-            .await?;
-        self.with_leader(
-            shard,
-            result
-                .await
-                .unwrap_or_else(|_| Err(Error::unknown("the broker has stopped"))),
-        )
-        .await
-    }
-
-    /// Reads up to about `bytes` of committed records, and at least one unless `offset` is their end. Only the leader
-    /// reads.
-    pub async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
-        let read = self.0.calls.ask(move |state| {
-            state.core.read(
-                shard,
-                offset,
-                bytes.min(APPEND_BYTES_MAX),
-                state.lease.holds(),
-            )
-        });
-        self.with_leader(shard, read.await?).await
-    }
-
     /// The offsets of the committed records. They include every record that was acknowledged before the call, and
     /// [`Log::commit`](crate::Log::commit) has seen them, so a state of your own can be read linearizably afterwards.
     pub async fn committed(&self, shard: ShardId) -> Result<Range<u64>, Error> {
         let offsets = self
             .0
-            .calls
+            .requests
+            .reads
             .ask(move |state| state.core.committed(shard, state.lease.holds()));
         self.with_leader(shard, offsets.await?).await
     }
@@ -149,7 +119,7 @@ impl Broker {
             (is_at_end && !state.core.is_sealed(shard))
                 .then(|| state.readers.entry(shard).or_default().subscribe())
         };
-        while let Ok(Some(mut advanced)) = self.0.calls.ask(subscribe).await {
+        while let Ok(Some(mut advanced)) = self.0.requests.reads.ask(subscribe).await {
             let _ = advanced.changed().await;
         }
     }
@@ -187,7 +157,7 @@ impl Broker {
 
     /// With the group's name and the leader epoch.
     fn leadership(&self, shard: ShardId) -> Result<(Arc<Session>, String, u64), Error> {
-        let session = self.0.session.upgrade().ok_or_else(driver::stopped)?;
+        let session = self.0.session.upgrade().ok_or_else(calls::stopped)?;
         let layout = self.0.view.layout();
         let led = layout
             .shards
@@ -199,14 +169,6 @@ impl Broker {
             .zip(led)
             .ok_or(Error::NotLeader(None))?;
         Ok((session, group.name.clone(), led.leader_epoch))
-    }
-
-    /// Takes a connection of another broker; see [`Options::shared_port`].
-    pub fn serve_peer(&self, connection: TcpStream) {
-        // The peer connects again.
-        let _ = connection
-            .into_std()
-            .map(|connection| self.0.connections.try_send(connection));
     }
 
     async fn with_leader<T>(&self, shard: ShardId, result: Result<T, Error>) -> Result<T, Error> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use placement_client::broker::Registration;
 use placement_client::cluster::Resources;
 
-const LAG: Duration = Duration::from_secs(10);
+pub(super) const LAG: Duration = Duration::from_secs(10);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type OnBroadcast = Arc<dyn Fn(u64, &str, &str) -> Result<String, String> + Send + Sync>;
@@ -22,7 +22,7 @@ pub struct Options {
     pub(super) bind: Option<String>,
     pub(super) shares_port: bool,
     pub(super) is_durable: bool,
-    pub(super) lag: Duration,
+    pub(super) lag: Option<Duration>,
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
     /// `None` ignores fleet commands.
@@ -39,7 +39,7 @@ impl Options {
             bind: None,
             shares_port: false,
             is_durable: true,
-            lag: LAG,
+            lag: None,
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
             on_broadcast: Some(Arc::new(|_, _, _| {
@@ -67,9 +67,10 @@ impl Options {
         self
     }
 
-    /// How far a follower may be behind before it leaves the ISR. 10 seconds by default.
+    /// How far a follower may be behind before it leaves the ISR. By default that is 10 seconds, and a follower that is
+    /// much slower than the other replicas leaves it too, if min ISR allows.
     pub fn lag(mut self, lag: Duration) -> Options {
-        self.lag = lag;
+        self.lag = Some(lag);
         self
     }
 

@@ -1,14 +1,15 @@
 //! Replication over gRPC. A follower opens one stream to each of its leaders, which carries all their shards: positions
-//! one way, and records the other.
+//! one way, and records the other. A second connection is the bulk lane, which a leader of version 0.5.0 refuses.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, future, stream};
+use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use network::Connector;
@@ -17,17 +18,18 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::REPLICATION_LISTENER;
 use super::driver::Driver;
 use crate::APPEND_BYTES_MAX;
-use crate::core::{Envelope, Link, Message};
+use crate::core::{Envelope, Lane, Link, Message};
 
 const METHOD: &str = "/placement.broker.v1.Replication/Follow";
+const BULK_METHOD: &str = "/placement.broker.v1.Replication/FollowBulk";
 /// Has the follower's public incarnation, which no broker of another cluster has.
 const FOLLOWER_METADATA: &str = "follower-bin";
 const MESSAGE_BYTES_MAX: usize = 2 * APPEND_BYTES_MAX;
@@ -36,34 +38,53 @@ const FRAME_BYTES: u32 = 256 << 10;
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIME: Duration = Duration::from_secs(4);
-const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// A leader's ping queues behind its records. It only cleans up, because the follower reconnects.
+const LEADER_PING_TIME: Duration = Duration::from_secs(60);
+const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(25);
+const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(2);
+const BULK_PAUSE: Duration = Duration::from_secs(60);
+/// Between two warnings about one leader.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// A dead leader is fenced sooner, which needs no warning.
 const WARNING_DELAY: Duration = Duration::from_secs(8);
 const CONNECTIONS_MAX: usize = 4_096;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// The messages of a link, until a newer stream takes its place.
-fn outgoing(driver: Arc<Driver>, link: Link) -> impl Stream<Item = Envelope> + Send {
+/// The newest stream of a lane.
+#[derive(Default)]
+pub(super) struct Outlet {
+    number: u64,
+    /// Its task, if that waits for a message.
+    waker: Option<Waker>,
+}
+
+impl Outlet {
+    pub(super) fn wake(&mut self) {
+        self.waker.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+/// The messages of a lane, until a newer stream takes its place.
+fn outgoing(driver: Arc<Driver>, link: Link, lane: Lane) -> impl Stream<Item = Envelope> + Send {
     let number = driver.with(|state| {
-        let (newest, waker) = state.streams.entry(link).or_default();
-        waker.take().inspect(|waker| waker.wake_by_ref());
-        *newest += 1;
-        *newest
+        // A follower opens its bulk lane after the main one, and gives up both together.
+        state.core.set_bulk_lane(link, lane == Lane::Bulk);
+        let outlet = state.outlets.entry((link, lane)).or_default();
+        outlet.wake();
+        outlet.number += 1;
+        outlet.number
     });
     stream::poll_fn(move |context| {
         driver.with(|state| {
-            let Some((_, waker)) = state
-                .streams
-                .get_mut(&link)
-                .filter(|(newest, _)| *newest == number)
-            else {
+            let outlet = state.outlets.entry((link, lane)).or_default();
+            if outlet.number != number {
                 return Poll::Ready(None);
-            };
-            match state.core.take_message(link) {
+            }
+            match state.core.take_message_on(link, lane) {
                 Some(Message(envelope)) => Poll::Ready(Some(envelope)),
                 None => {
-                    *waker = Some(context.waker().clone());
+                    outlet.waker = Some(context.waker().clone());
                     Poll::Pending
                 }
             }
@@ -111,37 +132,45 @@ async fn serve_http2(
     connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     key: Option<String>,
 ) -> Result<(), Failure> {
-    let follow = tower::service_fn(move |request| {
-        future::ready(lead(Arc::clone(&driver), key.as_ref(), request))
+    let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
+        respond(Arc::clone(&driver), key.clone(), request)
     });
-    let service =
-        hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-            let follow = follow.clone();
-            async move {
-                let mut grpc =
-                    tonic::server::Grpc::new(ProstCodec::<Envelope, Envelope>::default())
-                        .max_decoding_message_size(MESSAGE_BYTES_MAX);
-                Ok::<_, Infallible>(match request.uri().path() {
-                    METHOD => grpc.streaming(follow, request).await,
-                    _ => {
-                        Status::unimplemented("this is a broker's port for replication").into_http()
-                    }
-                })
-            }
-        });
     let mut server = http2::Builder::new(TokioExecutor::new());
     server
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIME);
+        .keep_alive_timeout(LEADER_PING_TIME);
     Ok(server
         .serve_connection(TokioIo::new(connection), service)
         .await?)
 }
 
+async fn respond(
+    driver: Arc<Driver>,
+    key: Option<String>,
+    request: hyper::Request<Incoming>,
+) -> Result<hyper::Response<tonic::body::Body>, Infallible> {
+    let lane = match request.uri().path() {
+        METHOD => Lane::Main,
+        BULK_METHOD => Lane::Bulk,
+        _ => {
+            return Ok(
+                Status::unimplemented("this is a broker's port for replication").into_http(),
+            );
+        }
+    };
+    let follow = tower::service_fn(move |request| {
+        future::ready(lead(Arc::clone(&driver), key.as_ref(), lane, request))
+    });
+    let mut grpc = tonic::server::Grpc::new(ProstCodec::<Envelope, Envelope>::default())
+        .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    Ok(grpc.streaming(follow, request).await)
+}
+
 fn lead(
     driver: Arc<Driver>,
     key: Option<&String>,
+    lane: Lane,
     request: Request<Streaming<Envelope>>,
 ) -> Result<Response<impl Stream<Item = Result<Envelope, Status>> + Send + use<>>, Status> {
     let incarnation = request
@@ -151,13 +180,20 @@ fn lead(
     let follower = member(&driver.view.layout(), incarnation.as_ref(), key)
         .ok_or_else(|| Status::permission_denied("the caller is not a broker of this cluster"))?;
     let mut positions = request.into_inner();
-    let mut updates = outgoing(Arc::clone(&driver), Link::ToFollower(follower.node));
-    Ok(Response::new(stream::poll_fn(move |context| {
-        while let Poll::Ready(received) = positions.poll_next_unpin(context) {
-            let Some(Ok(envelope)) = received else {
-                return Poll::Ready(None);
-            };
+    let mut updates = outgoing(Arc::clone(&driver), Link::ToFollower(follower.node), lane);
+    // In a task of its own, because the response is not polled while the link is full.
+    let mut receiving = JoinSet::from_iter([async move {
+        while let Some(envelope) = positions.message().await? {
             driver.with(|state| state.core.receive(follower, Message(envelope)));
+        }
+        Ok(())
+    }]);
+    Ok(Response::new(stream::poll_fn(move |context| {
+        if lane == Lane::Main
+            && let Poll::Ready(ended) = receiving.poll_join_next(context)
+        {
+            // The follower logs the error.
+            return Poll::Ready(ended.and_then(|joined| joined.ok()?.err()).map(Err));
         }
         updates
             .poll_next_unpin(context)
@@ -214,8 +250,12 @@ impl Upstream {
 pub(super) struct Upstreams(HashMap<u32, (Upstream, JoinSet<Infallible>)>);
 
 impl Upstreams {
-    pub(super) fn update(&mut self, driver: &Arc<Driver>, layout: &Layout) {
-        let leaders: HashSet<u32> = layout.shards.values().map(|shard| shard.leader).collect();
+    pub(super) fn update(
+        &mut self,
+        driver: &Arc<Driver>,
+        layout: &Layout,
+        leaders: &BTreeSet<u32>,
+    ) {
         let upstream = |leader: &u32| Upstream::of(layout, *leader, driver.session.member().node);
         self.0.retain(|leader, (known, _)| {
             leaders.contains(leader) && upstream(leader).as_ref() == Some(known)
@@ -232,35 +272,85 @@ impl Upstreams {
 }
 
 async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
-    let mut warning_due = Some(Instant::now() + WARNING_DELAY);
+    let mut pause = RECONNECT_PAUSE_MIN;
+    let mut connected = Instant::now();
+    let mut next_warning = connected;
+    let mut bulk_due = connected;
     loop {
-        match Box::pin(connect(&driver, &leader)).await {
-            Ok(mut updates) => {
+        let (error, is_notable) = match Box::pin(connect(&driver, &leader, Lane::Main)).await {
+            Ok(updates) => {
+                let began = Instant::now();
                 driver.with(|state| state.core.reconnected(leader.member.node));
-                while let Ok(Some(envelope)) = updates.message().await {
-                    driver.with(|state| state.core.receive(leader.member, Message(envelope)));
-                    driver.has_room().await;
+                let error = tokio::select! {
+                    error = receive(&driver, &leader, Lane::Main, updates) => error,
+                    error = follow_bulk(&driver, &leader, &mut bulk_due) => error,
+                };
+                connected = Instant::now();
+                if connected > began + RECONNECT_PAUSE_MAX {
+                    pause = RECONNECT_PAUSE_MIN;
                 }
-                warning_due = Some(Instant::now() + WARNING_DELAY);
+                (error, true)
             }
-            Err(error) if warning_due.take_if(|due| *due <= Instant::now()).is_some() => {
-                let mut cause: &dyn std::error::Error = &*error;
-                while let Some(source) = cause.source() {
-                    cause = source;
-                }
-                log::warn!(
-                    "cannot replicate from broker {} at {:?}: {cause}",
-                    leader.member.node,
-                    leader.address
-                );
+            Err(error) => (error, connected.elapsed() > WARNING_DELAY),
+        };
+        sleep(pause).await;
+        pause = RECONNECT_PAUSE_MAX.min(2 * pause);
+        if is_notable && Instant::now() >= next_warning {
+            next_warning = Instant::now() + WARNING_INTERVAL;
+            let mut cause: &dyn std::error::Error = &*error;
+            while let Some(source) = cause.source() {
+                cause = source;
             }
-            Err(_) => {}
+            let Upstream {
+                member, address, ..
+            } = &leader;
+            log::warn!(
+                "cannot replicate from broker {} at {address:?}: {cause}",
+                member.node
+            );
         }
-        sleep(RECONNECT_PAUSE).await;
     }
 }
 
-async fn connect(driver: &Arc<Driver>, leader: &Upstream) -> Result<Streaming<Envelope>, Failure> {
+/// Without this lane, the main one carries everything.
+async fn follow_bulk(driver: &Arc<Driver>, leader: &Upstream, due: &mut Instant) -> Failure {
+    sleep_until(*due).await;
+    match Box::pin(connect(driver, leader, Lane::Bulk)).await {
+        Ok(updates) => receive(driver, leader, Lane::Bulk, updates).await,
+        Err(error) if error.downcast_ref().map(Status::code) == Some(Code::Unimplemented) => {
+            future::pending().await
+        }
+        // The leader may count on the lane, until the main one connects anew.
+        Err(error) => {
+            *due = Instant::now() + BULK_PAUSE;
+            error
+        }
+    }
+}
+
+async fn receive(
+    driver: &Driver,
+    leader: &Upstream,
+    lane: Lane,
+    mut updates: Streaming<Envelope>,
+) -> Failure {
+    loop {
+        match updates.message().await {
+            Ok(Some(envelope)) => {
+                driver.with(|state| state.core.receive(leader.member, Message(envelope)))
+            }
+            Ok(None) => return "the leader has ended the stream".into(),
+            Err(status) => return status.into(),
+        }
+        driver.has_room(lane).await;
+    }
+}
+
+async fn connect(
+    driver: &Arc<Driver>,
+    leader: &Upstream,
+    lane: Lane,
+) -> Result<Streaming<Envelope>, Failure> {
     let connector = Connector::new(&leader.address, CONNECT_TIME);
     let connector = match (&driver.identity, &leader.key) {
         (Some(identity), Some(key)) => identity.secure(connector, key)?,
@@ -275,10 +365,12 @@ async fn connect(driver: &Arc<Driver>, leader: &Upstream) -> Result<Streaming<En
         .max_frame_size(FRAME_BYTES);
     let mut grpc = tonic::client::Grpc::new(endpoint.connect_with_connector(connector).await?)
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let mut request = Request::new(outgoing(
-        Arc::clone(driver),
-        Link::ToLeader(leader.member.node),
-    ));
+    let link = Link::ToLeader(leader.member.node);
+    let (method, positions) = match lane {
+        Lane::Main => (METHOD, outgoing(Arc::clone(driver), link, lane).boxed()),
+        Lane::Bulk => (BULK_METHOD, stream::empty().boxed()),
+    };
+    let mut request = Request::new(positions);
     request.metadata_mut().insert_bin(
         FOLLOWER_METADATA,
         MetadataValue::from_bytes(&leader.own_incarnation),
@@ -286,7 +378,7 @@ async fn connect(driver: &Arc<Driver>, leader: &Upstream) -> Result<Streaming<En
     grpc.ready().await?;
     let response = timeout(
         PING_TIME,
-        grpc.streaming(request, METHOD.parse()?, ProstCodec::default()),
+        grpc.streaming(request, method.parse()?, ProstCodec::default()),
     )
     .await??;
     Ok(response.into_inner())

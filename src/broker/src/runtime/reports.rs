@@ -9,15 +9,20 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use placement_client::broker::{Broker as Session, LoadReport};
-use placement_client::cluster::Resources;
+use placement_client::cluster::{ClusterView, Load, Resources};
+use rustix::time::{ClockId, clock_gettime};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::driver::Calls;
+use super::calls::Calls;
 use crate::{Error, clock};
 
 const STATES_INTERVAL: Duration = Duration::from_millis(100);
 const LOGS_INTERVAL: Duration = Duration::from_secs(1);
+/// Unless consumer groups need them, the offsets of each this many shards add an interval to the pause.
+const OFFSETS_PER_INTERVAL: usize = 500;
+/// The center keeps them for twice as long.
+const OFFSETS_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A driver that does not respond for this long is stuck in its log.
 const STUCK_TIME: Duration = Duration::from_secs(10);
 
@@ -68,28 +73,27 @@ pub(super) async fn states(
     }
 }
 
-/// Reports the committed offsets while consumer groups need them for their lag.
-pub(super) async fn extents(session: Arc<Session>, calls: Calls) -> Result<Infallible, Error> {
+/// Reports the committed offsets, and the followers' lag.
+pub(super) async fn offsets(session: Arc<Session>, calls: Calls) -> Result<Infallible, Error> {
     let mut refusals = Refusals::default();
-    let mut is_wanted = false;
+    let mut pause = LOGS_INTERVAL;
     loop {
-        sleep(LOGS_INTERVAL).await;
-        let extents = if is_wanted {
-            calls.ask(|state| state.core.extents()).await?
-        } else {
-            Vec::new()
+        sleep(pause).await;
+        let offsets = calls.ask(|state| state.core.offsets()).await?;
+        let intervals = 1 + (offsets.len() / OFFSETS_PER_INTERVAL) as u32;
+        pause = match refusals.check("the offsets", session.report_offsets(offsets).await) {
+            Some(false) => OFFSETS_PAUSE_MAX.min(intervals * LOGS_INTERVAL),
+            Some(true) | None => LOGS_INTERVAL,
         };
-        is_wanted = refusals
-            .check(
-                "the committed offsets",
-                session.report_extents(&extents).await,
-            )
-            .unwrap_or(is_wanted);
     }
 }
 
 /// Reports the logs of leaderless shards, and deletes the strays that the center has removed.
-pub(super) async fn logs(session: Arc<Session>, calls: Calls) -> Result<Infallible, Error> {
+pub(super) async fn logs(
+    session: Arc<Session>,
+    calls: Calls,
+    view: ClusterView,
+) -> Result<Infallible, Error> {
     let mut refusals = [Refusals::default(), Refusals::default()];
     let mut logged = BTreeMap::new();
     loop {
@@ -120,8 +124,14 @@ pub(super) async fn logs(session: Arc<Session>, calls: Calls) -> Result<Infallib
             *highest = id.number.max(*highest);
         }
         for (group, (count, highest)) in kept.iter().filter(|_| kept != logged) {
+            let name = view
+                .layout()
+                .groups
+                .get(group)
+                .map(|known| format!(" ({})", known.name))
+                .unwrap_or_default();
             log::warn!(
-                "keeping {count} replicas of group id {group}, up to shard {highest}: the center has neither assigned nor removed them"
+                "keeping {count} replicas of group id {group}{name}, up to shard {highest}: the center has neither assigned nor removed them"
             );
         }
         logged = kept;
@@ -148,8 +158,13 @@ pub(super) async fn load(
     let mut reporter = session.load_reporter();
     let mut refusals = Refusals::default();
     let mut since = Instant::now();
+    let mut cpu = cpu_time();
     loop {
         let elapsed = std::mem::replace(&mut since, Instant::now()).elapsed();
+        let before = std::mem::replace(&mut cpu, cpu_time());
+        let busy_cores = cpu
+            .saturating_sub(before)
+            .div_duration_f64(elapsed.max(LOGS_INTERVAL));
         let mut report = LoadReport::new(capacity);
         report.shards.extend(
             calls
@@ -161,10 +176,32 @@ pub(super) async fn load(
             .await
             .map_err(Error::cannot("measure the disk"))?
         {
-            Ok(report) => _ = refusals.check("the load", reporter.send(&report).await),
+            Ok(report) => {
+                session.busy(totals(&report, busy_cores));
+                refusals.check("the load", reporter.send(&report).await);
+            }
             Err(error) => log::warn!("cannot measure the disk: {error}"),
         }
         sleep(reporter.interval()).await;
+    }
+}
+
+fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime)
+        .try_into()
+        .unwrap_or_default()
+}
+
+/// What `broker show` prints.
+fn totals(report: &LoadReport, busy_cores: f64) -> Load {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let sum = |rate: fn(&Resources) -> u64| report.shards.values().map(rate).sum();
+    Load {
+        cpu_percent: (100.0 * busy_cores / cores as f64).round() as u32,
+        disk_used_bytes: report.disk_used_bytes,
+        disk_total_bytes: report.capacity.disk_bytes,
+        bytes_in_per_second: sum(|load| load.bytes_in_per_second),
+        bytes_out_per_second: sum(|load| load.bytes_out_per_second),
     }
 }
 

@@ -64,7 +64,9 @@ pub(super) fn check_labels(api: &ClusterApi<'_>, rules: Option<Rules>) {
 /// Whether the settings have a retention of zero, which elsewhere often means no limit.
 pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
     settings.iter().any(|(name, text)| {
-        name == RETENTION && matches!(Limit::parse(text), Some(Limit::AgeMs(0) | Limit::Bytes(0)))
+        name == RETENTION
+            && Limit::parse(text)
+                .is_some_and(|limit| [limit.age_ms, limit.bytes].contains(&Some(0)))
     })
 }
 
@@ -88,18 +90,18 @@ pub(super) fn explain_retention(settings: &[(String, String)]) {
         let problem = format!("retention={text} deletes every record; remove it to keep them all");
         return warn(&problem, None);
     }
-    let meaning = match Limit::parse(text) {
-        Some(Limit::Bytes(bytes)) => {
-            format!("a size: {} for each shard", indicatif::BinaryBytes(bytes))
-        }
-        Some(Limit::AgeMs(age_ms)) => {
-            let age = humantime::format_duration(Duration::from_millis(age_ms));
-            match retention::as_size(text) {
-                Some(size) => format!("a time in minutes: {age}; for a size, write {size}"),
-                None => format!("a time: {age}"),
-            }
-        }
-        None => {
+    let limit = Limit::parse(text).unwrap_or_default();
+    let age = limit
+        .age_ms
+        .map(|age_ms| humantime::format_duration(Duration::from_millis(age_ms)));
+    let meaning = match (age, limit.bytes.map(indicatif::BinaryBytes)) {
+        (Some(age), Some(size)) => format!("{age}, and at most {size} for each shard"),
+        (None, Some(size)) => format!("a size: {size} for each shard"),
+        (Some(age), None) => match retention::as_size(text) {
+            Some(size) => format!("a time in minutes: {age}; for a size, write {size}"),
+            None => format!("a time: {age}"),
+        },
+        (None, None) => {
             let problem = format!(
                 "the broker library ignores retention={text}, and keeps all records; write {}",
                 retention::suggestion(text)

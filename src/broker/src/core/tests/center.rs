@@ -146,7 +146,7 @@ impl Center {
                     state,
                     detail: status.detail,
                     needs_administrator: false,
-                    stopping_ms: 0,
+                    stopping_ms: status.stopping_ms,
                     restarts: 0,
                 },
             )
@@ -257,6 +257,7 @@ impl Center {
         if let Some(group) = state.group(GROUP) {
             let policy = view::Policy {
                 min_isr: group.policy.min_isr.into(),
+                replicas: group.policy.replicas.into(),
                 ..Default::default()
             };
             layout.groups.insert(

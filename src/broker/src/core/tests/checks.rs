@@ -13,14 +13,33 @@ pub(super) struct History {
     /// The records that were acknowledged or read, by offset.
     seen: BTreeMap<u32, BTreeMap<u64, Bytes>>,
     pub(super) keys: super::elastic::Keys,
-    pub(super) refused: HashSet<Bytes>,
+    refused: HashSet<Bytes>,
+    /// Why outcomes were unknown.
+    pub(super) unknown: Vec<String>,
+    /// The longest that an append of each shard took to be acknowledged.
+    pub(super) slowest_ms: BTreeMap<u32, u64>,
     /// Retention deletes records.
     pub(super) expires: bool,
     /// The records that were corrupted on one of their replicas.
     pub(super) flipped: Vec<super::elastic::Place>,
 }
 
+/// Identifies a value, however large.
+fn head(value: &Bytes) -> Bytes {
+    value.slice(..value.len().min(32))
+}
+
 impl History {
+    pub(super) fn refuse(&mut self, shard: u32, values: &[Bytes]) -> Checked {
+        let heads = Vec::from_iter(values.iter().map(head));
+        let mut latest = self.seen.entry(shard).or_default().values().rev().take(20);
+        if latest.any(|value| heads.contains(value)) {
+            return Err(format!("{heads:?} is in shard {shard}, and was refused"));
+        }
+        self.refused.extend(heads);
+        Ok(())
+    }
+
     pub(super) fn end(&self, shard: u32) -> u64 {
         self.seen
             .get(&shard)
@@ -35,6 +54,7 @@ impl History {
         values: impl IntoIterator<Item = Bytes>,
     ) -> Checked {
         for (offset, value) in (first..).zip(values) {
+            let value = head(&value);
             if self.refused.contains(&value) {
                 return Err(format!("{value:?} was refused, and is in shard {shard}"));
             }
@@ -161,7 +181,8 @@ impl World {
                     if !has_expired
                         && stored
                             .and_then(|stored| stored.get(*offset))
-                            .map(|record| &record.value)
+                            .map(|record| head(&record.value))
+                            .as_ref()
                             != Some(value)
                     {
                         return Err(format!(

@@ -9,7 +9,10 @@ use parking_lot::Mutex;
 
 use crate::core::{Key, key};
 use crate::storage::{bytes_of, corrupt};
-use crate::{Extent, Log, Record, Retention, ShardId, SyncJob};
+use crate::{Extent, Log, ReadJob, Record, Retention, ShardId, SyncJob};
+
+/// The last records of a shard need no disk.
+const MEMORY_RECORDS: u64 = 40;
 
 #[derive(Clone, Default)]
 pub(super) struct Stored {
@@ -43,6 +46,8 @@ pub(super) struct Platter {
     pub(super) is_full: bool,
     /// It neither stores commit offsets nor repairs, like a log that was written for version 0.5.0.
     pub(super) is_basic: bool,
+    /// The reads of old records for which the core's thread has waited.
+    pub(super) blocking_reads: u64,
 }
 
 impl Platter {
@@ -69,6 +74,30 @@ impl Platter {
 pub(super) struct Disk(pub(super) Arc<Mutex<Platter>>);
 
 impl Disk {
+    fn is_old(&self, id: ShardId, offset: u64) -> bool {
+        offset + MEMORY_RECORDS < self.extent(id).offsets.end
+    }
+
+    fn fetch(&self, id: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>> {
+        let mut platter = self.0.lock();
+        let stored = platter.visible.get_mut(&key(id)).expect("a shard");
+        let readable = stored.flipped.range(offset..).next().unwrap_or(&u64::MAX) - offset;
+        if readable == 0 {
+            stored.noticed.insert(offset);
+            return Err(corrupt("a wrong checksum"));
+        }
+        let records = &stored.records[(offset - stored.start) as usize..];
+        let mut total = 0;
+        let wanted = records
+            .iter()
+            .take(readable.min(30) as usize)
+            .take_while(|record| {
+                total += record.bytes();
+                total - record.bytes() < bytes as u64
+            });
+        Ok(wanted.cloned().collect())
+    }
+
     fn change(&self, id: ShardId, change: impl Fn(&mut Stored) + Send + 'static) -> io::Result<()> {
         let mut platter = self.0.lock();
         change(platter.visible.entry(key(id)).or_default());
@@ -97,23 +126,19 @@ impl Log for Disk {
     }
 
     fn read(&mut self, id: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>> {
-        let mut platter = self.0.lock();
-        let stored = platter.visible.get_mut(&key(id)).expect("a shard");
-        let readable = stored.flipped.range(offset..).next().unwrap_or(&u64::MAX) - offset;
-        if readable == 0 {
-            stored.noticed.insert(offset);
-            return Err(corrupt("a wrong checksum"));
-        }
-        let records = &stored.records[(offset - stored.start) as usize..];
-        Ok(records
-            .iter()
-            .take(
-                bytes
-                    .div_ceil(records[0].bytes() as usize)
-                    .min(readable.min(30) as usize),
-            )
-            .cloned()
-            .collect())
+        self.0.lock().blocking_reads += u64::from(self.is_old(id, offset));
+        self.fetch(id, offset, bytes)
+    }
+
+    fn start_read(&mut self, id: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
+        let found = self
+            .is_old(id, offset)
+            .then(|| self.fetch(id, offset, bytes))?;
+        Some(Box::new(|| found))
+    }
+
+    fn start_scrub(&mut self, id: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
+        self.start_read(id, offset, bytes)
     }
 
     fn epoch_at(&mut self, id: ShardId, offset: u64) -> io::Result<u64> {

@@ -112,7 +112,7 @@ impl World {
                 .shard(shard_id(number))
                 .and_then(|shard| shard.leader);
             match (self.random.below(25), leader) {
-                _ if self.elastic.is_calm => {}
+                _ if self.elastic.is_calm || self.pressure.lag_ms.is_some() => {}
                 (0, Some(leader)) => self.crash(leader.node.0, self.now() + 1_000),
                 (1, _) => self.center.elect(),
                 _ => {}

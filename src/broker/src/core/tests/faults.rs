@@ -24,10 +24,16 @@ impl World {
             min_isr,
             Some(if self.history.expires { "5s" } else { "7d" }),
         )?;
-        match self.random.below(10) {
+        match self.random.below(20) {
+            4 | 5 => self.change_in_order()?,
             _ if self.is_elastic => {}
-            0 => self.firewall_idle_leader()?,
-            1 => self.fill_disks_and_restart()?,
+            0 | 1 => self.firewall_idle_leader()?,
+            2 | 3 => self.fill_disks_and_restart()?,
+            _ if is_basic || self.history.expires => {}
+            6 | 7 => self.overload()?,
+            8 => self.catch_up_with_slow_syncs()?,
+            9 => self.slow_one_follower()?,
+            10 => self.send_large_record_slowly()?,
             _ => {}
         }
         self.noise = *self.random.pick(&[0, 10, 100]);
@@ -132,7 +138,12 @@ impl World {
                 "corruption"
             }
             20 => {
-                self.configure(Some(other), scheduler::COPY_RATE, Some("2000"));
+                let rate = if self.has_large_records {
+                    "50000000"
+                } else {
+                    "2000"
+                };
+                self.configure(Some(other), scheduler::COPY_RATE, Some(rate));
                 "copy rate"
             }
             21 => {

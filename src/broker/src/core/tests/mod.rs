@@ -1,5 +1,5 @@
 //! The core in a seeded simulation, against the real scheduler and its controller. `SIM_FIRST` and `SIM_SEEDS` select
-//! the seeds.
+//! the seeds, and `SIM_LOG` prints the brokers' logs.
 
 mod center;
 mod checks;
@@ -9,6 +9,7 @@ mod disk;
 mod elastic;
 mod episodes;
 mod faults;
+mod pressure;
 mod world;
 
 use std::cell::Cell;
@@ -32,6 +33,12 @@ pub(super) enum Mistake {
     ForgetsCommit,
     IgnoresSilence,
     DiscardsDamagedLog,
+    AdmitsEverything,
+    SendsOneBatch,
+    StepsDownAtOnce,
+    ReadsInline,
+    UsesOneLane,
+    KeepsOutliers,
 }
 
 thread_local! {
@@ -112,6 +119,12 @@ fn every_mistake_is_found() {
         ForgetsCommit,
         IgnoresSilence,
         DiscardsDamagedLog,
+        AdmitsEverything,
+        SendsOneBatch,
+        StepsDownAtOnce,
+        ReadsInline,
+        UsesOneLane,
+        KeepsOutliers,
     ] {
         let simulate = |seed| play(seed, matches!(mistake, SealsEarly | AppendsWhileSealing));
         MISTAKE.set(Some(mistake));

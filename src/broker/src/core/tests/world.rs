@@ -12,16 +12,17 @@ use super::Checked;
 use super::center::{CLUSTER, Center, GROUP, node_key, session, shard_id};
 use super::checks::History;
 use super::disk::Disk;
+use super::pressure::Pressure;
 use crate::clock::Reference;
-use crate::core::{Core, Event, Link, Message, Report, Verdict, mistake};
-use crate::{ShardId, SyncJob};
+use crate::core::{Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mistake};
+use crate::{Error, ShardId, SyncJob};
 
 pub(super) const BROKERS: u32 = 5;
 pub(super) const SHARDS: u32 = 3;
 /// Stands for the center among the ends of a link.
 pub(super) const CENTER: u32 = 0;
 pub(super) const LOAD: u64 = 200;
-const STEP_MS: u64 = 20;
+pub(super) const STEP_MS: u64 = 20;
 const PASS_MS: u64 = 100;
 const STATUS_MS: u64 = 500;
 const LAG_MS: u64 = 2_000;
@@ -58,13 +59,22 @@ pub(super) struct Process {
     sync: Option<(u64, SyncJob)>,
     /// By the time of their arrival.
     inbox: BTreeMap<(u64, u64), Input>,
-    appends: BTreeMap<u64, (u32, Vec<Bytes>)>,
+    appends: BTreeMap<u64, Append>,
+    /// Until when each lane is busy sending.
+    lanes: BTreeMap<(Link, Lane), u64>,
+}
+
+struct Append {
+    shard: u32,
+    values: Vec<Bytes>,
+    began_ms: u64,
 }
 
 enum Input {
     Message(IsrMember, Message),
     Layout(Box<Layout>),
     Verdict(Report, Verdict),
+    Read(Read),
 }
 
 pub(super) struct World {
@@ -87,10 +97,12 @@ pub(super) struct World {
     pub(super) reports_shards: bool,
     pub(super) value_bytes: usize,
     pub(super) is_elastic: bool,
+    pub(super) pressure: Pressure,
+    pub(super) has_large_records: bool,
     pub(super) elastic: super::elastic::Elastic,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
     late_reports: Vec<(u64, IsrMember, Report)>,
-    serial: u64,
+    pub(super) serial: u64,
 }
 
 impl World {
@@ -111,6 +123,8 @@ impl World {
             reports_shards: true,
             value_bytes: 0,
             is_elastic: false,
+            pressure: Pressure::default(),
+            has_large_records: false,
             elastic: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
@@ -192,9 +206,13 @@ impl World {
                         left == Reply::Shutdown {
                             leaders: 0,
                             in_sync: 0,
-                        } || u128::from(now - since)
-                            >= crate::runtime::options::SHUTDOWN_TIMEOUT.as_millis()
+                        } && !process.core.is_awaited()
+                            || u128::from(now - since)
+                                >= crate::runtime::options::SHUTDOWN_TIMEOUT.as_millis()
                     });
+                    if may_stop && !process.appends.is_empty() {
+                        self.history.unknown.push(format!("{now}: {node} stops"));
+                    }
                     self.machine(node).process = (!may_stop).then_some(process);
                 }
             }
@@ -217,9 +235,26 @@ impl World {
     fn start(&mut self, node: u32) -> Option<Process> {
         let member = self.center.register(node, !self.machines[&node].is_wiped)?;
         self.machine(node).is_wiped = false;
+        let disk = self.machine(node).disk.clone();
+        // A basic log stands for a builder's own driver too.
+        let has_runtime = !disk.0.lock().is_basic;
+        let mut core = Core::new(member, Box::new(disk), LAG_MS);
+        if has_runtime && !mistake!(ReadsInline) {
+            core.read_in_background();
+        }
+        if has_runtime {
+            core.adapt_lag();
+        }
+        for follower in 1..=BROKERS {
+            core.set_bulk_lane(
+                Link::ToFollower(follower),
+                has_runtime && !mistake!(UsesOneLane),
+            );
+        }
         Some(Process {
             member,
-            core: Core::new(member, Box::new(self.machine(node).disk.clone()), LAG_MS),
+            core,
+            lanes: BTreeMap::new(),
             stopping_ms: None,
             started_ms: self.now(),
             reference: Reference::default(),
@@ -247,6 +282,8 @@ impl World {
         let node = process.member.node;
         // First, so that a process that resumes serves a client before it learns what it has missed.
         self.serve_clients(process)?;
+        process.core.shared.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
+        self.press(process)?;
         process.core.tick(now - process.started_ms);
         process.reference.tick(now - process.started_ms);
         if !mistake!(TrustsOwnClock) {
@@ -267,6 +304,10 @@ impl World {
                     process.core.apply(&layout);
                     process.revision = layout.revision;
                 }
+                Input::Read(read) if read.reader == Reader::Client => {
+                    drop(process.core.read_fetched(read.run(), 1, true))
+                }
+                Input::Read(read) => process.core.finish_read(read.run()),
                 Input::Layout(_) => {}
             }
         }
@@ -278,28 +319,46 @@ impl World {
                 job()
             });
         }
+        let disk_ms = self.pressure.sync_ms(node, process.core.unsynced_bytes());
         if let Some(job) = process.core.start_sync() {
             process.sync = Some((
-                now + self.random.exponential(self.machines[&node].sync_ms),
+                now + disk_ms + self.random.exponential(self.machines[&node].sync_ms),
                 job,
             ));
         }
-        for link in process.core.ready_links().collect::<Vec<_>>() {
-            while let Some(message) = process.core.take_message(link) {
-                self.send(process.member, link, message);
-            }
+        self.send_all(process);
+        for read in process.core.take_reads() {
+            self.start_read(process, read);
         }
         for event in process.core.take_events() {
             match event {
                 Event::Report(report) => self.send_report(process, report),
                 Event::Appended(ticket, result) => {
-                    let (shard, values) = process
+                    let Append {
+                        shard,
+                        values,
+                        began_ms,
+                    } = process
                         .appends
                         .remove(&ticket)
                         .expect("one answer for each append");
-                    if let Ok(offset) = result {
-                        self.history.note(shard, offset, values)?;
+                    match result {
+                        Ok(offset) => {
+                            self.history.note(shard, offset, values)?;
+                            let slowest_ms = self.history.slowest_ms.entry(shard).or_default();
+                            *slowest_ms = (now - began_ms).max(*slowest_ms);
+                        }
+                        Err(Error::OutcomeUnknown(cause)) => {
+                            let text = format!("{began_ms}..{now}: {node} shard {shard}: {cause}");
+                            self.history.unknown.push(text);
+                        }
+                        Err(_) => self.history.refuse(shard, &values)?,
                     }
+                }
+                Event::Notice(id, text) | Event::Warning(id, text)
+                    if std::env::var_os("SIM_LOG").is_some() =>
+                {
+                    println!("{now}: {node} shard {}: {text}", id.number)
                 }
                 _ => {}
             }
@@ -307,7 +366,34 @@ impl World {
         Ok(())
     }
 
-    fn send(&mut self, from: IsrMember, link: Link, message: Message) {
+    pub(super) fn start_read(&mut self, process: &mut Process, read: Read) {
+        process
+            .inbox
+            .insert(self.arrival(self.pressure.read_ms), Input::Read(read));
+    }
+
+    fn send_all(&mut self, process: &mut Process) {
+        let now = self.now();
+        for lane in [Lane::Main, Lane::Bulk] {
+            for link in Vec::from_iter(process.core.ready_on(lane)) {
+                if let Link::ToFollower(to) = link
+                    && let Some(follower) = &self.machines[&to].process
+                    && !follower.core.has_room(lane)
+                {
+                    continue;
+                }
+                let free_ms = process.lanes.entry((link, lane)).or_default();
+                while *free_ms < now + STEP_MS
+                    && let Some(message) = process.core.take_message_on(link, lane)
+                {
+                    *free_ms = now.max(*free_ms) + self.pressure.send_ms(&message);
+                    self.send(process.member, link, message, *free_ms - now);
+                }
+            }
+        }
+    }
+
+    fn send(&mut self, from: IsrMember, link: Link, message: Message, delay_ms: u64) {
         let (Link::ToLeader(to) | Link::ToFollower(to)) = link;
         let leader = if link == Link::ToLeader(to) {
             to
@@ -322,7 +408,7 @@ impl World {
         }
         for message in std::iter::repeat_n(message, 1 + usize::from(self.random.chance(self.noise)))
         {
-            let arrival = self.arrival(0);
+            let arrival = self.arrival(delay_ms);
             if let Some(process) = &mut self.machine(to).process {
                 process.inbox.insert(arrival, Input::Message(from, message));
             }
@@ -351,7 +437,9 @@ impl World {
         let now = self.now();
         let node = process.member.node;
         let own_ms = self.wall_ms(node);
-        if process.sent_revision < self.center.state().revision() {
+        if process.sent_revision < self.center.state().revision()
+            && !self.random.chance(self.pressure.late_layouts)
+        {
             process.sent_revision = self.center.state().revision();
             process.inbox.insert(
                 self.arrival(0),
@@ -359,7 +447,10 @@ impl World {
             );
         }
         if now.is_multiple_of(PASS_MS) {
-            process.lease_end_ms = now + self.center.heartbeat(process.member, process.revision);
+            process.lease_end_ms = now
+                + self
+                    .center
+                    .heartbeat(process.member, process.core.applied_revision());
             process
                 .reference
                 .compare(own_ms..=own_ms, Some(self.wall_ms(CENTER)));
@@ -393,6 +484,35 @@ impl World {
         }
     }
 
+    pub(super) fn append(
+        &mut self,
+        process: &mut Process,
+        shard: u32,
+        values: Vec<Bytes>,
+    ) -> Checked {
+        let began_ms = self.now();
+        let id = ShardId {
+            group: GROUP.0,
+            number: shard,
+        };
+        let time_ms = process.reference.latest(self.wall_ms(process.member.node));
+        match process
+            .core
+            .append(id, values.clone(), time_ms, began_ms < process.lease_end_ms)
+        {
+            Ok(ticket) => drop(process.appends.insert(
+                ticket,
+                Append {
+                    shard,
+                    values,
+                    began_ms,
+                },
+            )),
+            Err(_) => self.history.refuse(shard, &values)?,
+        }
+        Ok(())
+    }
+
     fn serve_clients(&mut self, process: &mut Process) -> Checked {
         let has_lease = self.now() < process.lease_end_ms;
         let number = self.pick_shard();
@@ -408,11 +528,7 @@ impl World {
                 })
                 .collect();
             self.give_keys(number, &values);
-            let time_ms = process.reference.latest(self.wall_ms(process.member.node));
-            match process.core.append(id, values.clone(), time_ms, has_lease) {
-                Ok(ticket) => drop(process.appends.insert(ticket, (number, values))),
-                Err(_) => self.history.refused.extend(values),
-            }
+            self.append(process, number, values)?;
         }
         let Ok(committed) = process.core.committed(id, has_lease) else {
             return Ok(());

@@ -1,0 +1,148 @@
+//! An orderly change of leader. The center shows the shard without a leader until the old one has stepped down.
+//!
+//! That one refuses new requests at once, but first commits the appends in flight, and its followers stay with it. This
+//! is as safe as if the layout had reached them late.
+
+use placement_client::cluster::{Lineage, Shard};
+
+use super::replica::Replica;
+use super::{Core, Event, Shared, key, mistake};
+
+/// An older append is held up by a fault, which must not keep the shard from its next leader.
+const HANDOVER_MS: u64 = 10_000;
+/// So is one whose follower has been silent for this long.
+const SILENCE_MS: u64 = 3_000;
+/// Within this many epochs, no other broker can have led unless this one was fenced, and so has left the ISR.
+const EPOCHS_MAX: u64 = 2;
+
+/// The state from the center that a replica has yet to take up.
+pub(super) struct Handover {
+    next: Shard,
+    lineage: Option<Lineage>,
+    pub(super) since_ms: u64,
+}
+
+impl Replica {
+    /// Returns whether it has put a state aside for later.
+    pub(super) fn defer(
+        &mut self,
+        next: &Shard,
+        lineage: Option<&Lineage>,
+        shared: &mut Shared,
+    ) -> bool {
+        let epochs = next.leader_epoch.saturating_sub(self.shard.leader_epoch);
+        if next.leader != 0 || epochs == 0 || mistake!(StepsDownAtOnce) {
+            return false;
+        }
+        let since_ms = self
+            .handover
+            .as_ref()
+            .map_or(shared.now_ms, |known| known.since_ms);
+        self.handover = Some(Box::new(Handover {
+            next: next.clone(),
+            lineage: lineage.cloned(),
+            since_ms,
+        }));
+        if self.leader.is_some() {
+            // A replica that was removed or fenced meanwhile would never respond.
+            if epochs <= EPOCHS_MAX && next.isr.contains(&shared.me.node) {
+                self.shard.isr.clone_from(&next.isr);
+                self.shard.elr.clone_from(&next.elr);
+            }
+            shared
+                .resigning
+                .entry(key(self.id))
+                .or_insert(shared.revision);
+            shared.events.push(Event::Advanced(self.id));
+        }
+        self.is_handing_over(shared)
+    }
+
+    fn is_handing_over(&self, shared: &Shared) -> bool {
+        let Some(handover) = &self.handover else {
+            return false;
+        };
+        if self.leader.is_none() {
+            let old = shared.peer(self.shard.leader);
+            // Without an ISR, the center needs the final end of this log.
+            let may_wait = !handover.next.isr.is_empty()
+                || old.is_stopping && shared.now_ms < handover.since_ms + HANDOVER_MS;
+            return self.follower.is_some()
+                && old.is_live
+                && old.epoch == self.shard.leader_node_epoch
+                && may_wait;
+        }
+        let is_in_time = self.appends.front().is_some_and(|oldest| {
+            shared.now_ms < oldest.admitted_ms + HANDOVER_MS + oldest.grace_ms
+        });
+        is_in_time
+            && self.failure.is_none()
+            && shared.peer(shared.me.node).is_live
+            && self.in_sync_followers().all(|progress| {
+                let node = progress.member.node;
+                !shared.contacts.is_outdated(node)
+                    && shared.contacts.silent_ms(node) < SILENCE_MS
+                    && !progress.position.is_failing
+            })
+    }
+
+    pub(super) fn tick_handover(&mut self, shared: &mut Shared) {
+        if !self.is_handing_over(shared)
+            && let Some(handover) = self.handover.take()
+        {
+            self.take_up(&handover.next, handover.lineage.as_ref(), shared);
+        }
+    }
+
+    pub(super) fn end_handover(&mut self, shared: &mut Shared) {
+        self.handover = None;
+        shared.resigning.remove(&key(self.id));
+    }
+
+    /// Enters the old leader's last epoch, if only the other end of a link has seen that layout.
+    pub(super) fn learn_epoch(&mut self, epoch: u64, shared: &mut Shared) {
+        if let Some(Handover { next, .. }) = self.handover.as_deref()
+            && (self.shard.leader_epoch + 1..next.leader_epoch).contains(&epoch)
+            && (self.leader.is_none() || epoch + 1 == next.leader_epoch)
+        {
+            self.shard.isr.clone_from(&next.isr);
+            self.shard.elr.clone_from(&next.elr);
+            self.shard.replicas.clone_from(&next.replicas);
+            self.shard.leader_epoch = epoch;
+            self.begin_epoch(shared);
+            self.lead(shared);
+        }
+    }
+}
+
+impl Core {
+    /// The revision to report as applied. It is behind the layout while a deposed leader commits its last appends.
+    pub fn applied_revision(&self) -> u64 {
+        let held = self.shared.resigning.values().min();
+        *held.unwrap_or(&self.shared.revision)
+    }
+
+    /// The brokers that this one follows. In a handover, the layout no longer shows them as leaders.
+    pub fn leaders(&self) -> std::collections::BTreeSet<u32> {
+        let followed = self
+            .replicas
+            .values()
+            .filter(|replica| replica.follower.is_some());
+        followed.map(|replica| replica.shard.leader).collect()
+    }
+
+    /// Whether an append, here or on a leader, may still be waiting for this broker.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.shared.admission.waiting_bytes > 0
+            || self.replicas.values().any(|replica| {
+                let is_needed =
+                    replica.handover.is_some() || replica.shard.isr.len() < replica.min_isr;
+                let is_behind = !replica.is_synced()
+                    || replica
+                        .follower
+                        .as_ref()
+                        .is_some_and(|follower| follower.leader_end > replica.tip.end);
+                !replica.appends.is_empty() || is_needed && is_behind && replica.failure.is_none()
+            })
+    }
+}

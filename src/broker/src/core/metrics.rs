@@ -1,0 +1,86 @@
+//! The core's figures for monitoring. None is kept by shard, so their number does not grow with the replicas.
+
+use std::collections::BTreeMap;
+
+use super::Core;
+use crate::Record;
+use crate::storage::bytes_of;
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Volume {
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Volume {
+    pub(super) fn add(&mut self, records: &[Record]) {
+        self.records += records.len() as u64;
+        self.bytes += bytes_of(records);
+    }
+}
+
+/// Since the start.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Totals {
+    pub(crate) appended: Volume,
+    pub(crate) replicated: Volume,
+    pub(crate) read: Volume,
+    pub(crate) scrubbed: Volume,
+    pub(crate) damages: u64,
+}
+
+/// Of one follower, over all shards that this broker leads.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Lag {
+    pub(crate) records: u64,
+    pub(crate) longest_ms: u64,
+    pub(crate) is_slow: bool,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    pub(crate) totals: Totals,
+    pub(crate) replicas: u64,
+    pub(crate) leaders: u64,
+    pub(crate) failing: u64,
+    pub(crate) damaged: u64,
+    pub(crate) log_bytes: u64,
+    pub(crate) waiting_bytes: u64,
+    pub(crate) unsynced_bytes: u64,
+    pub(crate) uncommitted_bytes: u64,
+    pub(crate) followers: BTreeMap<u32, Lag>,
+}
+
+impl Core {
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let shared = &self.shared;
+        let mut snapshot = Snapshot {
+            totals: shared.totals,
+            waiting_bytes: shared.admission.waiting_bytes,
+            unsynced_bytes: self.unsynced_bytes(),
+            ..Snapshot::default()
+        };
+        for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
+            snapshot.replicas += 1;
+            snapshot.leaders += u64::from(replica.leader.is_some());
+            snapshot.failing += u64::from(replica.failure.is_some());
+            snapshot.damaged += u64::from(replica.damage.is_some());
+            snapshot.log_bytes += shared.log.extent(replica.id).bytes;
+            if let Some((first, last)) = replica.appends.front().zip(replica.appends.back()) {
+                snapshot.uncommitted_bytes += last.bytes.end - first.bytes.start;
+            }
+            for progress in replica
+                .followers()
+                .filter(|progress| replica.shard.replicas.contains(&progress.member.node))
+            {
+                let lag = snapshot.followers.entry(progress.member.node).or_default();
+                // One that has not been heard in this epoch lacks at least the records of that.
+                let inherited = replica.leader.as_ref().map_or(0, |leader| leader.inherited);
+                lag.records += replica.tip.end - progress.matched.unwrap_or(inherited);
+                lag.longest_ms = lag.longest_ms.max(progress.behind_ms(shared.now_ms));
+                lag.is_slow = shared.contacts.is_slow(progress.member.node, shared.now_ms);
+            }
+        }
+        snapshot
+    }
+}

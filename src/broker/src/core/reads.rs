@@ -1,0 +1,249 @@
+//! Reads that wait for the disk. The runtime runs them on other threads, if the log offers that.
+
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+
+use super::outbox::{Fetch, Queue};
+use super::replica::Replica;
+use super::{Batch, Core, Key, Link, Shared, key, led};
+use crate::{Error, ReadJob, Record, ShardId};
+
+/// The scrubber reads this much in each scan.
+const SCRUB_BYTES: u64 = 128 << 10;
+/// It passes over at most this many replicas in a scan.
+const SCRUB_REPLICAS: usize = 100;
+/// Between two passes.
+const SCRUB_PAUSE_MS: u64 = 15_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reader {
+    Client,
+    Follower(u32),
+    Verifier,
+    Scrubber,
+}
+
+/// A job for another thread, and later its result.
+pub(crate) struct Read<T = ReadJob> {
+    pub(crate) reader: Reader,
+    shard: ShardId,
+    /// A leader removes no record from the end of its log, so the result holds within this epoch.
+    leader_epoch: u64,
+    offset: u64,
+    content: T,
+}
+
+pub(crate) type Fetched = Read<io::Result<Vec<Record>>>;
+
+impl Read {
+    pub(crate) fn run(self) -> Fetched {
+        Read {
+            reader: self.reader,
+            shard: self.shard,
+            leader_epoch: self.leader_epoch,
+            offset: self.offset,
+            content: (self.content)(),
+        }
+    }
+}
+
+/// Reads all stored records again and again, so that damage is found while other copies are intact.
+#[derive(Default)]
+pub(super) struct Scrubber {
+    pub(super) shard: Key,
+    /// What is left of that shard in this pass; `None` before it is begun.
+    rest: Option<Range<u64>>,
+    /// `u64::MAX` while it reads.
+    next_ms: u64,
+}
+
+impl Replica {
+    fn label(&self, reader: Reader, offset: u64, job: ReadJob) -> Read {
+        Read {
+            reader,
+            shard: self.id,
+            leader_epoch: self.shard.leader_epoch,
+            offset,
+            content: job,
+        }
+    }
+
+    pub(super) fn start_read(
+        &self,
+        reader: Reader,
+        offset: u64,
+        bytes: usize,
+        shared: &mut Shared,
+    ) -> Option<Read> {
+        shared.reads.as_ref()?;
+        let job = shared.log.start_read(self.id, offset, bytes.max(1))?;
+        Some(self.label(reader, offset, job))
+    }
+
+    /// Takes the records that were `fetched`, if they fit. Otherwise it reads on this thread, which also locates damage.
+    pub(super) fn read(
+        &mut self,
+        offsets: Range<u64>,
+        bytes: usize,
+        fetched: Option<Fetched>,
+        shared: &mut Shared,
+    ) -> Result<Vec<Record>, Error> {
+        if offsets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let fitting = fetched.filter(|read| {
+            read.offset == offsets.start && read.leader_epoch == self.shard.leader_epoch
+        });
+        let found = fitting.and_then(|read| read.content.ok());
+        let mut records = self.access(shared, |log, id| {
+            match found.map_or_else(|| log.read(id, offsets.start, bytes.max(1)), Ok)? {
+                records if records.is_empty() => Err(io::Error::other("a read returned no record")),
+                records => Ok(records),
+            }
+        })?;
+        records.truncate((offsets.end - offsets.start) as usize);
+        Ok(records)
+    }
+
+    /// Returns whether a follower's next records have to wait for the disk. Each link has one such read at a time.
+    pub(super) fn fetch_for(
+        &self,
+        node: u32,
+        offset: u64,
+        bytes: usize,
+        shared: &mut Shared,
+    ) -> bool {
+        let Some(read) = self.start_read(Reader::Follower(node), offset, bytes, shared) else {
+            return false;
+        };
+        let link = Link::ToFollower(node);
+        match &mut shared.outboxes.entry(link).or_default().fetch {
+            fetch @ Fetch::Idle => {
+                *fetch = Fetch::Running;
+                shared.reads.get_or_insert_default().push(read);
+            }
+            _ if self.counts_on(node) => shared.queue(link, self.id, Queue::Parked),
+            _ => shared.queue(link, self.id, Queue::CatchingUp),
+        }
+        true
+    }
+
+    /// Returns where the scrubber goes on after an error.
+    fn pass_damage(&mut self, offset: u64, error: &io::Error, shared: &mut Shared) -> Option<u64> {
+        if error.kind() != ErrorKind::InvalidData || offset < self.start {
+            return None;
+        }
+        let _ = self.read(offset..self.tip.end, 1, None, shared);
+        let mut ranges = shared.log.damaged_ranges(self.id).into_iter();
+        Some(ranges.find(|range| range.contains(&offset))?.end)
+    }
+}
+
+impl Core {
+    /// From now on, the driver runs the jobs of [`Core::take_reads`].
+    pub(crate) fn read_in_background(&mut self) {
+        self.shared.reads = Some(Vec::new());
+        // A broker that restarts often would otherwise never reach its last shards.
+        let first = self.shared.me.epoch as usize % self.replicas.len().max(1);
+        self.scrubber.shard = self.replicas.keys().nth(first).copied().unwrap_or_default();
+    }
+
+    /// Pass each result to [`Core::finish_read`].
+    pub(crate) fn take_reads(&mut self) -> Vec<Read> {
+        self.shared
+            .reads
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
+    }
+
+    /// The job to run before [`Core::read_fetched`], if a client's read would wait for the disk.
+    pub(crate) fn start_read(&mut self, id: ShardId, offset: u64, bytes: usize) -> Option<Read> {
+        let replica = led(&mut self.replicas, id, true)
+            .ok()
+            .filter(|replica| (replica.start..replica.committed).contains(&offset))?;
+        replica.start_read(Reader::Client, offset, bytes, &mut self.shared)
+    }
+
+    pub(crate) fn read_fetched(
+        &mut self,
+        fetched: Fetched,
+        bytes: usize,
+        has_lease: bool,
+    ) -> Result<Batch, Error> {
+        let replica = led(&mut self.replicas, fetched.shard, has_lease)?;
+        replica.read_committed(fetched.offset, bytes, Some(fetched), &mut self.shared)
+    }
+
+    pub(crate) fn finish_read(&mut self, fetched: Fetched) {
+        let shared = &mut self.shared;
+        let replica = self.replicas.get_mut(&key(fetched.shard));
+        match fetched.reader {
+            Reader::Client => {}
+            Reader::Follower(node) => {
+                let link = Link::ToFollower(node);
+                shared.queue(link, fetched.shard, Queue::Bulk);
+                let outbox = shared.outboxes.entry(link).or_default();
+                outbox.fetch = Fetch::Done(key(fetched.shard), fetched);
+            }
+            Reader::Verifier => {
+                if let Some(replica) =
+                    replica.filter(|replica| replica.shard.leader_epoch == fetched.leader_epoch)
+                {
+                    replica.verify_next(Some(fetched), shared);
+                }
+            }
+            Reader::Scrubber => {
+                self.scrubber.next_ms = 0;
+                let next = match &fetched.content {
+                    Ok(records) => {
+                        // A large record uses up several scans.
+                        let scans = crate::storage::bytes_of(records) / SCRUB_BYTES;
+                        self.scrubber.next_ms = shared.now_ms + scans * super::SCAN_MS;
+                        shared.totals.scrubbed.add(records);
+                        Some(fetched.offset + records.len().max(1) as u64)
+                    }
+                    Err(error) => replica
+                        .and_then(|replica| replica.pass_damage(fetched.offset, error, shared)),
+                };
+                self.scrubber.rest.get_or_insert_default().start = next.unwrap_or(u64::MAX);
+            }
+        }
+    }
+
+    pub(super) fn scrub(&mut self) {
+        let Core {
+            scrubber, shared, ..
+        } = self;
+        if shared.now_ms < scrubber.next_ms
+            || shared.reads.is_none()
+            || shared.admission.waiting_bytes > 0
+        {
+            return;
+        }
+        for (passed, (key, replica)) in self.replicas.range(scrubber.shard..).enumerate() {
+            if std::mem::replace(&mut scrubber.shard, *key) != *key {
+                scrubber.rest = None;
+            }
+            let rest = scrubber.rest.get_or_insert(0..replica.tip.end);
+            let offset = rest.start.max(replica.start);
+            if replica.is_assigned
+                && offset < rest.end.min(replica.tip.end)
+                && let Some(job) = shared
+                    .log
+                    .start_scrub(replica.id, offset, SCRUB_BYTES as usize)
+            {
+                scrubber.next_ms = u64::MAX;
+                let read = replica.label(Reader::Scrubber, offset, job);
+                return shared.reads.get_or_insert_default().push(read);
+            }
+            if passed == SCRUB_REPLICAS {
+                return;
+            }
+        }
+        *scrubber = Scrubber {
+            next_ms: shared.now_ms + SCRUB_PAUSE_MS,
+            ..Scrubber::default()
+        };
+    }
+}

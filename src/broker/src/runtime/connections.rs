@@ -1,0 +1,119 @@
+//! Accepts connections, and keeps the last file descriptors for the log, the replication and the center.
+//!
+//! The kernel hands out the lowest free descriptor, so closing each connection with a high one keeps those free.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+
+use super::Broker;
+use crate::Error;
+
+/// For the log, the center and name lookups. No connection gets these.
+const RESERVED: u64 = 64;
+/// Two lanes in each direction.
+const RESERVED_PER_BROKER: u64 = 4;
+/// On a shared port, this many connections get [`TRIAL_TIME`] to show that they are another broker's.
+pub(super) const TRIALS_MAX: usize = 32;
+const TRIAL_TIME: Duration = Duration::from_millis(200);
+/// Of a TLS handshake, and of HTTP/2's preface.
+const PEER_PREFIXES: [&[u8]; 2] = [&[0x16], b"PRI"];
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The usual soft limit of 1,024 only serves programs that call `select`.
+pub(super) fn raise_descriptor_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    // The reserve works below any limit.
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    );
+}
+
+fn descriptors_above(connection: &TcpStream) -> u64 {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    limit.saturating_sub(connection.as_raw_fd() as u64)
+}
+
+async fn next(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(_) => sleep(ACCEPT_PAUSE).await,
+        }
+    }
+}
+
+pub(super) async fn accept_peers(
+    listener: TcpListener,
+    broker: Broker,
+) -> Result<Infallible, Error> {
+    loop {
+        broker.serve_peer(next(&listener).await.0);
+    }
+}
+
+impl Broker {
+    /// Accepts a client of your protocol. Unlike [`TcpListener::accept`], it closes those that would take the file
+    /// descriptors that the log and the replication need.
+    pub async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr) {
+        loop {
+            let (connection, address) = next(listener).await;
+            let brokers = self.0.view.layout().nodes.len() as u64;
+            let reserved = RESERVED + TRIALS_MAX as u64 + RESERVED_PER_BROKER * brokers;
+            // Clients get at least half of a low limit.
+            if descriptors_above(&connection) > reserved.min(connection.as_raw_fd() as u64) {
+                return (connection, address);
+            }
+            let Some(trials) = &self.0.trials else {
+                self.note_refusal();
+                continue;
+            };
+            let permit = Arc::clone(trials).acquire_owned().await;
+            let broker = self.clone();
+            self.0.requests.runtime.spawn(async move {
+                let mut first = [0; 3];
+                let _ = timeout(TRIAL_TIME, connection.peek(&mut first)).await;
+                if PEER_PREFIXES.iter().any(|prefix| first.starts_with(prefix)) {
+                    broker.serve_peer(connection);
+                } else {
+                    broker.note_refusal();
+                }
+                drop(permit);
+            });
+        }
+    }
+
+    /// Takes a connection of another broker; see [`Options::shared_port`](super::Options::shared_port).
+    pub fn serve_peer(&self, connection: TcpStream) {
+        if descriptors_above(&connection) <= RESERVED.min(connection.as_raw_fd() as u64 / 2) {
+            return self.note_refusal();
+        }
+        // The peer connects again.
+        let _ = connection
+            .into_std()
+            .map(|connection| self.0.connections.try_send(connection));
+    }
+
+    fn note_refusal(&self) {
+        let count = {
+            let mut meters = self.0.meters.lock();
+            meters.refused_connections += 1;
+            meters.refused_connections
+        };
+        if count.is_power_of_two() {
+            log::warn!(
+                "connections refused for lack of file descriptors: {count}; raise `ulimit -n`"
+            );
+        }
+    }
+}

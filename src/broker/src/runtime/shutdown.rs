@@ -1,0 +1,203 @@
+//! Moves the leaderships away, lets the requests in flight end, and closes the log.
+
+use std::convert::Infallible;
+use std::os::unix::process::CommandExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, Stream, StreamExt, stream};
+use placement_client::broker::{Broker as Session, ShutdownEnd};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::Broker;
+use super::driver::State;
+use super::lifecycle::blocking;
+use crate::{Directory, Error};
+
+const CLOSE_TIME: Duration = Duration::from_secs(30);
+/// For the appends in flight, and again for the builder's servers.
+const FINISH_TIME: Duration = Duration::from_secs(5);
+/// In this time, clients get their last responses and learn of the new leaders, and records on their way arrive.
+const LINGER: Duration = Duration::from_millis(250);
+
+/// Why a broker has shut down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use]
+pub enum Exit {
+    /// A signal or the caller has stopped it.
+    Stop,
+    /// It is its turn in a rolling restart, which waits until it is back.
+    Restart,
+}
+
+impl Exit {
+    /// For a restart, replaces this process with a new one of the same command line, so that a new binary takes effect.
+    pub fn finish(self) -> Result<(), Error> {
+        if self == Exit::Stop {
+            return Ok(());
+        }
+        let mut words = std::env::args_os();
+        Err(Error::cannot("restart")(
+            std::process::Command::new(words.next().unwrap_or_default())
+                .args(words)
+                .exec(),
+        ))
+    }
+}
+
+/// Keeps a broker running. Dropping it stops the broker without a handover.
+#[must_use]
+pub struct Running {
+    pub(super) session: Arc<Session>,
+    pub(super) directory: Directory,
+    pub(super) shutdown_timeout: Duration,
+    pub(super) tasks: JoinSet<Result<Infallible, Error>>,
+    pub(super) restart: Arc<Notify>,
+    pub(super) stop: oneshot::Sender<Infallible>,
+    /// The result of the driver's thread, which is not joined, because a disk that hangs would then block the runtime.
+    pub(super) closed: oneshot::Receiver<Result<(), Error>>,
+    pub(super) broker: Broker,
+    pub(super) serving: watch::Sender<()>,
+    pub(super) servers: JoinSet<()>,
+}
+
+impl Broker {
+    /// Ends when the leaderships have moved in a shutdown. Your [server](Running::with_server) should then accept no
+    /// more requests, and answer those in flight.
+    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut serving = self.0.serving.clone();
+        async move { _ = serving.changed().await }
+    }
+
+    async fn finish_appends(&self) {
+        let is_awaited = |state: &mut State| {
+            state.is_closing = true;
+            state.core.is_awaited()
+        };
+        let mut quiet_checks = 0;
+        while quiet_checks < 2
+            && let Ok(is_awaited) = self.0.control.ask(is_awaited).await
+        {
+            quiet_checks = if is_awaited { 0 } else { quiet_checks + 1 };
+            sleep(LINGER / 2).await;
+        }
+    }
+}
+
+impl Running {
+    /// Runs your protocol's server as a task. It should end once the broker is [stopping](Broker::stopping), and gets
+    /// five seconds for that before the log closes. Its output is dropped.
+    pub fn with_server(
+        mut self,
+        server: impl IntoFuture<Output: 'static, IntoFuture: Send + 'static>,
+    ) -> Running {
+        self.servers.spawn(server.into_future().map(drop));
+        self
+    }
+
+    /// Runs until SIGTERM, Ctrl-C or a rolling restart, then moves the leaderships away and closes the log. Go on
+    /// serving your protocol meanwhile. After an error, such as a second signal, the process should exit.
+    pub async fn until_signal(self) -> Result<Exit, Error> {
+        let listen = |kind| {
+            let mut signals = signal(kind).map_err(Error::cannot("listen for signals"))?;
+            Ok(stream::poll_fn(move |context| signals.poll_recv(context)))
+        };
+        self.run(stream::select(
+            listen(SignalKind::terminate())?,
+            listen(SignalKind::interrupt())?,
+        ))
+        .await
+    }
+
+    /// Like [`Running::until_signal`], with `stop` in place of the signals.
+    pub async fn until(self, stop: impl Future<Output = ()>) -> Result<Exit, Error> {
+        self.run(std::pin::pin!(stream::once(stop).chain(stream::pending())))
+            .await
+    }
+
+    /// Like [`Running::until_signal`], for a program that listens for the signals itself, as it must to handle one during
+    /// [`Broker::start`]. `signal` waits for the next one. A new listener would miss a signal that has come already.
+    pub async fn until_each(self, signal: impl AsyncFnMut()) -> Result<Exit, Error> {
+        let signals = stream::unfold(signal, |mut signal| async {
+            signal().await;
+            Some(((), signal))
+        });
+        self.run(std::pin::pin!(signals)).await
+    }
+
+    async fn run(mut self, mut stops: impl Stream<Item = ()> + Unpin) -> Result<Exit, Error> {
+        let exit = tokio::select! {
+            reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
+            ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
+            exit = hand_over(&self.session, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
+        };
+        let finishing = async {
+            if exit.is_ok() {
+                let _ = timeout(FINISH_TIME, self.broker.finish_appends()).await;
+            }
+            drop(self.serving);
+            let ending = async { while self.servers.join_next().await.is_some() {} };
+            if timeout(FINISH_TIME, ending).await.is_err() {
+                log::warn!("the server has not finished its requests within {FINISH_TIME:?}");
+            }
+        };
+        // A rolling restart takes a signal as the first one, and so finishes in order.
+        tokio::select! {
+            () = finishing => {}
+            _ = stops.next(), if exit != Ok(Exit::Restart) => {}
+        }
+        self.tasks.shutdown().await;
+        drop(self.stop);
+        let closing = timeout(CLOSE_TIME, self.closed)
+            .await
+            .map_err(Error::cannot("close the log"))?;
+        closing.map_err(Error::cannot("close the log"))??;
+        let me = self.session.member();
+        blocking("mark the shutdown as clean", move || {
+            self.directory.set_clean_shutdown(me.epoch)
+        })
+        .await?;
+        let exit = exit?;
+        log::info!("node {}: stopped cleanly", me.node);
+        // A restart would discard a signal that came while the log was closing.
+        let is_stopped = stops.next().now_or_never().is_some();
+        Ok(if is_stopped { Exit::Stop } else { exit })
+    }
+}
+
+async fn hand_over(
+    session: &Session,
+    restart: &Notify,
+    mut stops: impl Stream<Item = ()> + Unpin,
+    limit: Duration,
+) -> Result<Exit, Error> {
+    let exit = tokio::select! {
+        _ = stops.next() => Exit::Stop,
+        () = restart.notified() => Exit::Restart,
+    };
+    log::info!("transferring leadership; a second signal stops the broker immediately");
+    let ending = session.shut_down_within(limit, |left| {
+        log::info!(
+            "stopping: leads {} shards, in sync for {}",
+            left.leaders_left,
+            left.in_sync_left
+        )
+    });
+    let end = tokio::select! {
+        end = ending => end.map_err(Error::cannot("shut down"))?,
+        _ = stops.next() => return Err(Error::Fatal("stopped by a second signal".to_owned())),
+    };
+    match end {
+        ShutdownEnd::NoSuccessor(shards) => log::warn!(
+            "no broker is left to take over {shards} shards: they are offline until one returns"
+        ),
+        ShutdownEnd::TimedOut => log::warn!("the handover did not finish within {limit:?}"),
+        ShutdownEnd::CenterUnreachable(error) => log::warn!("stopping without a handover: {error}"),
+        _ => {}
+    }
+    Ok(exit)
+}
