@@ -323,7 +323,7 @@ fix: setup ## format the code and apply automatic lint fixes
 bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
 
-bench-broker: setup ## benchmark the broker library beside the example broker of 0.4.0, idle replicas and copy rates
+bench-broker: setup ## benchmark the broker library beside 0.4.0's example and NATS, idle replicas and copy rates
 	@tests/release/examples.sh 754ee18 $(FLAGS)
 	@$(CARGO) bench --profile release --locked --workspace --bench broker -- \
 	    --baseline "$(TARGET_DIR)/release/examples/broker-754ee18" $(ARGS)

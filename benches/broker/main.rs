@@ -1,5 +1,7 @@
-//! The broker library, as the example broker: its speed beside an earlier build, the cost of idle replicas, and drains
-//! with a copy rate. Prints a Markdown table.
+//! The broker library, as the example broker: its speed beside an earlier build and beside NATS, the cost of idle
+//! replicas, and drains with a copy rate. Prints Markdown tables.
+
+mod nats;
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -31,8 +33,11 @@ struct Flags {
     /// An earlier example broker to compare with
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// Of version 2.10 or later; its part is skipped without one
+    #[arg(long, default_value = "nats-server")]
+    nats: PathBuf,
     /// The parts to run
-    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain", value_parser = ["speed", "idle", "drain"])]
+    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats", value_parser = ["speed", "idle", "drain", "nats"])]
     only: Vec<String>,
     /// Measurements of each speed; the median is printed
     #[arg(long, default_value_t = 3)]
@@ -259,6 +264,7 @@ fn main() -> Result<()> {
     flags.only.iter().try_for_each(|part| match part.as_str() {
         "speed" => speeds(&flags),
         "idle" => idle(),
+        "nats" => nats::compare(&flags),
         _ => drains(),
     })
 }
