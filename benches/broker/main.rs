@@ -12,7 +12,7 @@ use clap::Parser;
 use harness::brokers::Brokers;
 use harness::cluster::{Cluster, Plan};
 use harness::usage::Usage;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, setrlimit};
 
 const DEADLINE: Duration = Duration::from_secs(300);
 const GROUP: &str = "orders";
@@ -257,7 +257,8 @@ fn main() -> Result<()> {
         Resource::Nofile,
         Rlimit {
             current: Some(DESCRIPTORS),
-            ..getrlimit(Resource::Nofile)
+            // A broker raises its soft limit to this.
+            maximum: Some(DESCRIPTORS),
         },
     )?;
     println!("| what | measured; in parentheses, this build / the baseline |\n|---|--:|");

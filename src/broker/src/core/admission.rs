@@ -59,7 +59,7 @@ pub(super) struct Admission {
     turns: VecDeque<Key>,
     pub(super) waiting_bytes: u64,
     overloaded_until_ms: u64,
-    /// Only an append that has waited in vain shortens the queues, or else their refusals would keep them short.
+    /// Only an append that has timed out shortens the queues, or else their refusals would keep them short.
     short_until_ms: u64,
 }
 

@@ -49,7 +49,7 @@ pub(super) struct Goal {
     pub(super) grace_ms: u64,
 }
 
-/// What a follower was last told.
+/// What was last sent to a follower.
 #[derive(Default)]
 pub(super) struct Sent {
     pub(super) start: u64,

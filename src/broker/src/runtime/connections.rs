@@ -64,7 +64,7 @@ pub(super) async fn accept_peers(
 
 impl Broker {
     /// Accepts a client of your protocol. Unlike [`TcpListener::accept`], it closes those that would take the file
-    /// descriptors that the log and the replication need.
+    /// descriptors that the log and the replication need, and retries after errors. Cancel-safe.
     pub async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr) {
         loop {
             let (connection, address) = next(listener).await;

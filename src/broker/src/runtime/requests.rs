@@ -121,7 +121,8 @@ impl Broker {
     /// Appends records, and returns the offset of the first one once all in-sync replicas have synced them. Concurrent
     /// calls share messages and syncs. Dropping the future abandons the reply, not the records.
     ///
-    /// While the replicas are behind, it waits for about two seconds, and is then [`Error::Unavailable`].
+    /// While the replicas are behind, it waits for about two seconds, and is then [`Error::Unavailable`]. A later
+    /// append that is in flight at the same time can still succeed.
     pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
         let began = Instant::now();
         let result = self.0.requests.append(shard, values).await;

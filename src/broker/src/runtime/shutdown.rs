@@ -90,7 +90,7 @@ impl Broker {
 
 impl Running {
     /// Runs your protocol's server as a task. It should end once the broker is [stopping](Broker::stopping), and gets
-    /// five seconds for that before the log closes. Its output is dropped.
+    /// five seconds for that before the log closes. Its output is dropped, and the broker goes on if it ends early.
     pub fn with_server(
         mut self,
         server: impl IntoFuture<Output: 'static, IntoFuture: Send + 'static>,
