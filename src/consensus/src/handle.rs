@@ -135,19 +135,22 @@ impl Shared {
     }
 
     fn admit(self: &Arc<Self>, bytes: usize, priority: Priority) -> Result<Permit, ProposeError> {
-        let count = self.pending_count.fetch_add(1, Ordering::Relaxed) + 1;
-        let pending = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        // From here on, dropping the permit undoes both increments.
-        let permit = Permit {
-            shared: Arc::clone(self),
-            bytes,
+        // A refused command must not count even briefly, or a flood of them would take the higher priorities' reserve.
+        let reserve = |pending: &AtomicUsize, wanted: usize, max: usize| {
+            // Always admit one command, or one larger than the byte limit could never run.
+            let add =
+                |used| (used == 0 || used + wanted <= priority.share(max)).then_some(used + wanted);
+            pending
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+                .map_err(|_| ProposeError::Overloaded)
         };
-        // Always admit one command, or one larger than the byte limit could never run.
-        let is_full =
-            count > priority.share(self.count_max) || pending > priority.share(self.bytes_max);
-        if is_full && count > 1 {
-            return Err(ProposeError::Overloaded);
-        }
+        reserve(&self.pending_count, 1, self.count_max)?;
+        let mut permit = Permit {
+            shared: Arc::clone(self),
+            bytes: 0,
+        };
+        reserve(&self.pending_bytes, bytes, self.bytes_max)?;
+        permit.bytes = bytes;
         Ok(permit)
     }
 }

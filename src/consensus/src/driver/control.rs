@@ -5,8 +5,9 @@ use crate::core::{ChangeRefused, Core, MemberChange, Position, ProposalRefused};
 use crate::status::Role;
 use bytes::Bytes;
 
-/// Ticks that a change waits for the members that it depends on to answer.
-const ROLL_CALL_TICKS: u32 = 10;
+/// Ticks that a change waits for the members that it depends on to answer. By default that outlasts the backoff of a
+/// link, which a new leader may not have needed before.
+const ROLL_CALL_TICKS: u32 = 20;
 
 /// A change that waits for its roll call.
 struct Request {

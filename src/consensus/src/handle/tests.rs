@@ -105,6 +105,18 @@ fn count_limit_reserves_capacity_for_higher_priorities() {
 }
 
 #[test]
+fn refused_commands_take_nothing_from_the_reserve() {
+    const ATTEMPTS: usize = 500_000;
+    let shared = shared(8);
+    let ordinary = || shared.admit(1, Priority::Ordinary).ok();
+    let _admitted = Vec::from_iter(std::iter::from_fn(ordinary));
+    std::thread::scope(|scope| {
+        scope.spawn(|| (0..ATTEMPTS).for_each(|_| assert!(ordinary().is_none())));
+        (0..ATTEMPTS).for_each(|_| assert!(shared.admit(1, Priority::Urgent).is_ok()));
+    });
+}
+
+#[test]
 fn byte_limit_reserves_capacity_for_higher_priorities() {
     let shared = shared(1000);
     let (handle, _inbox) = Handle::<u64>::new(Arc::clone(&shared));

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::task::JoinSet;
 use tonic::Code;
 
-/// Small enough that the writers keep the queue full.
-const PROPOSALS_MAX: usize = 32;
+/// Small enough that the writers keep the queue full. An eighth of it must hold the member's own commands too.
+const PROPOSALS_MAX: usize = 64;
 const WRITERS: usize = 200;
 /// Each round waits for rejections, which show that the queue is full.
 const ROUNDS: usize = 50;
