@@ -18,7 +18,7 @@ use clap::Parser;
 use placement_broker::client::broker::Registration;
 use placement_broker::client::cluster::cluster;
 use placement_broker::client::{self, Client, Tls};
-use placement_broker::{Broker, Bytes, Error, FileLog, Options};
+use placement_broker::{Broker, Bytes, Error, FileLog, NewBatch, Options, Sequence};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -129,6 +129,11 @@ struct Produce {
     /// Records with the same key go to the same shard, and so keep their order.
     #[serde(default)]
     key: String,
+    /// In place of the key's.
+    shard: Option<u32>,
+    /// With these two, a repeat gets the first response. The sequence counts from 0 in each shard.
+    producer: Option<u64>,
+    sequence: Option<u64>,
 }
 
 /// Responds once every in-sync replica has the record on disk.
@@ -140,11 +145,38 @@ async fn produce(
     value: String,
 ) -> Response {
     let result = async {
-        let shard = broker.shard_of(&topic, &request.key)?;
-        let offset = broker.append(shard, vec![Bytes::from(value)]).await?;
+        let shard = match request.shard {
+            Some(number) => broker.shard(&topic, number)?,
+            None => broker.shard_of(&topic, &request.key)?,
+        };
+        let offset = match (request.producer, request.sequence) {
+            (None, None) => broker.append(shard, vec![Bytes::from(value)]).await?,
+            _ if request.shard.is_none() && was_resharded(&broker, shard.group) => {
+                let reason = "the key may have moved, so name the `shard` that the sequence is for";
+                return Err(Error::Invalid(format!(
+                    "{reason}; it is in {} now",
+                    shard.number
+                )));
+            }
+            (Some(producer), Some(number)) => {
+                let batch =
+                    NewBatch::new(&[value]).sequence(Sequence::new(producer.into(), number));
+                broker.append_batch(shard, batch).await?.offset
+            }
+            _ => return Err(Error::Invalid("give both `producer` and `sequence`".into())),
+        };
         Ok(json!({ "shard": shard.number, "offset": offset }))
     };
     respond(result.await, &uri)
+}
+
+fn was_resharded(broker: &Broker, group: u32) -> bool {
+    let ranges = broker.view().layout().ranges.get(&group).cloned();
+    ranges.is_some_and(|all| {
+        (0..)
+            .zip(all.iter())
+            .any(|(index, range)| range.number != index)
+    })
 }
 
 #[derive(Deserialize)]
@@ -152,6 +184,8 @@ async fn produce(
 struct Consume {
     /// By default, the first record that retention has left.
     offset: Option<u64>,
+    /// In its place: the first record from this Unix time on.
+    time_ms: Option<u64>,
     /// How long to wait if there is no record there yet.
     #[serde(default)]
     wait_ms: u64,
@@ -166,9 +200,11 @@ async fn consume(
 ) -> Response {
     let result = async {
         let shard = broker.shard(&topic, number)?;
-        let offset = match request.offset {
-            Some(offset) => offset,
-            None => broker.committed(shard).await?.start,
+        let offset = match (request.offset, request.time_ms) {
+            (Some(offset), None) => offset,
+            (None, Some(time_ms)) => broker.offset_at(shard, time_ms).await?,
+            (None, None) => broker.committed(shard).await?.start,
+            _ => return Err(Error::Invalid("give either `offset` or `time_ms`".into())),
         };
         let wait = Duration::from_millis(request.wait_ms);
         let _ = timeout(wait, broker.wait_for(shard, offset)).await;
@@ -199,7 +235,9 @@ fn respond(result: Result<Value, Error>, uri: &Uri) -> Response {
         Error::NotFound(_) => StatusCode::NOT_FOUND,
         Error::Invalid(_) => StatusCode::BAD_REQUEST,
         Error::OutOfRange(_) => StatusCode::RANGE_NOT_SATISFIABLE,
-        // The record may be committed, so a retry can duplicate it.
+        Error::OutOfSequence(_) => StatusCode::CONFLICT,
+        Error::Forgotten => StatusCode::GONE,
+        // The record may be committed, so a retry without a sequence can duplicate it.
         Error::OutcomeUnknown(_) => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };

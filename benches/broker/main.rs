@@ -1,6 +1,7 @@
 //! The broker library, as the example broker: its speed beside an earlier build and beside NATS, the cost of idle
 //! replicas, and drains with a copy rate. Prints Markdown tables.
 
+mod batches;
 mod nats;
 
 use std::path::PathBuf;
@@ -37,7 +38,7 @@ struct Flags {
     #[arg(long, default_value = "nats-server")]
     nats: PathBuf,
     /// The parts to run
-    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats", value_parser = ["speed", "idle", "drain", "nats"])]
+    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state"])]
     only: Vec<String>,
     /// Measurements of each speed; the median is printed
     #[arg(long, default_value_t = 3)]
@@ -261,11 +262,14 @@ fn main() -> Result<()> {
             maximum: Some(DESCRIPTORS),
         },
     )?;
-    println!("| what | measured; in parentheses, this build / the baseline |\n|---|--:|");
+    if std::env::var_os(batches::SLOW_DISK).is_none() {
+        println!("| what | measured; in parentheses, this build / the baseline |\n|---|--:|");
+    }
     flags.only.iter().try_for_each(|part| match part.as_str() {
         "speed" => speeds(&flags),
         "idle" => idle(),
         "nats" => nats::compare(&flags),
-        _ => drains(),
+        "drain" => drains(),
+        part => batches::run(part, &flags),
     })
 }

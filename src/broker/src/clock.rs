@@ -104,9 +104,10 @@ impl Reference {
         self.jump_age_ms = None;
     }
 
-    /// The time for a new record.
-    pub(crate) fn latest(&self, own_ms: u64) -> u64 {
-        own_ms.max(self.time_ms).max(self.reading_ms)
+    /// What the reference may show now.
+    pub(crate) fn times(&self) -> Option<RangeInclusive<u64>> {
+        (self.source != Source::None)
+            .then(|| self.time_ms.min(self.reading_ms)..=self.time_ms.max(self.reading_ms))
     }
 
     /// The time by which records expire. It lies in 1970 until the center has responded.
@@ -137,7 +138,8 @@ mod tests {
             let mut reference = Reference::default();
             assert!(reference.earliest(own_ms) <= NOW_MS);
             reference.compare(own_ms..=own_ms, Some(center_ms));
-            assert!(reference.earliest(own_ms) <= NOW_MS && reference.latest(own_ms) >= NOW_MS);
+            assert!(reference.earliest(own_ms) <= NOW_MS);
+            assert_eq!(reference.times(), Some(center_ms..=center_ms));
             assert!(reference.warning().unwrap().contains(finding));
             reference.tick(WARNING_MS);
             assert_eq!(reference.warning(), None);

@@ -5,7 +5,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::{Directory, Log, Record, Retention, ShardId};
+use crate::storage::{end_of, numbered};
+use crate::{
+    Appended, Directory, Log, NewBatch, ProducerTable, Record, Retention, Sequence, ShardId,
+};
 
 const STEPS: u64 = 2_000;
 const SHARDS: [ShardId; 3] = [
@@ -70,7 +73,8 @@ pub fn check<L: Log>(
             std::hash::Hasher::finish(&hasher) % bound
         };
         let model = &mut models[draw(0, SHARDS.len() as u64) as usize];
-        let uncommitted = model.committed + draw(1, model.content().end() - model.committed + 1);
+        let offset = model.committed + draw(1, model.content().end() - model.committed + 1);
+        let uncommitted = model.content().start_of(offset);
         let record = |index| {
             Record::new(
                 LARGE + step / STEPS_PER_EPOCH,
@@ -112,6 +116,11 @@ pub fn check<L: Log>(
                         .and_then(|()| log.sync()),
                 )
             }
+            15..=22 if log.keeps_batches() => {
+                let batch = NewBatch::opaque(value(step), 1 + draw(3, 9) as u32)
+                    .timestamp(LARGE + draw(5, STEPS));
+                ("append", model.append_batch(&mut log, batch, record(0)))
+            }
             _ => (
                 "append",
                 model.append(&mut log, (0..draw(3, 4)).map(record).collect()),
@@ -132,11 +141,23 @@ pub fn check<L: Log>(
 struct Content {
     start: u64,
     records: Vec<Record>,
+    /// By the table of producers, which outlasts the records.
+    next_sequence: u64,
 }
 
 impl Content {
     fn end(&self) -> u64 {
-        self.start + self.records.len() as u64
+        end_of(self.start, &self.records)
+    }
+
+    fn count_before(&self, offset: u64) -> usize {
+        numbered(self.start, &self.records)
+            .take_while(|(own, _)| own.end <= offset)
+            .count()
+    }
+
+    fn start_of(&self, offset: u64) -> u64 {
+        end_of(self.start, &self.records[..self.count_before(offset)])
     }
 
     fn read(log: &mut impl Log, id: ShardId, bytes: usize) -> io::Result<Content> {
@@ -144,6 +165,7 @@ impl Content {
         let mut content = Content {
             start: offsets.start,
             records: Vec::new(),
+            next_sequence: next_sequence(log, id),
         };
         while content.end() < offsets.end {
             let records = log.read(id, content.end(), bytes)?;
@@ -172,6 +194,25 @@ impl Content {
         )?;
         Ok(content)
     }
+}
+
+fn next_sequence(log: &impl Log, id: ShardId) -> u64 {
+    match log
+        .producers(id)
+        .unwrap_or_default()
+        .check(Sequence::new(0, u64::MAX), 1)
+    {
+        Err(crate::Error::OutOfSequence(next)) => next,
+        _ => u64::MAX,
+    }
+}
+
+fn batch_offsets(records: &[Record]) -> u64 {
+    records
+        .iter()
+        .filter(|record| record.is_batch)
+        .map(Record::span)
+        .sum()
 }
 
 struct Model {
@@ -204,27 +245,55 @@ impl Model {
 
     fn append(&mut self, log: &mut impl Log, records: Vec<Record>) -> io::Result<()> {
         for record in &records {
-            self.change(|content| content.records.push(record.clone()));
+            self.change(|content| {
+                content.next_sequence += batch_offsets(std::slice::from_ref(record));
+                content.records.push(record.clone());
+            });
         }
         log.append(self.id, &records)
+    }
+
+    fn append_batch(
+        &mut self,
+        log: &mut impl Log,
+        batch: NewBatch,
+        Record { epoch, time_ms, .. }: Record,
+    ) -> io::Result<()> {
+        let appended = Appended {
+            offset: self.content().end(),
+            time_ms,
+        };
+        let batch = batch.sequence(Sequence::new(0, self.content().next_sequence));
+        self.append(log, vec![batch.into_record(epoch, time_ms, appended)])
     }
 
     fn truncate(&mut self, log: &mut impl Log, end: u64) -> io::Result<()> {
         if end == self.content().end() {
             return Ok(());
         }
-        self.change(|content| content.records.truncate((end - content.start) as usize));
+        let count = self.content().count_before(end);
+        self.change(|content| {
+            content.next_sequence -= batch_offsets(&content.records.split_off(count))
+        });
         log.truncate(self.id, end)
     }
 
     fn reset(&mut self, log: &mut impl Log, start: u64) -> io::Result<()> {
+        let kept = log
+            .producers(self.id)
+            .filter(|_| start >= self.content().end().max(1));
+        let next_sequence = kept.as_ref().map_or(0, |_| self.content().next_sequence);
         self.states.push(Content {
             start,
             records: Vec::new(),
+            next_sequence,
         });
         self.committed_max = self.committed_max.max(self.committed);
         self.committed = start;
-        log.reset(self.id, start)?;
+        match kept {
+            Some(table) => log.reset_with(self.id, start, ProducerTable::clone(&table))?,
+            None => log.reset(self.id, start)?,
+        }
         ensure(
             start > 0 || !log.shards().contains(&self.id),
             "a deleted shard is still listed",
@@ -238,7 +307,7 @@ impl Model {
             (self.content().start..=self.committed).contains(&start),
             "records from keep_from on were deleted",
         )?;
-        let count = (start - self.content().start) as usize;
+        let count = self.content().count_before(start);
         ensure(
             self.content().records[..count]
                 .iter()
@@ -249,6 +318,7 @@ impl Model {
             *content = Content {
                 start,
                 records: content.records.split_off(count),
+                ..*content
             }
         });
         Ok(())
@@ -274,7 +344,7 @@ impl Model {
         let committed = self
             .committed
             .max(log.stored_commit(self.id).min(self.committed_max));
-        self.committed = committed.clamp(found.start, found.end());
+        self.committed = found.start_of(committed);
         self.states = vec![found];
         Ok(())
     }
@@ -301,6 +371,22 @@ impl Model {
             format_args!("{id:?} stores a commit offset beyond its committed records"),
         )?;
         let found = Content::read(log, id, bytes)?;
+        ensure(
+            found.next_sequence == expected.next_sequence,
+            "the table of producers differs from the batches",
+        )?;
+        if let Some((offsets, record)) =
+            numbered(expected.start, &expected.records).nth(bytes % expected.records.len().max(1))
+        {
+            ensure(
+                log.read(id, offsets.end - 1, 1)?.first() == Some(record),
+                "a batch is not read at its last offset",
+            )?;
+            ensure(
+                log.seek(id, expected.start, record.lookup_ms()) <= Some(offsets.start),
+                "seek passes a record that is late enough",
+            )?;
+        }
         found
             .records
             .iter()

@@ -2,7 +2,7 @@
 
 use placement_client::Outcome;
 
-/// Why a request failed. Only after [`Error::OutcomeUnknown`] can an append have taken effect.
+/// Why a request failed. Only after [`Error::OutcomeUnknown`] can this attempt at an append have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -24,19 +24,28 @@ pub enum Error {
     /// The offset is outside this range of committed records, and is not its end.
     #[error("the offset is outside the committed records {0:?}")]
     OutOfRange(std::ops::Range<u64>),
-    /// All of the records, or the first ones, may be committed now or later. A retry can duplicate them.
+    /// The records may be committed now or later: a batch in whole, and those of `append` also in part. A retry without
+    /// a [`Sequence`](crate::Sequence) can duplicate them.
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(String),
     /// The broker cannot start or go on.
     #[error("{0}")]
     Fatal(String),
+    /// An earlier batch of this producer is missing. Has the sequence number from which to send again.
+    #[error("not applied: the producer's next sequence is {0}")]
+    OutOfSequence(u64),
+    /// The batch or its producer is too old to check, so an earlier attempt may or may not have been committed.
+    #[error(
+        "the sequence is too old to check, and was not appended now; go on with a new, higher producer id"
+    )]
+    Forgotten,
 }
 
 impl Error {
     /// Whether an append took effect.
     pub fn outcome(&self) -> Outcome {
         match self {
-            Error::OutcomeUnknown(_) => Outcome::Unknown,
+            Error::OutcomeUnknown(_) | Error::Forgotten => Outcome::Unknown,
             _ => Outcome::NotApplied,
         }
     }

@@ -23,22 +23,28 @@
 //! A *group* is a topic, and a *shard* one of its partitions. [`Log`] is the storage, [`Producer`] helps your clients,
 //! and [`core`] has the rules without the runtime. `docs/guides/build-a-broker.md` walks through a complete broker.
 
+mod batch;
 mod clock;
 pub mod conformance;
 pub mod core;
 mod error;
 mod file_log;
 mod producer;
+mod producer_table;
 mod runtime;
+mod state_machine;
 mod storage;
 
+pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
 pub use bytes::Bytes;
 pub use error::Error;
 pub use file_log::FileLog;
 pub use placement_client as client;
 pub use placement_client::cluster::ShardId;
 pub use producer::{Delivery, Producer, Written};
-pub use runtime::{Broker, Exit, Options, Running};
+pub use producer_table::ProducerTable;
+pub use runtime::{Appender, Broker, Exit, Options, Running};
+pub use state_machine::{Snapshot, StateMachine};
 pub use storage::{Directory, Extent, Log, ReadJob, Record, Retention, SyncJob};
 
 pub use crate::core::Batch;
@@ -46,7 +52,12 @@ pub use crate::core::Batch;
 /// The most bytes in one append, with 24 counted for each record's header.
 pub const APPEND_BYTES_MAX: usize = 32 << 20;
 
+/// A shard recognizes the repeats of this many last batches of each producer.
+pub const BATCHES_IN_FLIGHT_MAX: usize = 5;
+
 /// Compiles the examples of the guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/guides/build-a-broker.md")]
+#[doc = include_str!("../../../docs/guides/state-machines.md")]
+#[doc = include_str!("../../../docs/reference/broker-library.md")]
 pub struct Guide;

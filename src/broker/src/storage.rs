@@ -4,11 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use placement_client::broker::DataDirectory;
 
-use crate::ShardId;
+use crate::batch::Header;
+use crate::{ProducerTable, ShardId};
 
 /// What a record takes besides its value.
 pub(crate) const HEADER_BYTES: usize = 24;
@@ -26,6 +28,8 @@ pub struct Record {
     pub time_ms: u64,
     /// What was passed to [`Broker::append`](crate::Broker::append).
     pub value: Bytes,
+    /// The value encodes a whole batch. Only a log that [keeps batches](Log::keeps_batches) sees such a record.
+    pub is_batch: bool,
 }
 
 impl Record {
@@ -35,7 +39,28 @@ impl Record {
             epoch,
             time_ms,
             value: value.into(),
+            is_batch: false,
         }
+    }
+
+    /// Sets [`Record::is_batch`].
+    #[must_use]
+    pub fn batch(self, is_batch: bool) -> Record {
+        Record { is_batch, ..self }
+    }
+
+    /// How many offsets it takes.
+    pub fn span(&self) -> u64 {
+        self.header().map_or(1, |header| header.span.into())
+    }
+
+    /// The time by which [`Log::seek`] finds it.
+    pub fn lookup_ms(&self) -> u64 {
+        self.header().map_or(self.time_ms, Header::lookup_ms)
+    }
+
+    pub(crate) fn header(&self) -> Option<Header> {
+        self.is_batch.then(|| Header::decode(&self.value))?
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -45,6 +70,27 @@ impl Record {
 
 pub(crate) fn bytes_of(records: &[Record]) -> u64 {
     records.iter().map(Record::bytes).sum()
+}
+
+/// Each record with its offsets, where the first one has `offset` among its own.
+pub(crate) fn numbered(
+    mut offset: u64,
+    records: &[Record],
+) -> impl Iterator<Item = (Range<u64>, &Record)> {
+    records.iter().map(move |record| {
+        let offsets = record
+            .header()
+            .map_or(offset..offset + 1, |header| header.offset..header.end());
+        offset = offsets.end;
+        (offsets, record)
+    })
+}
+
+/// The offset after such records.
+pub(crate) fn end_of(offset: u64, records: &[Record]) -> u64 {
+    numbered(offset, records)
+        .last()
+        .map_or(offset, |(offsets, _)| offsets.end)
 }
 
 /// What a [`Log`] has of one shard. The default is an empty log at offset 0.
@@ -192,6 +238,40 @@ pub trait Log: Send + 'static {
     /// retention. To match the leader's first offset, it is also called with an `oldest_ms` in the far future.
     fn expire(&mut self, _shard: ShardId, _retention: Retention) -> io::Result<()> {
         Ok(())
+    }
+
+    /// The time of the last record of a shard that has one, or the highest of its last few.
+    fn last_time_ms(&mut self, shard: ShardId) -> io::Result<u64> {
+        let last = self.read(shard, self.extent(shard).offsets.end - 1, 1)?;
+        Ok(last.first().map_or(0, |record| record.time_ms))
+    }
+
+    /// Where a lookup by time goes on reading: as far behind `from` as the log knows from memory that no record has a
+    /// [`Record::lookup_ms`] of at least `time_ms`. With `None`, lookups are refused.
+    fn seek(&mut self, _shard: ShardId, _from: u64, _time_ms: u64) -> Option<u64> {
+        None
+    }
+
+    /// Whether it stores [`Record::is_batch`], gives each record its [`Record::span`] of offsets, reads it at any of
+    /// them, and implements the next two methods. Without that, batches and state machines are refused.
+    fn keeps_batches(&self) -> bool {
+        false
+    }
+
+    /// The table of a shard that has had a batch since its last `reset`. Pass it every append, repair and truncation,
+    /// and store it so that it outlasts restarts and expired records. It is called often, so answer from memory.
+    fn producers(&self, _shard: ShardId) -> Option<Arc<ProducerTable>> {
+        None
+    }
+
+    /// Like [`Log::reset`] with a `start` above 0, and sets the shard's table in the same change.
+    fn reset_with(
+        &mut self,
+        _shard: ShardId,
+        _start: u64,
+        _producers: ProducerTable,
+    ) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
     }
 }
 

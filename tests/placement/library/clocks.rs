@@ -67,3 +67,21 @@ async fn retention_passes_records_from_the_future() -> Result<()> {
     clock.set(0)?;
     client.sees_all_expire()
 }
+
+#[tokio::test]
+async fn clock_that_was_ahead_does_not_spoil_lookups_by_time() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (_fleet, client, clock) = start(&data, "7d")?;
+    shift(&clock, 1).await?;
+    for query in ["?shard=0", "?shard=0&producer=1&sequence=0"] {
+        client.request(query, Some("early"))?;
+    }
+    shift(&clock, 0).await?;
+    let time_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis();
+    client.request("?shard=0", Some("late"))?;
+    assert_eq!(
+        client.request(&format!("/0?time_ms={time_ms}"), None)?["records"],
+        serde_json::json!(["late"])
+    );
+    Ok(())
+}

@@ -23,11 +23,20 @@ use super::DEADLINE;
 
 /// Three brokers by their addresses, with a group of one shard.
 async fn start(center: &Client, data: &Path) -> Result<(BTreeMap<String, Broker>, Vec<Running>)> {
+    start_with(center, data, |options| options).await
+}
+
+pub(super) async fn start_with(
+    center: &Client,
+    data: &Path,
+    configure: impl Fn(Options) -> Options,
+) -> Result<(BTreeMap<String, Broker>, Vec<Running>)> {
     let starts = (1..).zip(ports::several::<3>()?).map(async |(node, port)| {
         let address = format!("127.0.0.1:{port}");
         let registration = Registration::new(cluster("log", "main"), node)?.address(&address);
         let options = Options::new(registration, data.join(node.to_string())).replication(&address);
-        let (broker, running) = Broker::start(center.clone(), options, FileLog::open).await?;
+        let (broker, running) =
+            Broker::start(center.clone(), configure(options), FileLog::open).await?;
         wait::until_async("it serves", DEADLINE, || {
             broker.view().layout().nodes[&node].state() == NodeState::Serving
         })

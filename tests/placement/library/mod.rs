@@ -1,9 +1,11 @@
 //! The crate `placement-broker` with real processes and default settings, mostly as `tiny_broker`.
 
+mod batches;
 mod clocks;
 mod consumers;
 mod corruption;
 mod disks;
+mod exactly_once;
 mod faults;
 mod in_process;
 mod orderly;

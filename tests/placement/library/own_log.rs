@@ -97,5 +97,21 @@ async fn log_that_blocks_in_a_layout_stops_neither_the_runtime_nor_the_heartbeat
             && page.contains("\nplacement_broker_has_lease 1"),
         page
     );
+    let shard = broker.shard("first", 0)?;
+    broker
+        .at_leader(DEADLINE, |_| broker.append(shard, vec!["plain".into()]))
+        .await?;
+    let refused = broker
+        .append_batch(shard, placement_broker::NewBatch::new(&["new"]))
+        .await;
+    ensure!(refused.unwrap_err().to_string().contains("keeps_batches"));
+    ensure!(
+        broker
+            .offset_at(shard, 0)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("seek")
+    );
     Ok(())
 }

@@ -71,3 +71,52 @@ fn each_version_repairs_and_expires_under_a_leader_of_the_other() -> Result<()> 
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs a released broker: make upgrade-test"]
+fn batches_never_reach_a_released_broker() -> Result<()> {
+    const WRITE: &str = "orders?shard=0&producer=7&sequence=0";
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = start(&data, &[3, 4])?;
+    fleet.transfer_to(3)?;
+    client.writes_everywhere()?;
+    fleet.transfer_to(1)?;
+    let responds = |node, path: &str, body, text: &str| {
+        wait::until(text, DEADLINE, || {
+            client
+                .ask(node, path, body)
+                .ok()?
+                .1
+                .contains(text)
+                .then_some(())
+        })
+    };
+    responds(1, WRITE, Some("new"), "broker 3 cannot keep batches")?;
+    fleet.stop(3)?;
+    fleet.launches.remove(&3);
+    fleet.spawn(3)?;
+    responds(1, WRITE, Some("new"), "offset")?;
+    fleet.healthy()?;
+    fleet.transfer_to(3)?;
+    responds(3, "orders/0?time_ms=1", None, "record-")?;
+
+    fleet
+        .center
+        .ctl()
+        .run("shard move orders/0 --from 2 --to 4")?;
+    fleet.shows("cluster health", "broker 4 cannot keep batches")?;
+    assert!(!fleet.shard("orders")?["isr"].to_string().contains('4'));
+    // The batch is first in the write-ahead log, and then in a segment.
+    for refusal in ["unknown change", "has format 2"] {
+        fleet.stop(1)?;
+        fleet.launches.insert(1, released()?);
+        fleet.spawn(1)?;
+        fleet.has_printed(1, refusal)?;
+        fleet.kill(1)?;
+        fleet.launches.remove(&1);
+        fleet.spawn(1)?;
+        fleet.has_printed(1, " 4 replicas found")?;
+        fleet.healthy()?;
+    }
+    client.check()
+}

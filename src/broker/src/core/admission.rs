@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use super::batches::{Receipt, Turn};
 use super::replica::{PendingAppend, Replica};
 use super::{Core, Event, Key, RETRY_MS, Shared, key, mistake, transfer_ms};
 use crate::storage::HEADER_BYTES;
-use crate::{APPEND_BYTES_MAX, Error, Record};
+use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, Record};
 
 /// A window has the bytes that were stored in about this time.
 const WINDOW_MS: u64 = 750;
@@ -84,17 +85,29 @@ pub(super) struct Charge {
 
 struct Append {
     ticket: u64,
-    values: Vec<Bytes>,
+    payload: Payload,
     bytes: u64,
     time_ms: u64,
     deadline_ms: u64,
 }
 
-pub(crate) fn append_bytes(values: &[Bytes]) -> u64 {
-    values
-        .iter()
-        .map(|value| (HEADER_BYTES + value.len()) as u64)
-        .sum()
+pub(crate) enum Payload {
+    Values(Vec<Bytes>),
+    Batch(Box<NewBatch>, Option<Turn>),
+}
+
+impl Payload {
+    /// 0 without a record.
+    pub(crate) fn bytes(&self) -> u64 {
+        match self {
+            Payload::Values(values) => values
+                .iter()
+                .map(|value| (HEADER_BYTES + value.len()) as u64)
+                .sum(),
+            Payload::Batch(batch, _) if batch.header.span == 0 => 0,
+            Payload::Batch(batch, _) => (HEADER_BYTES + batch.bytes.len()) as u64,
+        }
+    }
 }
 
 impl Backlog {
@@ -170,27 +183,30 @@ impl Admission {
 impl Replica {
     pub(super) fn append(
         &mut self,
-        values: Vec<Bytes>,
+        payload: Payload,
         time_ms: u64,
         shared: &mut Shared,
     ) -> Result<u64, Error> {
-        let bytes = append_bytes(&values);
-        if values.is_empty() || bytes > APPEND_BYTES_MAX as u64 {
+        let bytes = payload.bytes();
+        if bytes == 0 || bytes > APPEND_BYTES_MAX as u64 {
             return Err(Error::Invalid(format!(
                 "an append needs a record, and has at most {APPEND_BYTES_MAX} bytes, counting \
                  {HEADER_BYTES} more for each record"
             )));
         }
-        self.check_writable()?;
         let ticket = shared.next_sequence();
         let append = Append {
             ticket,
-            values,
+            payload,
             bytes,
             time_ms,
             deadline_ms: shared.now_ms + WAIT_MS + bytes / WAIT_BYTES_PER_MS,
         };
-        if shared.admission.queues.contains_key(&key(self.id)) || !self.has_room(bytes, shared) {
+        let is_behind_others = shared.admission.queues.contains_key(&key(self.id));
+        if (is_behind_others || !self.has_room(&append, shared))
+            && self.check_writable().is_ok()
+            && !self.is_repeat(&append.payload, shared)
+        {
             shared
                 .admission
                 .enqueue(key(self.id), append, shared.now_ms)?;
@@ -215,7 +231,10 @@ impl Replica {
         self.charges.iter().find(|charge| charge.node == node)
     }
 
-    fn has_room(&self, bytes: u64, shared: &Shared) -> bool {
+    fn has_room(&self, append: &Append, shared: &Shared) -> bool {
+        if matches!(append.payload, Payload::Batch(..)) && shared.awaits_center_clock() {
+            return false;
+        }
         // A follower that never learns of this epoch could not take its records in a handover.
         let awaits_follower = self.leader.as_ref().is_some_and(|leader| {
             shared.now_ms < leader.since_ms + RETRY_MS
@@ -225,16 +244,48 @@ impl Replica {
         });
         let fits = self.shard.isr.iter().all(|node| {
             let own = self.charge_of(*node).map_or(0, |charge| charge.bytes);
-            shared.admission.backlog(*node).has_room(own, bytes)
+            shared.admission.backlog(*node).has_room(own, append.bytes)
         });
         !awaits_follower && (fits || mistake!(AdmitsEverything))
     }
 
     fn admit(&mut self, append: Append, shared: &mut Shared) -> Result<(), Error> {
+        self.check_leads()?;
+        let mut payload = append.payload;
+        if let Payload::Batch(batch, turn) = &mut payload
+            && let Some(first) = self.check_batch(batch.header, turn.as_ref(), shared)?
+        {
+            self.await_repeat(
+                append.ticket,
+                Receipt {
+                    appended: first,
+                    turn: turn.take(),
+                },
+                batch.header.span,
+                shared,
+            );
+            return Ok(());
+        }
         self.check_writable()?;
-        let record = |value| Record::new(self.shard.leader_epoch, append.time_ms, value);
-        let records = Vec::from_iter(append.values.into_iter().map(record));
+        let epoch = self.shard.leader_epoch;
         let first = self.tip.end;
+        let stamp = self.stamp(append.time_ms, &payload, shared);
+        let (records, receipt) = match payload {
+            Payload::Values(values) => {
+                let record = |value| Record::new(epoch, stamp.retention_ms, value);
+                (values.into_iter().map(record).collect(), None)
+            }
+            Payload::Batch(batch, turn) => {
+                let appended = Appended {
+                    offset: first,
+                    time_ms: stamp.batch_ms,
+                };
+                (
+                    vec![batch.into_record(epoch, stamp.retention_ms, appended)],
+                    Some(Receipt { appended, turn }),
+                )
+            }
+        };
         self.write(&records, shared)?;
         self.traffic.requests += 1;
         shared.totals.appended.add(&records);
@@ -244,6 +295,7 @@ impl Replica {
         let position = self.appends.back().map_or(0, |last| last.bytes.end);
         self.appends.push_back(PendingAppend {
             ticket: append.ticket,
+            receipt,
             offsets: first..self.tip.end,
             bytes: position..position + append.bytes,
             admitted_ms: shared.now_ms,
@@ -334,7 +386,7 @@ impl Core {
                 continue;
             };
             let is_due = |append: &mut Append| {
-                replica.check_writable().is_err() || replica.has_room(append.bytes, shared)
+                replica.check_writable().is_err() || replica.has_room(append, shared)
             };
             let Some(append) = queue.pop_front_if(is_due) else {
                 shared.admission.turns.push_back(key);

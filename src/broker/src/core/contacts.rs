@@ -95,6 +95,18 @@ impl Contacts {
         self.0.values().filter_map(|contact| contact.wall_ms)
     }
 
+    /// What those that were heard should show by now.
+    pub(super) fn running_clocks(&self) -> impl Iterator<Item = u64> + Clone {
+        self.0.values().filter_map(|contact| {
+            Some(
+                contact
+                    .wall_ms
+                    .filter(|wall_ms| *wall_ms > 0)?
+                    .saturating_add(contact.silent_ms),
+            )
+        })
+    }
+
     /// Whether the calling shard is to probe this follower.
     pub(super) fn take_probe(&mut self, node: u32) -> bool {
         let Some(contact) = self.0.get_mut(&node).filter(|_| !mistake!(IgnoresSilence)) else {

@@ -7,7 +7,8 @@ use super::message::{Kind, Position, Update};
 use super::outbox::Queue;
 use super::replica::{Replica, Tip};
 use super::{Link, RETRY_MS, Shared};
-use crate::Record;
+use crate::storage::numbered;
+use crate::{Error, ProducerTable, Record};
 
 /// Begins anew with each leader epoch.
 #[derive(Default)]
@@ -126,7 +127,7 @@ impl Replica {
                     Kind::Truncate => self
                         .end_of_epoch(update.epoch, shared)
                         .and_then(|end| self.truncate(end.min(update.offset), shared)),
-                    _ => self.restart(update.offset, shared),
+                    _ => self.start_over(&update, shared),
                 };
                 if cut.is_ok() {
                     if self.tip.end < update.begin {
@@ -152,12 +153,21 @@ impl Replica {
         }
     }
 
+    fn start_over(&mut self, update: &Update, shared: &mut Shared) -> Result<(), Error> {
+        let decoded = update.producers.as_deref().map(ProducerTable::decode);
+        let producers = self.access(shared, |_, _| decoded.transpose())?;
+        self.restart(update.offset, producers, shared)
+    }
+
     fn extend(&mut self, update: Update, shared: &mut Shared) {
-        let Some(known) = self.tip.end.checked_sub(update.begin) else {
+        if update.begin > self.tip.end {
             return self.ask_leader(shared);
-        };
-        let new = update.records.into_iter().skip(known as usize);
-        let records: Vec<Record> = new.map(Record::from).collect();
+        }
+        let mut records = Vec::from_iter(update.records.into_iter().map(Record::from));
+        let known = numbered(update.begin, &records)
+            .take_while(|(offsets, _)| offsets.end <= self.tip.end)
+            .count();
+        records.drain(..known);
         if records.is_empty() || self.write(&records, shared).is_ok() {
             shared.totals.replicated.add(&records);
             self.commit(update.committed.min(self.tip.end), shared);

@@ -26,9 +26,9 @@ impl Replica {
         assert!(self.synced.is_none_or(|synced| synced.end <= end));
         let roles = u8::from(self.leader.is_some()) + u8::from(self.follower.is_some());
         assert!(roles <= u8::from(self.is_assigned));
-        let mut previous = self.committed;
+        let mut previous = self.committed + 1;
         for append in &self.appends {
-            assert!(previous < append.offsets.end && append.offsets.end <= end);
+            assert!(previous <= append.offsets.end && append.offsets.end <= end);
             previous = append.offsets.end;
         }
         for progress in self.followers() {

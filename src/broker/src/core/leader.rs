@@ -12,9 +12,10 @@ use super::progress::{Answer, Progress, Sent};
 use super::reads::Fetched;
 use super::repair::Verification;
 use super::replica::{Replica, UNREADABLE};
+use super::times::LastTimes;
 use super::{Batch, Link, RETRY_MS, Shared, mistake};
 use crate::Error;
-use crate::storage::bytes_of;
+use crate::storage::{bytes_of, end_of};
 
 /// Begins anew with each leader epoch.
 #[derive(Default)]
@@ -30,6 +31,8 @@ pub(super) struct Leader {
     pub(super) appended_bytes: u64,
     /// When it may next ask for the deletion of a sealed shard.
     pub(super) expiry_ms: u64,
+    /// `None` until its first append.
+    pub(super) last_times: Option<LastTimes>,
 }
 
 impl Leader {
@@ -191,7 +194,7 @@ impl Replica {
         self.traffic.bytes_out += bytes_of(&records);
         shared.totals.read.add(&records);
         Ok(Batch {
-            is_last: self.sealed_end() == Some(offset + records.len() as u64),
+            is_last: self.sealed_end() == Some(end_of(offset, &records)),
             records,
             committed,
         })
@@ -201,6 +204,7 @@ impl Replica {
         &mut self,
         from: IsrMember,
         position: Position,
+        keeps_batches: bool,
         shared: &mut Shared,
     ) -> Option<()> {
         self.leader.as_ref()?;
@@ -221,7 +225,10 @@ impl Replica {
             && offsets.contains(&position.end);
         progress.is_restart_pending =
             may_restart || progress.is_restart_pending && position.is_damaged;
-        let correction = if progress.is_restart_pending {
+        progress.lacks_batches = !keeps_batches;
+        let correction = if progress.is_excluded(position.shard, shared) {
+            Err(Error::unavailable("the follower cannot keep batches"))
+        } else if progress.is_restart_pending {
             Ok(Some(self.restart_answer()))
         } else if is_known {
             Ok(None)

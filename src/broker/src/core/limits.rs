@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 use input::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
-/// What this broker has seen of the groups that have settings. The runtime keeps it across restarts.
+/// What this broker has seen of the groups that have settings, and of its peers. It outlasts restarts.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Limits {
     #[prost(btree_map = "uint32, message", tag = "1")]
     groups: BTreeMap<u32, Setting>,
+    /// What each broker has last said, so that one that is down does not hold up a shard's first batch.
+    #[prost(btree_map = "uint32, bool", tag = "2")]
+    pub(super) keeps_batches: BTreeMap<u32, bool>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -49,6 +52,8 @@ impl Limits {
         if layout.revision == 0 {
             return None;
         }
+        self.keeps_batches
+            .retain(|node, _| layout.nodes.contains_key(node));
         self.groups.retain(|id, _| layout.settings.contains_key(id));
         for (id, settings) in &layout.settings {
             let value = settings.values.get(RETENTION).map_or("", String::as_str);

@@ -48,6 +48,9 @@ pub(crate) struct Envelope {
     /// The sender's [`LEVEL`].
     #[prost(uint32, tag = "6")]
     pub(super) level: u32,
+    /// Whether the sender's log does. Any other would take a batch for a single record.
+    #[prost(bool, tag = "7")]
+    pub(super) keeps_batches: bool,
 }
 
 /// Asks for records that the sender cannot read, or supplies the first of them.
@@ -131,6 +134,9 @@ pub(crate) struct Update {
     /// Of the leader's log; 0 from version 0.5.0.
     #[prost(uint64, tag = "14")]
     pub(super) end: u64,
+    /// For `Restart`: the table of producers at `offset`, if the shard has had batches.
+    #[prost(bytes = "bytes", optional, tag = "15")]
+    pub(super) producers: Option<Bytes>,
 }
 
 /// A record.
@@ -142,6 +148,8 @@ pub(crate) struct Entry {
     pub(super) time_ms: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) value: Bytes,
+    #[prost(bool, tag = "4")]
+    is_batch: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -164,13 +172,14 @@ impl From<Record> for Entry {
             epoch: record.epoch,
             time_ms: record.time_ms,
             value: record.value,
+            is_batch: record.is_batch,
         }
     }
 }
 
 impl From<Entry> for Record {
     fn from(entry: Entry) -> Record {
-        Record::new(entry.epoch, entry.time_ms, entry.value)
+        Record::new(entry.epoch, entry.time_ms, entry.value).batch(entry.is_batch)
     }
 }
 

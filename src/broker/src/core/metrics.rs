@@ -14,7 +14,7 @@ pub(crate) struct Volume {
 
 impl Volume {
     pub(super) fn add(&mut self, records: &[Record]) {
-        self.records += records.len() as u64;
+        self.records += records.iter().map(Record::span).sum::<u64>();
         self.bytes += bytes_of(records);
     }
 }

@@ -9,6 +9,7 @@
 //! own, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
 
 mod admission;
+mod batches;
 mod contacts;
 mod copies;
 mod follower;
@@ -17,6 +18,7 @@ mod invariants;
 mod isr;
 mod leader;
 mod limits;
+mod machines;
 mod message;
 mod metrics;
 mod outbox;
@@ -25,31 +27,34 @@ mod progress;
 mod reads;
 mod repair;
 mod replica;
+mod requests;
 mod retention;
 mod sealing;
 mod sending;
 mod status;
 mod syncs;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
+mod times;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
-use bytes::Bytes;
 use placement_client::cluster::{IsrMember, Layout, NodeState, is_assignment_group};
 
-pub(crate) use admission::append_bytes;
+pub(crate) use admission::Payload;
+pub(crate) use batches::Turn;
 pub use isr::{Report, Verdict};
 pub(crate) use limits::Limits;
+pub(crate) use machines::Feed;
 pub(crate) use message::Envelope;
 pub use message::Message;
 pub(crate) use metrics::Snapshot;
 pub(crate) use outbox::Lane;
-pub(crate) use reads::{Read, Reader};
+pub(crate) use reads::{Fetched, Read, Reader};
 pub use status::Status;
 
-use crate::{Error, Log, Record, ShardId};
+use crate::{Appended, Error, Log, Record, ShardId};
 use admission::Admission;
 use contacts::Contacts;
 use copies::Copies;
@@ -88,7 +93,7 @@ macro_rules! mistake {
         is_made
     }};
 }
-use mistake;
+pub(crate) use mistake;
 
 /// A [`ShardId`] that can be ordered.
 type Key = (u32, u32);
@@ -121,14 +126,16 @@ pub enum Event {
     Warning(ShardId, String),
     /// Log a change of role or of the ISR.
     Notice(ShardId, String),
+    /// The batch with this ticket is committed. Its failure is an [`Event::Appended`].
+    BatchAppended(u64, Appended),
 }
 
 /// Committed records of one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Batch {
+pub struct Batch<R = Record> {
     /// From the requested offset on, without gaps. Empty if that is the end.
-    pub records: Vec<Record>,
+    pub records: Vec<R>,
     /// The offsets that can be read.
     pub committed: Range<u64>,
     /// The shard is sealed, and no record follows these.
@@ -173,6 +180,8 @@ struct Shared {
     contacts: Contacts,
     /// This machine's wall clock, unless the driver's times are to be taken unchecked.
     wall_ms: Option<u64>,
+    /// What the center's may show.
+    center_ms: Option<RangeInclusive<u64>>,
     /// What is left of [`VERIFY_BYTES`] in this scan.
     verify_bytes: u64,
 }
@@ -227,6 +236,7 @@ impl Core {
             copies: Copies::default(),
             contacts: Contacts::default(),
             wall_ms: None,
+            center_ms: None,
             verify_bytes: 0,
         };
         let replicas = stored
@@ -329,11 +339,6 @@ impl Core {
         self.shared.adapts_lag = true;
     }
 
-    /// Has this broker compare clocks with the others.
-    pub(crate) fn set_wall_clock(&mut self, wall_ms: u64) {
-        self.shared.wall_ms = Some(wall_ms);
-    }
-
     /// Deletes the records that have expired at this Unix time. Call it every second. A leader's decision holds for all
     /// replicas, so pass the earlier of your own time and
     /// [the center's](placement_client::broker::ShardReporter::center_time_ms), and the later one to [`Core::append`].
@@ -345,48 +350,6 @@ impl Core {
         }
     }
 
-    /// Appends records with this Unix time, and returns the ticket of their [`Event::Appended`].
-    pub fn append(
-        &mut self,
-        id: ShardId,
-        values: Vec<Bytes>,
-        time_ms: u64,
-        has_lease: bool,
-    ) -> Result<u64, Error> {
-        let heard = self.shared.contacts.clocks().filter(|wall_ms| *wall_ms > 0);
-        let time_ms = time_ms.max(self.shared.wall_ms.and(heard.min()).unwrap_or(0));
-        led(&mut self.replicas, id, has_lease)?.append(values, time_ms, &mut self.shared)
-    }
-
-    /// Reads about `bytes` of committed records, and at least one unless `offset` is their end.
-    pub fn read(
-        &mut self,
-        id: ShardId,
-        offset: u64,
-        bytes: usize,
-        has_lease: bool,
-    ) -> Result<Batch, Error> {
-        led(&mut self.replicas, id, has_lease)?.read_committed(
-            offset,
-            bytes,
-            None,
-            &mut self.shared,
-        )
-    }
-
-    /// The offsets of the committed records, which include every one that any leader has acknowledged.
-    pub fn committed(&mut self, id: ShardId, has_lease: bool) -> Result<Range<u64>, Error> {
-        led(&mut self.replicas, id, has_lease)?.committed_offsets()
-    }
-
-    /// Whether a shard that has a replica here is sealed.
-    pub fn is_sealed(&self, id: ShardId) -> bool {
-        self.replicas
-            .get(&key(id))
-            .and_then(Replica::sealed_end)
-            .is_some()
-    }
-
     /// Handles a message from the registration `from`.
     pub fn receive(&mut self, from: IsrMember, message: Message) {
         let Envelope {
@@ -396,10 +359,12 @@ impl Core {
             patches,
             wall_ms,
             level,
+            keeps_batches,
         } = message.0;
         if to != self.shared.me {
             return;
         }
+        self.limits.keeps_batches.insert(from.node, keeps_batches);
         if !positions.is_empty() {
             self.shared.contacts.heard_from(from.node, wall_ms, level);
         }
@@ -410,7 +375,7 @@ impl Core {
         }
         for position in positions {
             if let Some(replica) = self.replicas.get_mut(&key(position.shard)) {
-                replica.receive_position(from, position, &mut self.shared);
+                replica.receive_position(from, position, keeps_batches, &mut self.shared);
             }
         }
         for mut update in updates {

@@ -143,6 +143,7 @@ impl Core {
             },
             wall_ms: shared.wall_ms,
             level: LEVEL,
+            keeps_batches: shared.log.keeps_batches(),
             ..Envelope::default()
         };
         let mut bytes = 0;
@@ -173,6 +174,10 @@ impl Core {
             {
                 update.retention = self.limits.dissent(update.shard.group);
                 bytes += entry_bytes(&update.records);
+                bytes += update
+                    .producers
+                    .as_ref()
+                    .map_or(0, |table| table.len() as u64);
                 envelope.updates.push(update);
             }
         }

@@ -20,6 +20,8 @@ pub(super) struct Progress {
     /// The registration that sent `position`.
     pub(super) member: IsrMember,
     pub(super) position: Position,
+    /// That registration cannot keep batches.
+    pub(super) lacks_batches: bool,
     /// Its synced end, once its log is known to be a prefix of the leader's.
     pub(super) matched: Option<u64>,
     /// Set while it is behind, or is probed.
@@ -85,8 +87,8 @@ impl Answer {
 }
 
 impl Sent {
-    pub(super) fn push(&mut self, records: usize, bytes: u64, lane: Lane) {
-        self.end += records as u64;
+    pub(super) fn push(&mut self, end: u64, bytes: u64, lane: Lane) {
+        self.end = end;
         self.lane = lane;
         self.in_flight_bytes += bytes;
         self.in_flight.push_back(InFlight {

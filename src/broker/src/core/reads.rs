@@ -6,6 +6,7 @@ use std::ops::Range;
 use super::outbox::{Fetch, Queue};
 use super::replica::Replica;
 use super::{Batch, Core, Key, Link, Shared, key, led};
+use crate::storage::{end_of, numbered};
 use crate::{Error, ReadJob, Record, ShardId};
 
 /// The scrubber reads this much in each scan.
@@ -101,7 +102,10 @@ impl Replica {
                 records => Ok(records),
             }
         })?;
-        records.truncate((offsets.end - offsets.start) as usize);
+        let wanted = numbered(offsets.start, &records)
+            .take_while(|(own, _)| own.start < offsets.end)
+            .count();
+        records.truncate(wanted);
         Ok(records)
     }
 
@@ -201,7 +205,7 @@ impl Core {
                         let scans = crate::storage::bytes_of(records) / SCRUB_BYTES;
                         self.scrubber.next_ms = shared.now_ms + scans * super::SCAN_MS;
                         shared.totals.scrubbed.add(records);
-                        Some(fetched.offset + records.len().max(1) as u64)
+                        Some(end_of(fetched.offset, records).max(fetched.offset + 1))
                     }
                     Err(error) => replica
                         .and_then(|replica| replica.pass_damage(fetched.offset, error, shared)),

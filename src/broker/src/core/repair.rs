@@ -13,7 +13,7 @@ use super::reads::{Fetched, Reader};
 use super::replica::Replica;
 use super::{Event, Link, MESSAGE_BYTES, RETRY_MS, Shared, key, mistake};
 use crate::Record;
-use crate::storage::{bytes_of, is_full};
+use crate::storage::{bytes_of, end_of, is_full, numbered};
 
 /// The part of a message that patches may take.
 pub(super) const PATCH_BYTES: u64 = MESSAGE_BYTES / 2;
@@ -86,6 +86,14 @@ impl Replica {
         self.damage
             .as_ref()
             .is_some_and(|damage| damage.remedy != Remedy::Patch)
+    }
+
+    pub(super) fn awaits_patch(&self, now_ms: u64) -> bool {
+        self.damage.as_ref().is_some_and(|damage| {
+            damage.remedy == Remedy::Patch
+                && now_ms < damage.unanswered_ms + LOST_MS
+                && self.shard.replicas.len() > 1
+        })
     }
 
     /// The cause, once the center should know of it.
@@ -215,19 +223,22 @@ impl Replica {
         let offsets = ranges
             .find(|range| range.start == begin)
             .unwrap_or_default();
-        let records: Vec<Record> = offsets
-            .zip(entries)
-            .take_while(|(offset, entry)| {
-                shared.log.epoch_at(self.id, *offset).ok() == Some(entry.epoch)
-            })
-            .map(|(_, entry)| entry.clone().into())
-            .collect();
+        let mut records = Vec::from_iter(entries.iter().cloned().map(Record::from));
+        let fitting = numbered(begin, &records).take_while(|(own, record)| {
+            offsets.contains(&own.start)
+                && shared.log.epoch_at(self.id, own.start).ok() == Some(record.epoch)
+        });
+        records.truncate(fitting.count());
         if records.is_empty() {
             return;
         }
         damage.unanswered_ms = shared.now_ms;
         match shared.log.repair(self.id, begin, &records) {
-            Ok(()) => self.request_patches(shared),
+            Ok(()) => {
+                // The table of producers may have changed.
+                shared.syncs.next.replicas.insert(key(self.id));
+                self.request_patches(shared);
+            }
             Err(error) if is_full(&error) => {}
             Err(error) => {
                 damage.remedy = Remedy::CopyUnlessExpired;
@@ -284,7 +295,7 @@ impl Replica {
         let records = self
             .read(rest.clone(), MESSAGE_BYTES as usize, fetched, shared)
             .ok()?;
-        rest.start += records.len() as u64;
+        rest.start = end_of(rest.start, &records);
         shared.verify_bytes = shared.verify_bytes.saturating_sub(bytes_of(&records));
         self.leader.as_mut()?.verification = if rest.is_empty() {
             Verification::Done

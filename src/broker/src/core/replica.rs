@@ -8,15 +8,17 @@ use placement_client::cluster::Lineage;
 use placement_client::cluster::{Policy, Shard};
 
 use super::admission::Charge;
+use super::batches::Receipt;
 use super::follower::Follower;
 use super::handover::Handover;
 use super::leader::Leader;
+use super::machines::Machine;
 use super::repair::Damage;
 use super::retention::Sighting;
 use super::status::Traffic;
 use super::{Event, Limits, RETRY_MS, Shared, key, mistake};
-use crate::storage::{bytes_of, corrupt};
-use crate::{Error, Log, Record, ShardId};
+use crate::storage::{bytes_of, corrupt, end_of};
+use crate::{Error, Log, ProducerTable, Record, ShardId};
 
 /// A commit offset waits this long for a sync of later records, before it gets one of its own.
 const COMMIT_SYNC_MS: u64 = 500;
@@ -50,6 +52,7 @@ pub(super) struct Replica {
     settings_version: u64,
     pub(super) limit: Option<Limit>,
     pub(super) sightings: Vec<Sighting>,
+    pub(super) machine: Option<Box<Machine>>,
 }
 
 /// Why a replica cannot write.
@@ -71,6 +74,8 @@ pub(super) const UNREADABLE: u64 = 1;
 
 pub(super) struct PendingAppend {
     pub(super) ticket: u64,
+    /// Set for a batch.
+    pub(super) receipt: Option<Receipt>,
     pub(super) offsets: std::ops::Range<u64>,
     /// Its place among the bytes of the pending appends.
     pub(super) bytes: std::ops::Range<u64>,
@@ -292,7 +297,7 @@ impl Replica {
             return Ok(());
         };
         self.tip = Tip {
-            end: self.tip.end + records.len() as u64,
+            end: end_of(self.tip.end, records),
             epoch: last.epoch,
         };
         self.traffic.bytes_in += bytes_of(records);
@@ -320,8 +325,13 @@ impl Replica {
     }
 
     pub(super) fn truncate(&mut self, end: u64, shared: &mut Shared) -> Result<(), Error> {
+        let end = self.batch_start(end, shared);
+        // After an unclean election, the rest may lack the snapshot that has replaced the first records.
+        if end < self.committed && self.has_state(shared) {
+            return self.restart(0, None, shared);
+        }
         if end <= self.start {
-            return self.restart(end, shared);
+            return self.restart(end, shared.producers_at(self.id, end), shared);
         }
         self.access(shared, |log, id| log.truncate(id, end))?;
         self.abandon_appends(end, "the next leader lacks the records", shared);
@@ -329,8 +339,17 @@ impl Replica {
         Ok(())
     }
 
-    pub(super) fn restart(&mut self, start: u64, shared: &mut Shared) -> Result<(), Error> {
-        self.access(shared, |log, id| log.reset(id, start))?;
+    pub(super) fn restart(
+        &mut self,
+        start: u64,
+        producers: Option<ProducerTable>,
+        shared: &mut Shared,
+    ) -> Result<(), Error> {
+        self.access(shared, |log, id| match producers {
+            Some(producers) => log.reset_with(id, start, producers),
+            None => log.reset(id, start),
+        })?;
+        self.discard_state(shared);
         self.damage = None;
         self.abandon_appends(0, "the leader has changed", shared);
         self.reload(shared);
@@ -378,9 +397,7 @@ impl Replica {
             .appends
             .pop_front_if(|append| append.offsets.end <= end)
         {
-            shared
-                .events
-                .push(Event::Appended(append.ticket, Ok(append.offsets.start)));
+            shared.events.push(append.into_event());
         }
         if self.appends.is_empty() {
             shared.resigning.remove(&key(self.id));

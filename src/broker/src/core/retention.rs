@@ -22,7 +22,7 @@ impl Replica {
         self.follow_start(shared);
         let Some(limit) = self
             .limit
-            .filter(|_| self.is_assigned && self.start < self.committed)
+            .filter(|_| self.is_assigned && self.start < self.committed && !self.has_state(shared))
         else {
             return;
         };
@@ -50,7 +50,8 @@ impl Replica {
     pub(super) fn follow_start(&mut self, shared: &mut Shared) {
         if let Some(follower) = &self.follower
             && let LeaderStart::At(start) = follower.leader_start
-            && (self.limit.is_some() || self.damage.is_some())
+            && start > self.start
+            && (self.limit.is_some() && !self.has_state(shared) || self.damage.is_some())
         {
             self.delete_before(start, shared);
         }

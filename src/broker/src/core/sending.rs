@@ -7,9 +7,9 @@ use super::outbox::{Lane, Queue};
 use super::progress::Answer;
 use super::reads::Fetched;
 use super::replica::Replica;
-use super::{Link, MESSAGE_BYTES, Shared, transfer_ms};
+use super::{Link, MESSAGE_BYTES, Shared, mistake, transfer_ms};
 use crate::Record;
-use crate::storage::bytes_of;
+use crate::storage::{bytes_of, end_of};
 
 /// While a larger batch is on the bulk lane, the other shards' commits take the main one.
 const OVERSIZED_BYTES: u64 = 3 << 20;
@@ -43,6 +43,10 @@ impl Replica {
                 .take()
                 .filter(|_| progress.matched.is_some()),
         };
+        if progress.member == to && progress.is_excluded(update.shard, shared) {
+            progress.matched = None;
+            return None;
+        }
         if progress.member != to || progress.matched.is_some() && progress.sent.end < start {
             progress.matched = None;
             progress.answer = None;
@@ -52,6 +56,11 @@ impl Replica {
         let Some(matched) = progress.matched else {
             let Answer { offset, epoch, .. } = answer?;
             progress.sent.time_ms = shared.now_ms;
+            if update.kind() == Kind::Restart && !mistake!(RestartsWithoutProducers) {
+                update.producers = shared
+                    .producers_at(update.shard, offset)
+                    .map(|table| table.encode().into());
+            }
             return Some(Update {
                 begin: progress.position.end,
                 answers: progress.position.sequence,
@@ -121,8 +130,8 @@ impl Replica {
         }
         let records = self.read(offsets.clone(), wanted, fetched, shared).ok()?;
         let bytes = bytes_of(&records);
-        let is_cut_short = offsets.start + (records.len() as u64) < end;
-        if bytes >= MESSAGE_BYTES || is_cut_short {
+        let sent_end = end_of(offsets.start, &records);
+        if bytes >= MESSAGE_BYTES || sent_end < end {
             if is_awaited && bytes < OVERSIZED_BYTES {
                 self.progress(node)?.mark_full(shared.now_ms);
             } else {
@@ -133,7 +142,7 @@ impl Replica {
         let progress = self
             .progress(node)
             .filter(|progress| progress.lane(shared) == lane)?;
-        progress.sent.push(records.len(), bytes, lane);
+        progress.sent.push(sent_end, bytes, lane);
         if bytes >= OVERSIZED_BYTES {
             let outbox = shared.outboxes.entry(Link::ToFollower(node)).or_default();
             outbox.oversized_until_ms = shared.now_ms + transfer_ms(bytes);

@@ -108,21 +108,24 @@ impl Core {
             let needs_successor =
                 is_isolated && replica.leader.is_some() && replica.keeps_silent_followers();
             let mut damage = replica.lasting_damage(now_ms);
-            let loss = damage
+            let own_warning = damage
                 .take_if(|_| replica.has_lost_records(&self.shared))
-                .map(lost_records);
+                .map(lost_records)
+                .or_else(|| replica.excluded_follower(&self.shared))
+                .or_else(|| replica.machine_warning());
             let cause = replica
                 .failure
                 .as_ref()
                 .map(|failure| failure.cause.as_str())
                 .or(damage)
+                .or(replica.machine_failure())
                 .or(needs_successor.then_some("no follower reaches this broker"));
             let (state, detail) = match cause {
                 Some(cause) => (ShardState::Failing, cause.to_owned()),
                 None if copy.is_some() => (ShardState::Starting, "copying".to_owned()),
                 None if !replica.shard.isr.contains(&self.shared.me.node) => continue,
                 None if replica.needs_surplus() => (ShardState::Ready, VERIFYING.to_owned()),
-                None => match loss.or_else(|| warning.take()) {
+                None => match own_warning.or_else(|| warning.take()) {
                     Some(text) => (ShardState::Ready, format!("warning: {text}")),
                     None if replica.leader.is_some() => (ShardState::Ready, String::new()),
                     None => continue,
@@ -195,7 +198,7 @@ impl Core {
             .replicas
             .get_mut(&key(id))
             .filter(|replica| !replica.is_assigned);
-        stray.is_some_and(|replica| replica.restart(0, &mut self.shared).is_ok())
+        stray.is_some_and(|replica| replica.restart(0, None, &mut self.shared).is_ok())
             && self.replicas.remove(&key(id)).is_some()
     }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{Builder, JoinHandle};
 
 use crc32c::crc32c;
@@ -15,12 +15,15 @@ use super::Shards;
 use super::sectors::salvage;
 use super::segment::{self, Chunk};
 use super::shard::{ShardLog, StoredShard};
+use crate::ProducerTable;
 use crate::storage::{corrupt, sync_path};
 
 pub(super) const FILE: &str = "manifest";
 const FORMAT: u32 = 1;
+/// That of a log with batches, which version 0.5.0 would take for corrupt.
+const BATCHES_FORMAT: u32 = 2;
 /// Every shard depends on the manifest, so the file has it twice, each followed by its checksum.
-const COPIES: usize = 2;
+pub(super) const COPIES: usize = 2;
 /// The copies share no block of this size, because a disk loses whole ones.
 const BLOCK_BYTES: usize = 4_096;
 /// From this size on, and for more than a block, the length of the padding is encoded in two bytes.
@@ -70,9 +73,11 @@ impl Manifest {
                     .filter(|_| crc32c(body).to_be_bytes() == *checksum)
             });
         match intact {
-            Some(manifest) if manifest.format == FORMAT => Ok(Some(manifest)),
+            Some(manifest) if (FORMAT..=BATCHES_FORMAT).contains(&manifest.format) => {
+                Ok(Some(manifest))
+            }
             Some(Manifest { format, .. }) => Err(io::Error::other(format!(
-                "{} has format {format}, but this version reads only {FORMAT}",
+                "{} has format {format}, but this version reads only up to {BATCHES_FORMAT}",
                 path.display()
             ))),
             None => Err(corrupt(format!(
@@ -86,7 +91,11 @@ impl Manifest {
 pub(super) struct Checkpoint {
     pub(super) path: PathBuf,
     pub(super) chunks: Vec<Chunk>,
-    pub(super) manifest: Manifest,
+    manifest: Manifest,
+    /// Of each shard of the manifest.
+    producers: Vec<Option<Arc<ProducerTable>>>,
+    /// Their size, once they are encoded.
+    pub(super) producers_bytes: AtomicU64,
     /// The chunks that this attempt has synced, and `usize::MAX` once it has ended.
     progress: Mutex<usize>,
     advanced: Condvar,
@@ -107,7 +116,7 @@ impl Checkpoint {
             .values_mut()
             .flat_map(|shard| shard.plan(last_segment))
             .collect();
-        let mut manifest = Manifest {
+        let manifest = Manifest {
             format: FORMAT,
             salt,
             generation,
@@ -115,19 +124,38 @@ impl Checkpoint {
             shards: shards.values().map(ShardLog::stored).collect(),
             padding: vec![0; PADDING_BYTES_MIN],
         };
+        Checkpoint {
+            path: path.to_owned(),
+            chunks,
+            manifest,
+            producers: shards
+                .values()
+                .map(|shard| shard.producers.clone())
+                .collect(),
+            producers_bytes: AtomicU64::new(0),
+            progress: Mutex::new(0),
+            advanced: Condvar::new(),
+            is_late: AtomicBool::new(true),
+        }
+    }
+
+    fn encode_manifest(&self) -> Vec<u8> {
+        let mut manifest = self.manifest.clone();
+        for (shard, producers) in manifest.shards.iter_mut().zip(&self.producers) {
+            shard.producers = producers.as_deref().map(ProducerTable::encode);
+        }
+        let tables = manifest.shards.iter().flat_map(|shard| &shard.producers);
+        let bytes = tables.map(|table| table.len() as u64).sum();
+        self.producers_bytes.store(bytes, Relaxed);
+        if bytes > 0 {
+            manifest.format = BATCHES_FORMAT;
+        }
         let copy_bytes = manifest.encoded_len() + size_of::<u32>();
         let missing_bytes = copy_bytes.next_multiple_of(BLOCK_BYTES) - copy_bytes;
         manifest
             .padding
             .resize(PADDING_BYTES_MIN + missing_bytes, 0);
-        Checkpoint {
-            path: path.to_owned(),
-            chunks,
-            manifest,
-            progress: Mutex::new(0),
-            advanced: Condvar::new(),
-            is_late: AtomicBool::new(true),
-        }
+        manifest.encode_to_vec()
     }
 
     /// Can be repeated after a failure, because it writes everything again.
@@ -135,7 +163,7 @@ impl Checkpoint {
         self.chunks
             .chunks(OPEN_FILES_MAX)
             .try_for_each(|chunks| self.write_chunks(chunks))?;
-        let mut copy = self.manifest.encode_to_vec();
+        let mut copy = self.encode_manifest();
         copy.extend(crc32c(&copy).to_be_bytes());
         let temporary = self.path.join(FILE).with_extension("new");
         fs::write(&temporary, copy.repeat(COPIES))?;

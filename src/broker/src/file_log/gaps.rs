@@ -66,7 +66,7 @@ impl ShardLog {
                 first_ms: time_ms,
                 last_ms: time_ms,
                 is_closed: true,
-                first_checksum: None,
+                ..Segment::default()
             });
             self.end = anchor.end;
             self.epochs.extend(anchor.last_epoch);

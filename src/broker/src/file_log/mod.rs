@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! logs/
-//!   manifest             the segments of every shard, as of the last checkpoint
+//!   manifest             the segments and the producers of every shard, as of the last checkpoint
 //!   wal-0, wal-1         the changes since then
 //!   synced               how far those are known to be durable
 //!   GROUP-SHARD-N.log    a segment
@@ -28,14 +28,15 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::storage::bytes_of;
-use crate::{Directory, Extent, Log, ReadJob, Record, Retention, ShardId, SyncJob};
+use crate::{Directory, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, SyncJob};
 use checkpoint::{Checkpoint, Running};
-use segment::{Cache, Reader, Segment};
+use segment::{Cache, Mark, Reader, Segment};
 use shard::ShardLog;
 use wal::{Change, Wal};
 
@@ -71,6 +72,8 @@ pub struct FileLog {
     /// Why the last attempt at the checkpoint failed.
     checkpoint_failure: Option<String>,
     checkpoint_bytes: u64,
+    /// What the last checkpoint has written of producers. That makes checkpoints rarer, which bounds their cost.
+    producers_bytes: u64,
     last_segment: u64,
     /// Bytes that can be appended before the free space is checked.
     unchecked_bytes: u64,
@@ -95,6 +98,7 @@ impl FileLog {
             release: None,
             checkpoint_failure: None,
             checkpoint_bytes: CHECKPOINT_BYTES,
+            producers_bytes: 0,
             last_segment,
             unchecked_bytes: 0,
             refused_bytes: 0,
@@ -111,7 +115,9 @@ impl FileLog {
         self.wal.anchors.entry(id).or_insert_with(anchor);
         self.wal.push(id, &change);
         let garbage = match change {
-            Change::Append(_) | Change::Truncate(_) => &mut self.wal.garbage.truncated,
+            Change::Append(_) | Change::Truncate(_) | Change::Producers(_) => {
+                &mut self.wal.garbage.truncated
+            }
             Change::Trim(_) | Change::Reset(_) => &mut self.wal.garbage.obsolete,
         };
         let dropped = apply(&mut self.shards, id, change);
@@ -151,9 +157,12 @@ impl FileLog {
             self.wal.salt,
             self.wal.generation,
         );
-        for chunk in &checkpoint.chunks {
-            self.reader
-                .remember(chunk.segment.number, chunk.segment.end, chunk.segment.bytes);
+        for segment in checkpoint.chunks.iter().map(|chunk| &chunk.segment) {
+            let mark = Mark {
+                position: segment.bytes,
+                highest_ms: segment.highest_ms(),
+            };
+            self.reader.remember(segment.number, segment.end, mark);
         }
         checkpoint
     }
@@ -175,6 +184,7 @@ impl FileLog {
             return;
         }
         self.release = Some(Instant::now() + LINGER);
+        self.producers_bytes = checkpoint::COPIES as u64 * checkpoint.producers_bytes.load(Relaxed);
         // It may have created a file again that was deleted meanwhile.
         for chunk in &checkpoint.chunks {
             let is_listed = |shard: &ShardLog| {
@@ -194,7 +204,9 @@ impl FileLog {
     }
 
     fn checkpoint_size(&self) -> u64 {
-        self.checkpoint_bytes + self.checkpoint_bytes * self.shards.len() as u64 / CHECKPOINT_SHARDS
+        self.checkpoint_bytes
+            + self.checkpoint_bytes * self.shards.len() as u64 / CHECKPOINT_SHARDS
+            + self.producers_bytes
     }
 
     /// A full disk must not stop checkpoints and deletions, so appends end earlier.
@@ -212,6 +224,7 @@ impl FileLog {
                 bytes
             };
             let unwritten = self.wal.bytes()
+                + self.producers_bytes
                 + self
                     .checkpoint
                     .as_ref()
@@ -241,6 +254,10 @@ fn apply(shards: &mut Shards, id: ShardId, change: Change) -> Vec<Segment> {
         Change::Append(record) => {
             shard.push(record);
             return Vec::new();
+        }
+        Change::Producers(producers) => {
+            shard.producers = Some(producers);
+            Vec::new()
         }
         Change::Truncate(end) => shard.truncate(end),
         Change::Trim(start) => shard.trim(start),
@@ -304,7 +321,15 @@ impl Log for FileLog {
     }
 
     fn repair(&mut self, shard: ShardId, offset: u64, records: &[Record]) -> io::Result<()> {
-        holding(&mut self.shards, shard, offset)?.repair(&self.path, offset, records)
+        let before = self.producers(shard);
+        holding(&mut self.shards, shard, offset)?.repair(&self.path, offset, records)?;
+        if let Some(changed) = self
+            .producers(shard)
+            .filter(|after| Some(after) != before.as_ref())
+        {
+            self.change(shard, Change::Producers(changed));
+        }
+        Ok(())
     }
 
     fn commit(&mut self, shard: ShardId, end: u64) {
@@ -345,6 +370,34 @@ impl Log for FileLog {
     fn reset(&mut self, shard: ShardId, start: u64) -> io::Result<()> {
         self.change(shard, Change::Reset(start));
         Ok(())
+    }
+
+    fn keeps_batches(&self) -> bool {
+        true
+    }
+
+    fn producers(&self, shard: ShardId) -> Option<Arc<ProducerTable>> {
+        self.shards.get(&shard)?.producers.clone()
+    }
+
+    fn reset_with(
+        &mut self,
+        shard: ShardId,
+        start: u64,
+        producers: ProducerTable,
+    ) -> io::Result<()> {
+        self.change(shard, Change::Reset(start));
+        self.change(shard, Change::Producers(producers.into()));
+        Ok(())
+    }
+
+    fn last_time_ms(&mut self, shard: ShardId) -> io::Result<u64> {
+        Ok(self.shards.get(&shard).map_or(0, ShardLog::last_time_ms))
+    }
+
+    fn seek(&mut self, shard: ShardId, from: u64, time_ms: u64) -> Option<u64> {
+        let log = self.shards.get(&shard);
+        Some(from.max(log.map_or(0, |log| log.seek(&self.reader, from, time_ms))))
     }
 
     fn sync(&mut self) -> io::Result<()> {

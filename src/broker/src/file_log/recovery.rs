@@ -68,7 +68,7 @@ impl Found {
         }
         let mut shards = Shards::new();
         for stored in manifest.shards.drain(..) {
-            shards.insert(stored.id, stored.into());
+            shards.insert(stored.id, ShardLog::load(stored)?);
         }
         Ok(Found {
             path,

@@ -1,5 +1,6 @@
 //! Segment files. Each record is `checksum: u32, length: u32, epoch: u64, time: u64, value`, in big-endian. The
-//! checksum begins from the offset, so a record in the wrong place is corrupt too.
+//! checksum begins from the offset, so a record in the wrong place is corrupt too. The highest bit of the length
+//! marks a batch.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,18 +15,20 @@ use crc32c::crc32c_append;
 use parking_lot::Mutex;
 
 use super::sectors::{is_corruption, salvage};
-use crate::storage::{HEADER_BYTES, corrupt};
+use crate::batch::Header;
+use crate::storage::{HEADER_BYTES, corrupt, numbered};
 use crate::{Record, ShardId};
 
 const EXTENSION: &str = "log";
 const CHECKSUM_BYTES: usize = size_of::<u32>();
+const BATCH_BIT: u32 = 1 << 31;
 /// The distance between remembered positions.
 const STRIDE_BYTES: usize = 64 << 10;
 /// About this much is read or written at a time.
 const BUFFER_BYTES_MAX: u64 = 256 << 10;
 /// The scrubber leaves a younger segment in the page cache, for the consumers.
 const HOT_MS: u64 = 3_600_000;
-/// About 4 MiB of them.
+/// About 6 MiB of them.
 const POSITIONS_MAX: usize = 100_000;
 
 /// The part of a file that counts.
@@ -51,9 +54,23 @@ pub(crate) struct Segment {
     /// Of its first record, which tells it from another shard's file. Version 0.5.0 ignores and drops it.
     #[prost(fixed32, optional, tag = "8")]
     pub(super) first_checksum: Option<u32>,
+    /// The greatest [`Record::lookup_ms`], once it has a batch.
+    #[prost(uint64, optional, tag = "9")]
+    pub(super) batches_ms: Option<u64>,
 }
 
 impl Segment {
+    pub(super) fn highest_ms(&self) -> u64 {
+        self.batches_ms.unwrap_or(self.last_ms)
+    }
+
+    pub(super) fn note_times(&mut self, record: &Record) {
+        if record.is_batch || self.batches_ms.is_some() {
+            self.batches_ms = Some(self.highest_ms().max(record.lookup_ms()));
+        }
+        self.last_ms = self.last_ms.max(record.time_ms);
+    }
+
     pub(super) fn path(&self, directory: &Path, shard: ShardId) -> PathBuf {
         directory.join(format!(
             "{}-{}-{}.{EXTENSION}",
@@ -75,7 +92,7 @@ impl Segment {
 pub(super) fn header(offset: u64, record: &Record) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     let mut fields = &mut header[CHECKSUM_BYTES..];
-    fields.put_u32(record.value.len() as u32);
+    fields.put_u32(record.value.len() as u32 | (u32::from(record.is_batch) * BATCH_BIT));
     fields.put_u64(record.epoch);
     fields.put_u64(record.time_ms);
     let checksum = crc32c_append(offset as u32, &header[CHECKSUM_BYTES..]);
@@ -113,8 +130,8 @@ impl Chunk {
             .open(self.segment.path(directory, self.shard))?;
         let mut bytes = Vec::new();
         let mut position = self.segment.bytes;
-        for (offset, record) in (self.segment.end..).zip(&self.records) {
-            bytes.put_slice(&header(offset, record));
+        for (offsets, record) in numbered(self.segment.end, &self.records) {
+            bytes.put_slice(&header(offsets.start, record));
             bytes.put_slice(&record.value);
             if bytes.len() as u64 >= BUFFER_BYTES_MAX {
                 file.write_all_at(&bytes, position)?;
@@ -146,34 +163,52 @@ pub(super) fn find_flaws(
     let mut rest = &bytes[..];
     let mut flaws: Vec<Flaw> = Vec::new();
     let mut intact_bytes = 0;
-    for offset in offsets {
+    let mut offset = offsets.start;
+    while offset < offsets.end {
         let length = rest
             .get(CHECKSUM_BYTES..)
             .and_then(|mut fields| fields.try_get_u32().ok());
-        let split = length.and_then(|length| rest.split_at_checked(HEADER_BYTES + length as usize));
+        let split = length.and_then(|length| {
+            rest.split_at_checked(HEADER_BYTES + (length & !BATCH_BIT) as usize)
+        });
         let (record, after) = split.unwrap_or_default();
         let is_intact = record
             .split_first_chunk()
             .is_some_and(|(checksum, covered)| {
                 crc32c_append(offset as u32, covered) == u32::from_be_bytes(*checksum)
             });
+        let end = record.get(HEADER_BYTES..).map_or(offsets.end, |value| {
+            let batch = Header::decode(value).filter(|_| length >= Some(BATCH_BIT));
+            offsets
+                .end
+                .min(offset + batch.map_or(1, |batch| batch.span.into()))
+        });
         match flaws.last_mut() {
             _ if is_intact => intact_bytes = position + record.len() as u64,
-            Some(last) if last.offsets.end == offset => last.offsets.end += 1,
+            Some(last) if last.offsets.end == offset => last.offsets.end = end,
             _ => flaws.push(Flaw {
-                offsets: offset..offset + 1,
+                offsets: offset..end,
                 position,
             }),
         }
         position += record.len() as u64;
         rest = after;
+        offset = end;
     }
     Ok((flaws, intact_bytes))
 }
 
 /// Reads segments. It remembers where it has seen records, by segment and offset, in place of an index on disk.
 #[derive(Clone, Default)]
-pub(super) struct Reader(Arc<Mutex<BTreeMap<(u64, u64), u64>>>);
+pub(super) struct Reader(Arc<Mutex<BTreeMap<(u64, u64), Mark>>>);
+
+/// The place of a record in its segment.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Mark {
+    pub(super) position: u64,
+    /// The greatest [`Record::lookup_ms`] before it.
+    pub(super) highest_ms: u64,
+}
 
 /// Whether a read may come from the page cache.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -183,12 +218,20 @@ pub(super) enum Cache {
 }
 
 impl Reader {
-    pub(super) fn remember(&self, segment: u64, offset: u64, position: u64) {
+    pub(super) fn remember(&self, segment: u64, offset: u64, mark: Mark) {
         let mut positions = self.0.lock();
         if positions.len() >= POSITIONS_MAX {
             positions.clear();
         }
-        positions.insert((segment, offset), position);
+        positions.insert((segment, offset), mark);
+    }
+
+    /// The last known offset before which all records of a segment are older than `time_ms`.
+    pub(super) fn seek(&self, segment: &Segment, time_ms: u64) -> u64 {
+        let marks = self.0.lock();
+        let mut own = marks.range((segment.number, 0)..=(segment.number, segment.end));
+        own.rfind(|(_, mark)| mark.highest_ms < time_ms)
+            .map_or(segment.start, |((_, offset), _)| *offset)
     }
 
     /// Positions that were derived from a corrupt length are wrong.
@@ -232,15 +275,15 @@ impl Reader {
         cache: Cache,
         records: &mut Vec<Record>,
     ) -> io::Result<()> {
-        let (first, mut position) = self
+        let (mut offset, mut mark) = self
             .0
             .lock()
             .range((segment.number, 0)..=(segment.number, start))
             .next_back()
-            .map_or((segment.start, 0), |((_, offset), position)| {
-                (*offset, *position)
+            .map_or((segment.start, Mark::default()), |((_, offset), mark)| {
+                (*offset, *mark)
             });
-        let mut remembered = position;
+        let mut remembered = mark.position;
         let capacity = STRIDE_BYTES + bytes.min(BUFFER_BYTES_MAX) as usize;
         let mut file = BufReader::with_capacity(capacity, File::open(path)?);
         let is_cold = segment.last_ms.abs_diff(crate::clock::unix_ms()) > HOT_MS;
@@ -251,41 +294,64 @@ impl Reader {
         if segment.is_foreign(file.get_ref(), path) {
             return Err(corrupt("it has the records of another segment"));
         }
-        file.seek(SeekFrom::Start(position))?;
-        for offset in first..segment.end {
-            let mut header = [0; HEADER_BYTES];
-            file.read_exact(&mut header)?;
-            let mut fields = &header[..];
-            let checksum = fields.get_u32();
-            let length = fields.get_u32();
-            position += HEADER_BYTES as u64 + u64::from(length);
-            if position > segment.bytes {
-                return Err(corrupt(format!("record {offset} has a wrong length")));
-            }
-            if offset < start {
-                file.seek_relative(length.into())?;
-            } else {
-                let mut value = vec![0; length as usize];
-                file.read_exact(&mut value)?;
-                if crc32c_append(
-                    crc32c_append(offset as u32, &header[CHECKSUM_BYTES..]),
-                    &value,
-                ) != checksum
-                {
-                    return Err(corrupt(format!("record {offset} has a wrong checksum")));
-                }
-                let record = Record::new(fields.get_u64(), fields.get_u64(), value);
+        file.seek(SeekFrom::Start(mark.position))?;
+        while offset < segment.end {
+            let is_wanted = |span| offset + span > start;
+            let (span, found) = mark.pass(&mut file, segment, offset, is_wanted)?;
+            offset += span;
+            if let Some(record) = found {
                 bytes = bytes.saturating_sub(record.bytes());
                 records.push(record);
             }
-            if position >= remembered + STRIDE_BYTES as u64 {
-                remembered = position;
-                self.remember(segment.number, offset + 1, position);
+            if mark.position >= remembered + STRIDE_BYTES as u64 {
+                remembered = mark.position;
+                self.remember(segment.number, offset, mark);
             }
             if bytes == 0 && !records.is_empty() {
                 break;
             }
         }
         Ok(())
+    }
+}
+
+impl Mark {
+    /// Moves behind the record at `offset`. Returns its span, and the record itself if that span `is_wanted`.
+    fn pass(
+        &mut self,
+        file: &mut BufReader<File>,
+        segment: &Segment,
+        offset: u64,
+        is_wanted: impl Fn(u64) -> bool,
+    ) -> io::Result<(u64, Option<Record>)> {
+        let mut stored = [0; HEADER_BYTES];
+        file.read_exact(&mut stored)?;
+        let mut fields = &stored[CHECKSUM_BYTES..];
+        let (length, epoch, time_ms) = (fields.get_u32(), fields.get_u64(), fields.get_u64());
+        let is_batch = length >= BATCH_BIT;
+        let length = (length & !BATCH_BIT) as usize;
+        self.position += (HEADER_BYTES + length) as u64;
+        let mut value = vec![0; usize::from(is_batch) * Header::BYTES];
+        if self.position > segment.bytes || length < value.len() {
+            return Err(corrupt(format!("record {offset} has a wrong length")));
+        }
+        file.read_exact(&mut value)?;
+        let known = value.len();
+        let batch = Header::decode(&value);
+        let span = batch.map_or(1, |batch| batch.span.into());
+        self.highest_ms = self
+            .highest_ms
+            .max(batch.map_or(time_ms, Header::lookup_ms));
+        if !is_wanted(span) {
+            file.seek_relative((length - known) as i64)?;
+            return Ok((span, None));
+        }
+        value.resize(length, 0);
+        file.read_exact(&mut value[known..])?;
+        let record = Record::new(epoch, time_ms, value).batch(is_batch);
+        if header(offset, &record) != stored {
+            return Err(corrupt(format!("record {offset} has a wrong checksum")));
+        }
+        Ok((span, Some(record)))
     }
 }

@@ -5,13 +5,14 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Buf;
 
 use super::recovery::DAMAGED_EXTENSION;
-use super::segment::{Chunk, Flaw, Segment, find_flaws, header};
+use super::segment::{Chunk, Flaw, Reader, Segment, find_flaws, header};
 use crate::storage::{corrupt, sync_path};
-use crate::{Extent, Record, Retention, ShardId};
+use crate::{Extent, ProducerTable, Record, Retention, ShardId};
 
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// A segment is closed at this part of the retention, which bounds how long expired records stay.
@@ -33,6 +34,9 @@ pub(crate) struct StoredShard {
     /// Version 0.5.0 ignores and drops it.
     #[prost(uint64, tag = "6")]
     pub(super) committed: u64,
+    /// Encoded. Only format 2 has it.
+    #[prost(bytes = "vec", optional, tag = "7")]
+    pub(super) producers: Option<Vec<u8>>,
 }
 
 /// The first record of a leader epoch.
@@ -52,40 +56,31 @@ pub(super) struct ShardLog {
     /// Including what the running checkpoint writes.
     pub(super) segments: Vec<Segment>,
     pub(super) epochs: Vec<EpochStart>,
-    /// The last records: those that no finished checkpoint has written.
-    memory: VecDeque<Record>,
+    /// The records that no finished checkpoint has written, each with its first offset.
+    memory: VecDeque<(u64, Record)>,
+    /// Shared with the running checkpoint until it changes.
+    pub(super) producers: Option<Arc<ProducerTable>>,
     bytes: u64,
     pub(super) committed: u64,
     /// In order.
     flaws: Vec<Flaw>,
 }
 
-impl From<StoredShard> for ShardLog {
-    fn from(
-        StoredShard {
-            id,
-            start,
-            end,
-            segments,
-            epochs,
-            committed,
-        }: StoredShard,
-    ) -> ShardLog {
+impl ShardLog {
+    pub(super) fn load(stored: StoredShard) -> io::Result<ShardLog> {
+        let producers = stored.producers.as_deref().map(ProducerTable::decode);
         let mut log = ShardLog {
-            id,
-            start,
-            end,
-            segments,
-            epochs,
-            committed,
-            ..ShardLog::default()
+            end: stored.end,
+            segments: stored.segments,
+            epochs: stored.epochs,
+            committed: stored.committed,
+            producers: producers.transpose()?.map(Arc::new),
+            ..ShardLog::empty(stored.id, stored.start)
         };
         log.recount();
-        log
+        Ok(log)
     }
-}
 
-impl ShardLog {
     pub(super) fn empty(id: ShardId, start: u64) -> ShardLog {
         ShardLog {
             id,
@@ -95,6 +90,7 @@ impl ShardLog {
         }
     }
 
+    /// Without the producers, which the checkpoint encodes on its own thread.
     pub(super) fn stored(&self) -> StoredShard {
         StoredShard {
             id: self.id,
@@ -103,6 +99,7 @@ impl ShardLog {
             segments: self.segments.clone(),
             epochs: self.epochs.clone(),
             committed: self.committed,
+            producers: None,
         }
     }
 
@@ -118,7 +115,7 @@ impl ShardLog {
     }
 
     pub(super) fn memory_start(&self) -> u64 {
-        self.end - self.memory.len() as u64
+        self.memory.front().map_or(self.end, |(offset, _)| *offset)
     }
 
     fn segments_end(&self) -> u64 {
@@ -127,8 +124,41 @@ impl ShardLog {
             .map_or(self.start, |segment| segment.end)
     }
 
+    /// How many records in memory end at or before `offset`.
+    fn memory_before(&self, offset: u64) -> usize {
+        let begun = self.memory.partition_point(|(first, _)| *first <= offset);
+        begun.saturating_sub(usize::from(offset < self.end))
+    }
+
     fn memory_from(&self, offset: u64) -> impl Iterator<Item = &Record> {
-        self.memory.range((offset - self.memory_start()) as usize..)
+        self.memory
+            .range(self.memory_before(offset)..)
+            .map(|(_, record)| record)
+    }
+
+    pub(super) fn last_time_ms(&self) -> u64 {
+        let stored = self.segments.last().map_or(0, |last| last.last_ms);
+        self.memory.back().map_or(stored, |(_, last)| last.time_ms)
+    }
+
+    pub(super) fn seek(&self, reader: &Reader, from: u64, time_ms: u64) -> u64 {
+        let mut later = self
+            .segments
+            .iter()
+            .skip_while(|segment| segment.end <= from);
+        if let Some(segment) = later.find(|segment| segment.highest_ms() >= time_ms) {
+            return reader.seek(segment, time_ms);
+        }
+        let mut newest = self.memory.range(self.memory_before(from)..);
+        newest
+            .find(|(_, record)| record.lookup_ms() >= time_ms)
+            .map_or(self.end, |(offset, _)| *offset)
+    }
+
+    fn note_producer(&mut self, record: &Record) {
+        if record.is_batch {
+            Arc::make_mut(self.producers.get_or_insert_default()).record(record, self.committed);
+        }
     }
 
     fn recount(&mut self) {
@@ -245,6 +275,17 @@ impl ShardLog {
         if self.damaged_ranges().any(|range| range.contains(&offset)) {
             return Err(corrupt("the rewritten records are unreadable too"));
         }
+        // The records of lost batches of the write-ahead log are seen for the first time.
+        let index = self
+            .segments
+            .partition_point(|segment| segment.end <= offset);
+        for record in records
+            .iter()
+            .filter(|_| chunk.segment.first_checksum.is_none())
+        {
+            self.segments[index].note_times(record);
+            self.note_producer(record);
+        }
         Ok(())
     }
 
@@ -278,14 +319,18 @@ impl ShardLog {
                 offset: self.end,
             });
         }
-        self.end += 1;
+        self.note_producer(&record);
         self.bytes += record.bytes();
-        self.memory.push_back(record);
+        let offset = self.end;
+        self.end += record.span();
+        self.memory.push_back((offset, record));
     }
 
     pub(super) fn truncate(&mut self, end: u64) -> Vec<Segment> {
-        self.memory
-            .truncate(end.saturating_sub(self.memory_start()) as usize);
+        self.memory.truncate(self.memory_before(end));
+        if let Some(producers) = &mut self.producers {
+            Arc::make_mut(producers).truncate(end);
+        }
         self.end = end;
         self.committed = self.committed.min(end);
         self.clip_flaws();
@@ -302,8 +347,7 @@ impl ShardLog {
     }
 
     pub(super) fn trim(&mut self, start: u64) -> Vec<Segment> {
-        self.memory
-            .drain(..start.saturating_sub(self.memory_start()) as usize);
+        self.memory.drain(..self.memory_before(start));
         self.start = start;
         self.clip_flaws();
         // Otherwise its expired records would take their space for as long as it grows.
@@ -333,7 +377,7 @@ impl ShardLog {
         if retention.oldest_ms == Retention::END_OF_TIME_MS {
             return Some(retention.keep_from.min(self.end)).filter(|start| *start > self.start);
         }
-        let newest_ms = self.memory.back().map_or(0, |record| record.time_ms);
+        let newest_ms = self.last_time_ms();
         if let Some(last) = self.segments.last_mut() {
             let newest_ms = newest_ms.max(last.last_ms);
             last.is_closed |= last.bytes > retention.bytes_max / SEGMENTS_PER_RETENTION
@@ -344,9 +388,10 @@ impl ShardLog {
             .segments
             .iter()
             .map(|segment| (segment.end, segment.last_ms, segment.bytes));
-        let records = (self.segments_end() + 1..)
-            .zip(self.memory_from(self.segments_end()))
-            .map(|(end, record)| (end, record.time_ms, record.bytes()));
+        let records = self
+            .memory
+            .range(self.memory_before(self.segments_end())..)
+            .map(|(offset, record)| (offset + record.span(), record.time_ms, record.bytes()));
         let mut newer_bytes = self.bytes;
         let mut start = None;
         for (end, time_ms, bytes) in segments
@@ -388,7 +433,7 @@ impl ShardLog {
         segment.end = self.end;
         for record in &records {
             segment.bytes += record.bytes();
-            segment.last_ms = segment.last_ms.max(record.time_ms);
+            segment.note_times(record);
         }
         Some(Chunk {
             shard: self.id,
@@ -399,8 +444,7 @@ impl ShardLog {
 
     /// After a checkpoint, forgets the records that it has written.
     pub(super) fn release_memory(&mut self) {
-        self.memory
-            .drain(..(self.segments_end() - self.memory_start()) as usize);
+        self.memory.drain(..self.memory_before(self.segments_end()));
         self.memory.shrink_to_fit();
     }
 }

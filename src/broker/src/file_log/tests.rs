@@ -4,7 +4,7 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use super::*;
-use crate::conformance;
+use crate::{Appended, NewBatch, Sequence, conformance};
 
 const ONE: ShardId = ShardId {
     group: 1,
@@ -338,4 +338,74 @@ fn segment_of_another_shard_is_not_served() {
         log.repair(ONE, offset, records).unwrap();
     }
     assert_eq!(log.read(ONE, 0, 1_000).unwrap(), own);
+}
+
+/// Batches of ten offsets from one producer.
+fn batches(texts: &[&str]) -> Vec<Record> {
+    let batch = |(offset, text)| {
+        let batch = NewBatch::opaque(text, 10).sequence(Sequence::new(7, offset));
+        batch.into_record(5, 1, Appended { offset, time_ms: 1 })
+    };
+    (0..).step_by(10).zip(texts).map(batch).collect()
+}
+
+#[test]
+fn repair_of_a_lost_write_completes_the_table_of_producers() {
+    let (_kept, directory) = written(&[]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let records = batches(&["first", "second", "third"]);
+    for batch in records.chunks(1) {
+        log.append(ONE, batch).unwrap();
+        log.sync().unwrap();
+    }
+    let complete = log.producers(ONE);
+    edit(&log.path.join("wal-0"), "second", |rest| rest[0] ^= 1);
+    log = FileLog::open(&directory).unwrap();
+    assert_eq!(log.damaged_ranges(ONE).pop(), Some(10..20));
+    assert_ne!(log.producers(ONE), complete);
+    log.repair(ONE, 10, &records[1..2]).unwrap();
+    log.sync().unwrap();
+    assert_eq!(FileLog::open(&directory).unwrap().producers(ONE), complete);
+}
+
+#[test]
+fn batch_is_repaired_whichever_of_its_bytes_is_wrong() {
+    let (_kept, directory) = written(&[]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let records = batches(&["first", "second", "third"]);
+    log.append(ONE, &records).unwrap();
+    log.sync().unwrap();
+    log = FileLog::open(&directory).unwrap();
+    let path = log.shards[&ONE].segments[0].path(&log.path, ONE);
+    for position in bytes_of(&records[..1])..bytes_of(&records[..2]) {
+        edit(&path, "", |all| all[position as usize] ^= 0x82);
+        assert_eq!(
+            log.read(ONE, 15, 1).unwrap_err().kind(),
+            ErrorKind::InvalidData
+        );
+        log.repair(ONE, 10, &records[1..2]).unwrap();
+        assert_eq!(log.read(ONE, 0, 1_000).unwrap(), records);
+        assert_eq!(log.damaged_ranges(ONE), []);
+    }
+}
+
+#[test]
+fn seek_ends_near_the_first_late_record_although_times_decrease() {
+    const RECORDS: u64 = 4_000;
+    let time_at = |offset: u64| 10 * offset + offset * 7_919 % 500;
+    let (_kept, directory) = written(&[]);
+    let mut log = FileLog::open(&directory).unwrap();
+    for offset in 0..RECORDS {
+        log.append(ONE, &[Record::new(5, time_at(offset), vec![0; 1_000])])
+            .unwrap();
+    }
+    log.sync().unwrap();
+    log = FileLog::open(&directory).unwrap();
+    log.read(ONE, RECORDS - 1, 1).unwrap();
+    for time_ms in (0..11 * RECORDS).step_by(97) {
+        let first = (0..RECORDS)
+            .find(|offset| time_at(*offset) >= time_ms)
+            .unwrap_or(RECORDS);
+        assert!((first.saturating_sub(64)..=first).contains(&log.seek(ONE, 0, time_ms).unwrap()));
+    }
 }

@@ -20,7 +20,7 @@ use prost::Message;
 use super::gaps::Anchor;
 use super::sectors::salvage;
 use crate::storage::{corrupt, is_full, sync_path};
-use crate::{Record, ShardId, SyncJob};
+use crate::{ProducerTable, Record, ShardId, SyncJob};
 
 const MARK_BYTES: usize = size_of::<u64>();
 /// What precedes the part of a batch that its checksum covers.
@@ -53,12 +53,16 @@ const TRIM: u8 = 3;
 const RESET: u8 = 4;
 /// Ends a generation.
 const LAST: u8 = 5;
+/// Version 0.5.0 refuses a log with one of these.
+const APPEND_BATCH: u8 = 6;
+const PRODUCERS: u8 = 7;
 
 pub(super) enum Change {
     Append(Record),
     Truncate(u64),
     Trim(u64),
     Reset(u64),
+    Producers(Arc<ProducerTable>),
 }
 
 pub(super) struct Wal {
@@ -176,7 +180,13 @@ impl Wal {
     }
 
     pub(super) fn push(&mut self, shard: ShardId, change: &Change) {
+        let mut table = Vec::new();
         let (kind, number) = match change {
+            Change::Producers(producers) => {
+                table = producers.encode();
+                (PRODUCERS, table.len() as u64)
+            }
+            Change::Append(record) if record.is_batch => (APPEND_BATCH, record.epoch),
             Change::Append(record) => (APPEND, record.epoch),
             Change::Truncate(end) => (TRUNCATE, *end),
             Change::Trim(start) => (TRIM, *start),
@@ -185,6 +195,7 @@ impl Wal {
         self.batch.put_u8(kind);
         encode_shard(&mut self.batch, shard);
         self.batch.put_u64(number);
+        self.batch.put_slice(&table);
         if let Change::Append(record) = change {
             self.batch.put_u64(record.time_ms);
             self.batch.put_u32(record.value.len() as u32);
@@ -395,14 +406,16 @@ fn decode(mut bytes: Bytes) -> Option<Replayed> {
         let shard = decode_shard(&mut bytes)?;
         let number = bytes.try_get_u64().ok()?;
         let change = match kind {
-            APPEND => {
+            APPEND | APPEND_BATCH => {
                 let time_ms = bytes.try_get_u64().ok()?;
                 let length = bytes.try_get_u32().ok()? as usize;
-                Change::Append(Record::new(
-                    number,
-                    time_ms,
-                    (length <= bytes.len()).then(|| bytes.split_to(length))?,
-                ))
+                let value = (length <= bytes.len()).then(|| bytes.split_to(length))?;
+                Change::Append(Record::new(number, time_ms, value).batch(kind == APPEND_BATCH))
+            }
+            PRODUCERS => {
+                let table = ProducerTable::decode(bytes.get(..number as usize)?).ok()?;
+                bytes.advance(number as usize);
+                Change::Producers(table.into())
             }
             TRUNCATE => Change::Truncate(number),
             TRIM => Change::Trim(number),

@@ -14,13 +14,16 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
+use super::appends::Reply;
 use super::calls::{Call, Calls};
 use super::journal::Journal;
+use super::machines::{self, Binding};
 use super::metrics::Meters;
 use super::peers::{self, Outlet, Upstreams};
 use super::tls::Identity;
 use crate::core::{Core, Event, Lane, Link, Read, Reader, Report};
-use crate::{Error, ShardId, clock};
+use crate::state_machine::Waiter;
+use crate::{Appended, Error, ShardId, clock};
 
 /// Reports about single shards that are in flight. They share a connection with the heartbeats.
 const REPORTS_MAX: usize = 64;
@@ -40,7 +43,9 @@ pub(super) struct State {
     /// Of the last layout that was applied.
     pub(super) revision: u64,
     /// By ticket.
-    pub(super) appends: HashMap<u64, oneshot::Sender<Result<u64, Error>>>,
+    pub(super) appends: HashMap<u64, Reply>,
+    /// The requests that the state machines have yet to take.
+    pub(super) waiters: HashMap<ShardId, Vec<Waiter>>,
     /// Dropping one wakes the readers that wait at the end of its shard.
     pub(super) readers: HashMap<ShardId, watch::Sender<()>>,
     pub(super) outlets: BTreeMap<(Link, Lane), Outlet>,
@@ -65,7 +70,7 @@ pub(super) struct Driver {
     pub(super) identity: Option<Identity>,
     calls: Calls,
     /// The caller's runtime, which has the connections to the center.
-    outside: tokio::runtime::Handle,
+    pub(super) outside: tokio::runtime::Handle,
     report_permits: Arc<Semaphore>,
     copy_permits: Arc<Semaphore>,
     check_permits: Arc<Semaphore>,
@@ -79,6 +84,7 @@ pub(super) struct Inputs {
     pub(super) calls: Vec<mpsc::Receiver<Call>>,
     pub(super) connections: mpsc::Receiver<std::net::TcpStream>,
     pub(super) stop: oneshot::Receiver<Infallible>,
+    pub(super) machines: Vec<Binding>,
 }
 
 impl Driver {
@@ -96,6 +102,7 @@ impl Driver {
             reference,
             revision: 0,
             appends: HashMap::new(),
+            waiters: HashMap::new(),
             readers: HashMap::new(),
             outlets: BTreeMap::new(),
             synced: Instant::now(),
@@ -137,7 +144,7 @@ impl Driver {
                 tasks.spawn(Arc::clone(&driver).serve_calls(calls, closing.clone()));
             }
             drop(closing);
-            tasks.spawn(Arc::clone(&driver).apply_layouts());
+            tasks.spawn(Arc::clone(&driver).apply_layouts(inputs.machines));
             tasks.spawn(Arc::clone(&driver).sync());
             tasks.spawn(Arc::clone(&driver).tick());
             tasks.spawn(peers::serve(Arc::clone(&driver), inputs.connections));
@@ -180,12 +187,11 @@ impl Driver {
         let events = (state.revision > 0).then(|| state.core.take_events());
         for event in events.into_iter().flatten() {
             match event {
-                Event::Appended(ticket, result) => drop(
-                    state
-                        .appends
-                        .remove(&ticket)
-                        .map(|reply| reply.send(result)),
-                ),
+                // The caller of a plain append takes only the offset.
+                Event::Appended(ticket, result) => {
+                    state.answer(ticket, result.map(|offset| Appended { offset, time_ms: 0 }))
+                }
+                Event::BatchAppended(ticket, appended) => state.answer(ticket, Ok(appended)),
                 Event::Advanced(shard) => drop(state.readers.remove(&shard)),
                 Event::Report(report) => {
                     drop(state.jobs.spawn_on(self.send(report), &self.outside))
@@ -282,7 +288,8 @@ impl Driver {
         }
     }
 
-    async fn apply_layouts(self: Arc<Self>) {
+    async fn apply_layouts(self: Arc<Self>, bindings: Vec<Binding>) {
+        let mut machines = machines::Tasks::new(bindings);
         let mut view = self.view.clone();
         let mut upstreams = Upstreams::default();
         while view.changed().await.is_ok() {
@@ -300,6 +307,7 @@ impl Driver {
                 state.config_version = layout.config_version();
                 state.core.leaders()
             });
+            machines.update(&self, &layout);
             self.with(|state| state.journal.forget_deleted(&layout));
             upstreams.update(&self, &layout, &leaders);
             sleep((LAYOUT_PAUSE_FACTOR * began.elapsed()).min(LAYOUT_PAUSE_MAX)).await;
@@ -340,7 +348,8 @@ impl Driver {
                     .min(SECOND);
                 let now_ms = time.as_millis() as u64;
                 state.reference.lock().tick(now_ms);
-                state.core.set_wall_clock(clock::unix_ms());
+                let center_ms = state.reference.lock().times();
+                state.core.set_clocks(clock::unix_ms(), center_ms);
                 let pause_ms = state.core.tick(now_ms);
                 if !state.lease.holds() {
                     state.readers.clear();

@@ -114,6 +114,7 @@ impl Broker {
             calls: calls_rx,
             connections: connections_rx,
             stop: stop_rx,
+            machines: options.machines,
         };
         std::thread::Builder::new()
             .name("broker".to_owned())
@@ -133,6 +134,7 @@ impl Broker {
             center,
             cluster: session.cluster(),
             tables: Default::default(),
+            cluster_view: Default::default(),
             leaders: Default::default(),
         }));
 

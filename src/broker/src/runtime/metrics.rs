@@ -63,7 +63,7 @@ impl Histogram {
 }
 
 impl Meters {
-    pub(super) fn note_append(&mut self, result: &Result<u64, Error>, time: Duration) {
+    pub(super) fn note_append<T>(&mut self, result: &Result<T, Error>, time: Duration) {
         let [acknowledged, overloaded, not_leader, refused, unknown] = &mut self.outcomes;
         *match result {
             Ok(_) => {

@@ -1,12 +1,15 @@
 //! The broker on tokio. One thread of its own runs the core, the log and the replication, so that a log that blocks
 //! delays neither the heartbeats nor the caller's tasks.
 
+mod appends;
 mod calls;
+mod cluster;
 mod connections;
 mod driver;
 mod journal;
 mod lifecycle;
 mod limits;
+mod machines;
 mod metrics;
 pub(crate) mod options;
 mod peers;
@@ -29,6 +32,7 @@ use placement_client::cluster::{
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
+pub use appends::Appender;
 pub use options::Options;
 pub use shutdown::{Exit, Running};
 
@@ -59,6 +63,7 @@ struct Handle {
     session: Weak<Session>,
     center: Client,
     cluster: ClusterName,
+    cluster_view: OnceLock<ClusterView>,
     tables: OnceLock<LeaderTables>,
     leaders: Mutex<HashMap<u32, Leaders>>,
 }

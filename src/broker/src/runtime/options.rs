@@ -7,6 +7,9 @@ use std::time::Duration;
 use placement_client::broker::Registration;
 use placement_client::cluster::Resources;
 
+use super::machines::Binding;
+use crate::StateMachine;
+
 pub(super) const LAG: Duration = Duration::from_secs(10);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -25,6 +28,7 @@ pub struct Options {
     pub(super) lag: Option<Duration>,
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
+    pub(super) machines: Vec<Binding>,
     /// `None` ignores fleet commands.
     pub(super) on_broadcast: Option<OnBroadcast>,
 }
@@ -42,6 +46,7 @@ impl Options {
             lag: None,
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
+            machines: Vec::new(),
             on_broadcast: Some(Arc::new(|_, _, _| {
                 Err("declined: the broker handles no broadcasts".to_owned())
             })),
@@ -91,6 +96,21 @@ impl Options {
     /// they lead, and after a crash of all of them, an administrator has to recover the shards.
     pub fn not_durable(mut self) -> Options {
         self.is_durable = false;
+        self
+    }
+
+    /// Runs a state machine from `new` on each replica of the groups whose name `matches`, which must not block. The
+    /// first call that matches counts, and all brokers need the same. Snapshots delete the records of such a group,
+    /// whatever its retention. Elastic groups get none.
+    pub fn state_machine<M: StateMachine>(
+        mut self,
+        matches: impl Fn(&str) -> bool + Send + Sync + 'static,
+        new: impl Fn() -> M + Send + Sync + 'static,
+    ) -> Options {
+        self.machines.push(Binding {
+            matches: Arc::new(matches),
+            factory: Arc::new(move || Box::new(new())),
+        });
         self
     }
 

@@ -1,23 +1,23 @@
-//! Appends and reads, on their way between the builder's tasks and the driver.
+//! The queues between the builder's tasks and the driver, and the reads.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Broker;
-use super::calls::{Call, Calls, stopped};
+use super::calls::{Call, Calls};
 use super::driver::State;
-use crate::core::{Read, append_bytes};
-use crate::{APPEND_BYTES_MAX, Batch, Error, ShardId, clock};
+use crate::core::Read;
+use crate::storage::{end_of, numbered};
+use crate::{APPEND_BYTES_MAX, Batch, Error, ShardId, StoredBatch};
 
 /// Of the appends that the driver has yet to see. They pile up only while the log blocks.
 const QUEUED_BYTES_MAX: usize = 4 * APPEND_BYTES_MAX;
-/// A refusal for overload takes at least this long, so that a client that retries at once does not spin.
-const REFUSAL_TIME: Duration = Duration::from_millis(500);
+/// A lookup by time reads this much at a time.
+const LOOKUP_BYTES: usize = 128 << 10;
 /// The reads of clients that wait for the disk at a time.
 const DISK_READS_MAX: usize = 2;
 /// For this long after a sync, each of them is followed by a pause of its own length, which leaves room for syncs.
@@ -28,7 +28,7 @@ const PAUSE_MIN: Duration = Duration::from_micros(300);
 pub(super) struct Requests {
     pub(super) appends: Calls,
     pub(super) reads: Calls,
-    queued_bytes: Arc<Semaphore>,
+    pub(super) queued_bytes: Arc<Semaphore>,
     disk_reads: Arc<Semaphore>,
     /// A builder may poll its requests on threads without one.
     pub(super) runtime: tokio::runtime::Handle,
@@ -57,44 +57,49 @@ impl Requests {
         limited.await.ok()
     }
 
-    async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
-        let bytes = append_bytes(&values).min(APPEND_BYTES_MAX as u64) as u32;
-        // An append that waited here could be overtaken.
-        let room = Arc::clone(&self.queued_bytes)
-            .try_acquire_many_owned(bytes)
-            .map_err(|_| Error::overloaded())?;
-        let (reply, result) = oneshot::channel();
-        let append = move |state: &mut State| {
-            drop(room);
-            if state.is_closing {
-                return drop(reply.send(Err(Error::NotLeader(None))));
+    async fn offset_at(&self, shard: ShardId, time_ms: u64) -> Result<u64, Error> {
+        let mut from = 0;
+        loop {
+            let seek =
+                move |state: &mut State| state.core.seek(shard, from, time_ms, state.lease.holds());
+            let rest = self.reads.ask(seek).await??;
+            if rest.is_empty() {
+                return Ok(rest.end);
             }
-            let time_ms = state.reference.lock().latest(clock::unix_ms());
-            match state
-                .core
-                .append(shard, values, time_ms, state.lease.holds())
+            let records = match self.read(shard, rest.start, LOOKUP_BYTES).await {
+                // They have just expired.
+                Err(Error::OutOfRange(_)) => continue,
+                result => result?.records,
+            };
+            if let Some((found, _)) =
+                numbered(rest.start, &records).find(|(_, record)| record.lookup_ms() >= time_ms)
             {
-                Ok(ticket) => drop(state.appends.insert(ticket, reply)),
-                Err(error) => drop(reply.send(Err(error))),
+                return Ok(found.start);
             }
-        };
-        self.appends.send(append).await?;
-        result
-            .await
-            .unwrap_or_else(|_| Err(Error::unknown("the broker has stopped")))
+            from = end_of(rest.start, &records);
+            if from >= rest.end {
+                return Ok(from);
+            }
+        }
     }
 
+    /// The records as the log has them.
     async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
         enum Start {
             Done(Result<Batch, Error>),
             OnDisk { read: Read, synced: Instant },
         }
+        let bytes = bytes.min(APPEND_BYTES_MAX);
         let start = move |state: &mut State| match state.core.start_read(shard, offset, bytes) {
             Some(read) => Start::OnDisk {
                 read,
                 synced: state.synced,
             },
-            None => Start::Done(state.core.read(shard, offset, bytes, state.lease.holds())),
+            None => Start::Done(
+                state
+                    .core
+                    .read_stored(shard, offset, bytes, state.lease.holds()),
+            ),
         };
         let (read, is_writing) = match self.reads.ask(start).await? {
             Start::Done(result) => return result,
@@ -110,7 +115,9 @@ impl Requests {
             }
             drop(permit);
         });
-        let fetched = fetched.await.map_err(|_| stopped())?;
+        let fetched = fetched
+            .await
+            .map_err(|_| Error::unavailable("the read has panicked, or the broker has stopped"))?;
         self.reads
             .ask(move |state| state.core.read_fetched(fetched, bytes, state.lease.holds()))
             .await?
@@ -118,35 +125,28 @@ impl Requests {
 }
 
 impl Broker {
-    /// Appends records, and returns the offset of the first one once all in-sync replicas have synced them. Concurrent
-    /// calls share messages and syncs. Dropping the future abandons the reply, not the records.
-    ///
-    /// While the replicas are behind, it waits for about two seconds, and is then [`Error::Unavailable`]. A later
-    /// append that is in flight at the same time can still succeed.
-    pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
-        let began = Instant::now();
-        let result = self.0.requests.append(shard, values).await;
-        self.0.meters.lock().note_append(&result, began.elapsed());
-        if result
-            .as_ref()
-            .is_err_and(|error| *error == Error::overloaded())
-        {
-            let rest = REFUSAL_TIME.saturating_sub(began.elapsed());
-            self.0
-                .requests
-                .within(rest, std::future::pending::<()>())
-                .await;
-        }
-        self.with_leader(shard, result).await
+    /// Reads up to about `bytes` of committed records, one for each offset, and at least one unless `offset` is their
+    /// end. It stops before an opaque batch, and is [`Error::Invalid`] within one. Only the leader reads. Cancel-safe.
+    pub async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
+        let read = self.0.requests.read(shard, offset, bytes).await;
+        self.with_leader(shard, read).await?.unpack(offset, bytes)
     }
 
-    /// Reads up to about `bytes` of committed records, and at least one unless `offset` is their end. Only the leader
-    /// reads.
-    pub async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
-        let read = self
-            .0
-            .requests
-            .read(shard, offset, bytes.min(APPEND_BYTES_MAX));
-        self.with_leader(shard, read.await).await
+    /// Like [`Broker::read`], in whole batches. The first one may begin before `offset`.
+    pub async fn read_batches(
+        &self,
+        shard: ShardId,
+        offset: u64,
+        bytes: usize,
+    ) -> Result<Batch<StoredBatch>, Error> {
+        let read = self.0.requests.read(shard, offset, bytes).await;
+        Ok(self.with_leader(shard, read).await?.into_batches(offset))
+    }
+
+    /// The offset of the first committed record or batch with at least this Unix time, or else their end. A batch's
+    /// [timestamp](crate::NewBatch::timestamp) counts in place of the leader's time. It fails like a read.
+    pub async fn offset_at(&self, shard: ShardId, time_ms: u64) -> Result<u64, Error> {
+        let found = self.0.requests.offset_at(shard, time_ms).await;
+        self.with_leader(shard, found).await
     }
 }

@@ -91,6 +91,7 @@ impl Broker {
 impl Running {
     /// Runs your protocol's server as a task. It should end once the broker is [stopping](Broker::stopping), and gets
     /// five seconds for that before the log closes. Its output is dropped, and the broker goes on if it ends early.
+    /// If it panics, the broker stops with an error, so that others take over.
     pub fn with_server(
         mut self,
         server: impl IntoFuture<Output: 'static, IntoFuture: Send + 'static>,
@@ -133,6 +134,7 @@ impl Running {
         let exit = tokio::select! {
             reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
             ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
+            panic = panicked(&mut self.servers) => Err(Error::cannot("serve clients")(panic)),
             exit = hand_over(&self.session, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
         };
         let finishing = async {
@@ -167,6 +169,15 @@ impl Running {
         let is_stopped = stops.next().now_or_never().is_some();
         Ok(if is_stopped { Exit::Stop } else { exit })
     }
+}
+
+async fn panicked(servers: &mut JoinSet<()>) -> tokio::task::JoinError {
+    while let Some(ended) = servers.join_next().await {
+        if let Err(panic) = ended {
+            return panic;
+        }
+    }
+    std::future::pending().await
 }
 
 async fn hand_over(

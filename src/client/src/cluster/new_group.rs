@@ -32,6 +32,11 @@ impl NewGroup {
         }
     }
 
+    /// The name that it was given.
+    pub fn name(&self) -> &str {
+        &self.request.name
+    }
+
     /// Sets the policy. Fields that are 0 use the defaults: three replicas, and a majority as the minimum ISR.
     pub fn policy(mut self, policy: Policy) -> NewGroup {
         self.request.policy = Some(policy);

@@ -42,7 +42,9 @@ impl Authenticator for AuthService {
             // Not all of these requests are proposed by this member.
             let is_administration = matches!(
                 rule,
-                Rule::Root | Rule::Cluster(ClusterAccess::Admin | ClusterAccess::Broker)
+                Rule::Root
+                    | Rule::CreateGroup
+                    | Rule::Cluster(ClusterAccess::Admin | ClusterAccess::Broker)
             );
             if is_administration && headers.contains_key(fence::SHARD_METADATA) {
                 return Err(fence::NOT_FOR_ADMINISTRATION);
@@ -122,8 +124,10 @@ impl AuthService {
         };
         let can_use_local_state = || {
             self.is_member()
-                && (!matches!(rule, Rule::Root | Rule::Cluster(ClusterAccess::Admin))
-                    || self.is_isolated(since))
+                && (!matches!(
+                    rule,
+                    Rule::Root | Rule::CreateGroup | Rule::Cluster(ClusterAccess::Admin)
+                ) || self.is_isolated(since))
         };
         if can_use_local_state() {
             return Ok(());

@@ -115,8 +115,8 @@ impl Raft {
         }
         let user = state.identify(caller.and_then(|caller| caller.author.as_ref()))?;
         let cluster = caller.and_then(|caller| caller.cluster.lock().clone());
-        Ok(match (rule, cluster) {
-            (Rule::Cluster(needed), Some(cluster)) => state.access(user, &cluster) >= needed,
+        Ok(match (rule.needed_by(user), cluster) {
+            (Some(needed), Some(cluster)) => state.access(user, &cluster) >= needed,
             _ => rule.admits(user),
         })
     }

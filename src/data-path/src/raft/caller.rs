@@ -87,10 +87,13 @@ impl Caller {
             return Ok(());
         };
         let cluster = format!("{kind}:{name}");
-        let needed = match caller.rule {
-            Rule::Cluster(needed) => needed,
-            Rule::Public | Rule::User | Rule::Root => ClusterAccess::Read,
-        };
+        let state = caller.auth.state();
+        let user = state
+            .as_ref()
+            .and_then(|state| state.identify(caller.author.as_ref()).ok());
+        let needed = user.map_or(ClusterAccess::Admin, |user| {
+            caller.rule.needed_by(user).unwrap_or(ClusterAccess::Read)
+        });
         if caller.access(&cluster)? < needed {
             let user = Caller::user().unwrap_or_default();
             let needed = access_name(needed);

@@ -89,6 +89,9 @@ impl Groups<'_> {
             if has_options {
                 self.store.require(Feature::SCHEDULING).await?;
             }
+            if origin != Origin::Empty {
+                self.store.authorize_takeover(group.cluster)?;
+            }
             match origin {
                 Origin::Empty => self.create_empty(group).await,
                 Origin::Adopted(source) => self.adopt(group, source).await,

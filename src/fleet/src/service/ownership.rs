@@ -5,7 +5,7 @@ use super::names::full_name;
 use super::store::Store;
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
-use scheduler::entity::{Liveness, NodeKey};
+use scheduler::entity::{ClusterId, Liveness, NodeKey};
 use scheduler::{Session, State};
 use state::auth::ClusterAccess;
 
@@ -48,6 +48,19 @@ impl Store<'_> {
                 self.check_user(state, key)
             }
         })
+    }
+
+    /// Checks that the caller may give the brokers' existing data to a new group.
+    pub(super) fn authorize_takeover(self, cluster: ClusterId) -> Result<()> {
+        let name = self
+            .local()
+            .read(|state| state.cluster(cluster).map(full_name));
+        if Caller::current_access(&name.unwrap_or_default())? < ClusterAccess::Admin {
+            return Err(ServiceError::Denied(
+                "adopting or recovering data needs admin access".to_owned(),
+            ));
+        }
+        Ok(())
     }
 
     fn check_user(self, state: &State, key: NodeKey) -> Result<()> {

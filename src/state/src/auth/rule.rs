@@ -5,6 +5,8 @@ use protocol::placement::internal::v1::{ClusterAccess as Stored, ClusterGrant};
 
 /// The role that may run brokers in every open cluster.
 const BROKER: &str = "broker";
+/// The role that may create groups wherever its user may run brokers.
+const CREATE_GROUPS: &str = "create-groups";
 
 /// What a user may do in a cluster of brokers. Each level includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,20 +61,31 @@ pub enum Rule {
     User,
     /// Users with this access to the cluster that the request names.
     Cluster(ClusterAccess),
+    /// Like `admin` access, and also `broker` access with the role `create-groups`.
+    CreateGroup,
     /// Users with the role `root`.
     Root,
 }
 
 impl Rule {
+    /// The access that `user` needs to the cluster that the request names.
+    pub fn needed_by(self, user: &User) -> Option<ClusterAccess> {
+        match self {
+            Rule::Public | Rule::User | Rule::Root => None,
+            Rule::Cluster(needed) => Some(needed),
+            Rule::CreateGroup if user.has_role(CREATE_GROUPS) => Some(ClusterAccess::Broker),
+            Rule::CreateGroup => Some(ClusterAccess::Admin),
+        }
+    }
+
     /// Whether the rule admits `user`, as far as that is known before the request names its cluster.
     pub fn admits(self, user: &User) -> bool {
-        match self {
-            Rule::Public | Rule::User => true,
-            Rule::Cluster(needed) => {
+        match self.needed_by(user) {
+            Some(needed) => {
                 user.access_to(None, false) >= needed
                     || user.grants().any(|(_, granted)| granted >= needed)
             }
-            Rule::Root => user.is_root(),
+            None => self != Rule::Root || user.is_root(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What clients have seen, and what the disks must therefore have.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 
@@ -14,6 +14,7 @@ pub(super) struct History {
     seen: BTreeMap<u32, BTreeMap<u64, Bytes>>,
     pub(super) keys: super::elastic::Keys,
     refused: HashSet<Bytes>,
+    places: HashMap<Bytes, super::elastic::Place>,
     /// Why outcomes were unknown.
     pub(super) unknown: Vec<String>,
     /// The longest that an append of each shard took to be acknowledged.
@@ -57,6 +58,13 @@ impl History {
             let value = head(&value);
             if self.refused.contains(&value) {
                 return Err(format!("{value:?} was refused, and is in shard {shard}"));
+            }
+            let place = *self.places.entry(value.clone()).or_insert((shard, offset));
+            if place != (shard, offset) {
+                return Err(format!(
+                    "{value:?} is at {place:?} and at {:?}",
+                    (shard, offset)
+                ));
             }
             self.keys.note((shard, offset), &value)?;
             let known = self
@@ -115,9 +123,9 @@ impl World {
                 return false;
             };
             while !rest.is_empty()
-                && let Ok(batch) = process.core.read(id, rest.start, 10_000, true)
+                && let Ok(batch) = process.core.read_batches(id, rest.start, 10_000, true)
             {
-                rest.start += batch.records.len() as u64;
+                rest.start = batch.records.last().expect("a batch").offsets.end;
             }
             rest.start >= self.history.end(number)
         })
@@ -167,6 +175,16 @@ impl World {
                 }
                 let platter = machine.disk.0.lock();
                 let stored = platter.durable.get(&(GROUP.0, number));
+                if let Some(stored) = stored
+                    && let Some(last) = stored.records.last().and_then(crate::Record::header)
+                    && (last.end() != stored.end()
+                        || stored.start_of(stored.start) != stored.start
+                        || platter.is_basic)
+                {
+                    return Err(format!(
+                        "broker {node} has a torn batch in shard {number}, or one that it cannot keep"
+                    ));
+                }
                 for (offset, value) in self
                     .history
                     .seen
@@ -180,8 +198,8 @@ impl World {
                         self.history.expires && stored.is_some_and(|stored| *offset < stored.start);
                     if !has_expired
                         && stored
-                            .and_then(|stored| stored.get(*offset))
-                            .map(|record| head(&record.value))
+                            .and_then(|stored| stored.value(*offset))
+                            .map(|value| head(&value))
                             .as_ref()
                             != Some(value)
                     {

@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 
 use crate::core::{Key, key};
 use crate::storage::{bytes_of, corrupt};
-use crate::{Extent, Log, ReadJob, Record, Retention, ShardId, SyncJob};
+use crate::{
+    Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, StoredBatch, SyncJob,
+};
 
 /// The last records of a shard need no disk.
 const MEMORY_RECORDS: u64 = 40;
@@ -17,16 +19,32 @@ const MEMORY_RECORDS: u64 = 40;
 #[derive(Clone, Default)]
 pub(super) struct Stored {
     pub(super) start: u64,
+    /// A batch is here once for each of its offsets.
     pub(super) records: Vec<Record>,
+    pub(super) producers: Option<Arc<ProducerTable>>,
     bytes: u64,
     committed: u64,
-    /// The offsets of the records that cannot be read.
+    /// The first offsets of the records that cannot be read.
     pub(super) flipped: BTreeSet<u64>,
     /// Those that a read has found.
     noticed: BTreeSet<u64>,
 }
 
 impl Stored {
+    pub(super) fn start_of(&self, offset: u64) -> u64 {
+        self.get(offset)
+            .and_then(Record::header)
+            .map_or(offset, |header| header.offset)
+    }
+
+    pub(super) fn value(&self, offset: u64) -> Option<bytes::Bytes> {
+        let batch = StoredBatch::of(offset, self.get(offset)?.clone());
+        batch
+            .values
+            .get((offset - batch.offsets.start) as usize)
+            .cloned()
+    }
+
     pub(super) fn end(&self) -> u64 {
         self.start + self.records.len() as u64
     }
@@ -81,6 +99,7 @@ impl Disk {
     fn fetch(&self, id: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>> {
         let mut platter = self.0.lock();
         let stored = platter.visible.get_mut(&key(id)).expect("a shard");
+        let offset = stored.start_of(offset);
         let readable = stored.flipped.range(offset..).next().unwrap_or(&u64::MAX) - offset;
         if readable == 0 {
             stored.noticed.insert(offset);
@@ -91,6 +110,8 @@ impl Disk {
         let wanted = records
             .iter()
             .take(readable.min(30) as usize)
+            .zip(offset..)
+            .filter_map(|(record, own)| (stored.start_of(own) == own).then_some(record))
             .take_while(|record| {
                 total += record.bytes();
                 total - record.bytes() < bytes as u64
@@ -154,8 +175,14 @@ impl Log for Disk {
         }
         records.iter().cloned().try_for_each(|record| {
             self.change(id, move |stored| {
-                stored.bytes += record.bytes();
-                stored.records.push(record.clone());
+                if record.is_batch {
+                    Arc::make_mut(stored.producers.get_or_insert_default())
+                        .record(&record, stored.committed);
+                }
+                stored.bytes += record.bytes() * record.span();
+                stored
+                    .records
+                    .extend(std::iter::repeat_n(record.clone(), record.span() as usize));
             })
         })
     }
@@ -163,6 +190,9 @@ impl Log for Disk {
     fn truncate(&mut self, id: ShardId, end: u64) -> io::Result<()> {
         self.change(id, move |stored| {
             stored.committed = stored.committed.min(end);
+            if let Some(table) = &mut stored.producers {
+                Arc::make_mut(table).truncate(end);
+            }
             stored.flipped.retain(|offset| *offset < end);
             stored.bytes -= bytes_of(&stored.records.split_off((end - stored.start) as usize))
         })
@@ -172,6 +202,24 @@ impl Log for Disk {
         self.change(id, move |stored| {
             *stored = Stored {
                 start,
+                ..Stored::default()
+            }
+        })
+    }
+
+    fn keeps_batches(&self) -> bool {
+        !self.0.lock().is_basic
+    }
+
+    fn producers(&self, id: ShardId) -> Option<Arc<ProducerTable>> {
+        self.0.lock().visible.get(&key(id))?.producers.clone()
+    }
+
+    fn reset_with(&mut self, id: ShardId, start: u64, producers: ProducerTable) -> io::Result<()> {
+        self.change(id, move |stored| {
+            *stored = Stored {
+                start,
+                producers: Some(producers.clone().into()),
                 ..Stored::default()
             }
         })
@@ -213,7 +261,7 @@ impl Log for Disk {
         let known = stored.noticed.intersection(&stored.flipped);
         known
             .filter(|offset| **offset >= stored.start)
-            .map(|offset| *offset..offset + 1)
+            .map(|offset| *offset..offset + stored.get(*offset).map_or(1, Record::span))
             .collect()
     }
 

@@ -20,13 +20,13 @@ impl World {
         for machine in self.machines.values() {
             machine.disk.0.lock().is_basic = is_basic;
         }
-        self.begin(
-            min_isr,
-            Some(if self.history.expires { "5s" } else { "7d" }),
-        )?;
+        self.states.is_active = !is_basic && !self.is_elastic && self.random.one_in(3);
+        let retention = if self.history.expires { "5s" } else { "7d" };
+        self.history.expires |= self.states.is_active;
+        self.begin(min_isr, Some(retention))?;
         match self.random.below(20) {
             4 | 5 => self.change_in_order()?,
-            _ if self.is_elastic => {}
+            _ if self.is_elastic || self.states.is_active => {}
             0 | 1 => self.firewall_idle_leader()?,
             2 | 3 => self.fill_disks_and_restart()?,
             _ if is_basic || self.history.expires => {}
@@ -35,6 +35,9 @@ impl World {
             9 => self.slow_one_follower()?,
             10 => self.send_large_record_slowly()?,
             _ => {}
+        }
+        if !is_basic {
+            self.start_producers()?;
         }
         self.noise = *self.random.pick(&[0, 10, 100]);
         // Each record has two copies, so one may be destroyed.
@@ -141,7 +144,7 @@ impl World {
                 let rate = if self.has_large_records {
                     "50000000"
                 } else {
-                    "2000"
+                    "15000"
                 };
                 self.configure(Some(other), scheduler::COPY_RATE, Some(rate));
                 "copy rate"
@@ -205,12 +208,27 @@ impl World {
             .expect("a shard");
         let mut nodes = Vec::from_iter(shard.isr().map(|node| node.0));
         let end = self.history.end(number);
-        if nodes.len() < 2 || end == 0 {
+        // The leader may have read its log for the last time before a surplus replica goes.
+        let wanted = self
+            .center
+            .state()
+            .group(GROUP)
+            .expect("a group")
+            .policy
+            .replicas;
+        if nodes.len() < 2 || end == 0 || shard.replicas().count() > wanted.into() {
             return;
         }
         let is_basic = self.machine(nodes[0]).disk.0.lock().is_basic;
         for _ in 0..if is_basic { 1 } else { 4 } {
             let offset = self.random.below(end);
+            let offset = nodes.iter().fold(offset, |offset, node| {
+                let platter = self.machines[node].disk.0.lock();
+                platter
+                    .visible
+                    .get(&(GROUP.0, number))
+                    .map_or(offset, |stored| stored.start_of(offset))
+            });
             if self.history.flipped.contains(&(number, offset)) {
                 continue;
             }
@@ -234,6 +252,7 @@ impl World {
         self.noise = 0;
         self.load = LOAD;
         self.cuts.clear();
+        self.upgrade_old_log();
         for machine in self.machines.values_mut() {
             machine.resumes_ms = 0;
             machine.sync_ms = 0;
@@ -261,6 +280,8 @@ impl World {
                     let end = ends.get(number as usize).copied().unwrap_or(0);
                     !world.history.expires || world.has_freed(number, end)
                 })?;
+                self.await_producers()?;
+                self.await_shards("apply", World::has_applied)?;
                 return self.check_last(usize::MAX);
             }
         }

@@ -10,6 +10,8 @@ mod elastic;
 mod episodes;
 mod faults;
 mod pressure;
+mod producers;
+mod states;
 mod world;
 
 use std::cell::Cell;
@@ -17,7 +19,7 @@ use std::cell::Cell;
 use world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mistake {
+pub(crate) enum Mistake {
     SkipsTruncation,
     AcknowledgesUnsynced,
     ReadsUncommitted,
@@ -39,10 +41,21 @@ pub(super) enum Mistake {
     ReadsInline,
     UsesOneLane,
     KeepsOutliers,
+    KeepsTruncatedBatches,
+    AcknowledgesRepeatEarly,
+    RetriesInChild,
+    AnswersSealedFirst,
+    AllowsGaps,
+    TakesForgottenForNew,
+    RestartsWithoutProducers,
+    SendsBatchesToAnyLog,
+    GoesOnAfterFailure,
+    LetsTimesDecrease,
+    TrimsBeforeSnapshotEnds,
 }
 
 thread_local! {
-    pub(super) static MISTAKE: Cell<Option<Mistake>> = const { Cell::new(None) };
+    pub(crate) static MISTAKE: Cell<Option<Mistake>> = const { Cell::new(None) };
 }
 
 type Checked = Result<(), String>;
@@ -125,10 +138,33 @@ fn every_mistake_is_found() {
         ReadsInline,
         UsesOneLane,
         KeepsOutliers,
+        KeepsTruncatedBatches,
+        AcknowledgesRepeatEarly,
+        RetriesInChild,
+        AnswersSealedFirst,
+        AllowsGaps,
+        TakesForgottenForNew,
+        RestartsWithoutProducers,
+        SendsBatchesToAnyLog,
+        GoesOnAfterFailure,
+        LetsTimesDecrease,
+        TrimsBeforeSnapshotEnds,
     ] {
-        let simulate = |seed| play(seed, matches!(mistake, SealsEarly | AppendsWhileSealing));
+        let simulate = |seed| {
+            play(
+                seed,
+                matches!(
+                    mistake,
+                    SealsEarly | AppendsWhileSealing | RetriesInChild | AnswersSealedFirst
+                ),
+            )
+        };
         MISTAKE.set(Some(mistake));
-        let found = (0..500).find_map(|seed| Some((seed, simulate(seed).err()?)));
+        let caught = |seed| {
+            std::panic::catch_unwind(|| simulate(seed))
+                .unwrap_or(Err("an invariant fails".to_owned()))
+        };
+        let found = (0..500).find_map(|seed| Some((seed, caught(seed).err()?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{mistake:?} survives"));
         println!("{mistake:?}: {:.120}", violation);
         MISTAKE.set(None);

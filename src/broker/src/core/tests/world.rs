@@ -60,6 +60,8 @@ pub(super) struct Process {
     /// By the time of their arrival.
     inbox: BTreeMap<(u64, u64), Input>,
     appends: BTreeMap<u64, Append>,
+    pub(super) batches: super::producers::Pending,
+    pub(super) appliers: BTreeMap<u32, super::states::Running>,
     /// Until when each lane is busy sending.
     lanes: BTreeMap<(Link, Lane), u64>,
 }
@@ -98,6 +100,8 @@ pub(super) struct World {
     pub(super) value_bytes: usize,
     pub(super) is_elastic: bool,
     pub(super) pressure: Pressure,
+    pub(super) producers: super::producers::Producers,
+    pub(super) states: super::states::States,
     pub(super) has_large_records: bool,
     pub(super) elastic: super::elastic::Elastic,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
@@ -124,6 +128,8 @@ impl World {
             value_bytes: 0,
             is_elastic: false,
             pressure: Pressure::default(),
+            producers: Default::default(),
+            states: Default::default(),
             has_large_records: false,
             elastic: Default::default(),
             late_reports: Vec::new(),
@@ -168,7 +174,7 @@ impl World {
         self.center.0.host.now_ms
     }
 
-    fn wall_ms(&self, node: u32) -> u64 {
+    pub(super) fn wall_ms(&self, node: u32) -> u64 {
         let wrong = self
             .wrong_clocks
             .get(&node)
@@ -219,6 +225,7 @@ impl World {
             if now.is_multiple_of(PASS_MS) {
                 self.center.pass();
             }
+            self.step_producers()?;
             self.check_electable()?;
             self.check_last_copies()?;
             if self.is_elastic && self.center.state().group(GROUP).is_some() {
@@ -264,6 +271,8 @@ impl World {
             sync: None,
             inbox: BTreeMap::new(),
             appends: BTreeMap::new(),
+            batches: Default::default(),
+            appliers: BTreeMap::new(),
         })
     }
 
@@ -282,12 +291,15 @@ impl World {
         let node = process.member.node;
         // First, so that a process that resumes serves a client before it learns what it has missed.
         self.serve_clients(process)?;
+        self.serve_batches(process)?;
         process.core.shared.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
         self.press(process)?;
         process.core.tick(now - process.started_ms);
         process.reference.tick(now - process.started_ms);
         if !mistake!(TrustsOwnClock) {
-            process.core.set_wall_clock(self.wall_ms(node));
+            process
+                .core
+                .set_clocks(self.wall_ms(node), process.reference.times());
         }
         if !self.is_cut(node, CENTER) {
             self.talk_to_center(process);
@@ -333,6 +345,12 @@ impl World {
         for event in process.core.take_events() {
             match event {
                 Event::Report(report) => self.send_report(process, report),
+                Event::BatchAppended(ticket, appended) => {
+                    self.end_batch(process, ticket, Ok(appended))?
+                }
+                Event::Appended(ticket, Err(error)) if !process.appends.contains_key(&ticket) => {
+                    self.end_batch(process, ticket, Err(error))?
+                }
                 Event::Appended(ticket, result) => {
                     let Append {
                         shard,
@@ -363,7 +381,7 @@ impl World {
                 _ => {}
             }
         }
-        Ok(())
+        self.step_states(process)
     }
 
     pub(super) fn start_read(&mut self, process: &mut Process, read: Read) {
@@ -495,7 +513,7 @@ impl World {
             group: GROUP.0,
             number: shard,
         };
-        let time_ms = process.reference.latest(self.wall_ms(process.member.node));
+        let time_ms = self.wall_ms(process.member.node);
         match process
             .core
             .append(id, values.clone(), time_ms, began_ms < process.lease_end_ms)

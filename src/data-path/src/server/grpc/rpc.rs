@@ -11,6 +11,7 @@ const CONSUME: Rule = Rule::Cluster(ClusterAccess::Consume);
 const REGISTRY: Rule = Rule::Cluster(ClusterAccess::Registry);
 const BROKER: Rule = Rule::Cluster(ClusterAccess::Broker);
 const ADMIN: Rule = Rule::Cluster(ClusterAccess::Admin);
+const CREATE: Rule = Rule::CreateGroup;
 const ROOT: Rule = Rule::Root;
 
 /// How an RPC behaves.
@@ -128,7 +129,7 @@ rpcs! {
         SetLimits: ADMIN, Unary, set_limits change_limits;
         UnregisterNode: ADMIN, Unary, remove_node;
         UpdateNode: ADMIN, Unary, change_node mark_node begin_maintenance end_maintenance;
-        CreateGroup: ADMIN, Unary, create_group;
+        CreateGroup: CREATE, Unary, create_group;
         UpdateGroup: ADMIN, Unary, change_group;
         DeleteGroup: ADMIN, Unary, delete_group;
         CreateGroups: ADMIN, Unary, create_groups;
@@ -151,7 +152,7 @@ rpcs! {
         GetRules: READ, Unary;
         GetLoad: READ, Unary, get_load;
         GetPlanLoad: READ, Unary;
-        CreateGroupWithRules: ADMIN, Unary;
+        CreateGroupWithRules: CREATE, Unary;
         SetRules: ADMIN, Unary, set_rules;
         SetLoadSettings: ADMIN, Unary, change_load_settings;
         SimulateLoad: ADMIN, Query;

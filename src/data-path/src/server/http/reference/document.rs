@@ -178,6 +178,9 @@ fn describe(operation: &Operation) -> Value {
         Rule::Cluster(access) => {
             format!(" Requires `{}` access to the cluster.", access_name(access))
         }
+        Rule::CreateGroup => {
+            " Requires `admin` access, or `broker` access and the role `create-groups`.".to_owned()
+        }
         Rule::Root => " Requires `root`.".to_owned(),
     };
     let security = match rule {

@@ -29,6 +29,7 @@ fn is_allowed(rule: Rule, user: &str, cluster: &str) -> bool {
     match rule {
         Rule::Public | Rule::User => true,
         Rule::Cluster(needed) => access >= needed,
+        Rule::CreateGroup => access == ClusterAccess::Admin,
         Rule::Root => false,
     }
 }
@@ -46,6 +47,7 @@ fn cases(
             reads || needed > ClusterAccess::Read,
             "{name} lets readers write"
         ),
+        Rule::CreateGroup => assert!(names_cluster, "{name}"),
         Rule::Root => {}
     }
     let clusters = if names_cluster {

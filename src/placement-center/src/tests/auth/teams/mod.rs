@@ -133,3 +133,51 @@ impl Teams {
         request
     }
 }
+
+#[tokio::test]
+async fn role_create_groups_adds_only_that_to_broker_access() {
+    let teams = Teams::start().await;
+    teams
+        .change("POST /v1/roles", r#"{"name":"create-groups"}"#)
+        .await;
+    for user in ["own-broker", "own-registry"] {
+        teams
+            .change(&format!("PUT /v1/users/{user}/roles/create-groups"), "")
+            .await;
+    }
+    let group = r#"{"name":"jobs","shards":1,"mode":"assignment"}"#;
+    let adopted = r#"{"name":"old","shards":1,"adopt_from":1}"#;
+    for (user, line, body, status) in [
+        (
+            "own-registry",
+            "POST /v1/clusters/log:own/groups",
+            group,
+            403,
+        ),
+        (
+            "own-broker",
+            "POST /v1/clusters/log:open/groups",
+            group,
+            403,
+        ),
+        (
+            "own-broker",
+            "POST /v1/clusters/log:own/groups",
+            adopted,
+            403,
+        ),
+        ("own-broker", "POST /v1/clusters/log:own/groups", group, 201),
+        (
+            "own-broker",
+            "DELETE /v1/clusters/log:own/groups/jobs",
+            "",
+            403,
+        ),
+    ] {
+        assert_eq!(
+            teams.ask(user, line, body).await.status,
+            status,
+            "{user}: {line} {body}"
+        );
+    }
+}

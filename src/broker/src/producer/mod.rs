@@ -1,5 +1,8 @@
 //! The client's side of an append, over the builder's own protocol.
 
+mod sender;
+pub(crate) mod window;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +15,17 @@ use placement_client::cluster::{KeyRange, key_hash};
 use tokio::sync::watch;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 
-use crate::Error;
+use crate::{Error, Sequence};
+use sender::Sender;
 
 /// The records that wait for one shard, and the most in one batch.
 const RECORDS_MAX: usize = 1_024;
-/// A larger record is sent alone.
-const BATCH_BYTES_MAX: usize = 1 << 20;
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-/// A deposed leader still acknowledges the records that its successor commits.
-const DEPOSED_GRACE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The same where they share one entry of the log, and so cost the brokers less.
+const BATCHED_RECORDS_MAX: usize = 4_096;
 
-/// A batch that your protocol has to pass to [`Broker::append`](crate::Broker::append).
+/// A batch that your protocol has to pass to the broker.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Delivery {
@@ -35,6 +35,8 @@ pub struct Delivery {
     pub shard: u32,
     /// In order.
     pub values: Vec<Bytes>,
+    /// Set by [`Producer::idempotent`].
+    pub sequence: Option<Sequence>,
 }
 
 /// Where a record is committed.
@@ -47,16 +49,23 @@ pub struct Written {
     pub offset: u64,
 }
 
-/// Sends records to the leaders of one group. It batches those that arrive while a shard's last batch is on its way,
-/// and retries only what was certainly not applied, so it never duplicates a record. Cheap to clone.
+/// Sends records to the leaders of one group, and never duplicates one. It batches those that arrive while earlier
+/// batches are on their way. Cheap to clone.
 #[derive(Clone)]
 pub struct Producer {
     route: Route,
     queues: Arc<Mutex<Queues>>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Guarantee {
+    AtMostOnce,
+    ExactlyOnce,
+}
+
 #[derive(Clone)]
 struct Route {
+    guarantee: Guarantee,
     leaders: Leaders,
     time: Duration,
     deliver: Arc<dyn Fn(Delivery) -> BoxFuture<'static, Result<u64, Error>> + Send + Sync>,
@@ -82,6 +91,8 @@ struct Queued {
 }
 
 impl Producer {
+    /// A producer with one batch in flight for each shard, which retries only what was certainly not applied.
+    ///
     /// A record is retried for `time`, and one attempt may take as long. `deliver` returns the offset of the batch's
     /// first record, or the broker's error. If it cannot connect, it returns [`Error::Unavailable`]; if it gets no
     /// response, [`Error::OutcomeUnknown`].
@@ -95,12 +106,31 @@ impl Producer {
     {
         Producer {
             route: Route {
+                guarantee: Guarantee::AtMostOnce,
                 leaders,
                 time,
                 deliver: Arc::new(move |delivery| Box::pin(deliver(delivery))),
             },
             queues: Arc::default(),
         }
+    }
+
+    /// Like [`Producer::new`], but it keeps five batches in flight for each shard, and retries unknown outcomes too.
+    /// One attempt may take a third of `time`.
+    ///
+    /// Your protocol must pass [`Delivery::sequence`] to [`append_batch`](crate::Broker::append_batch) on exactly
+    /// [`Delivery::shard`], and return the kind of its error, with the address of [`Error::NotLeader`].
+    pub fn idempotent<F>(
+        leaders: Leaders,
+        time: Duration,
+        deliver: impl Fn(Delivery) -> F + Send + Sync + 'static,
+    ) -> Producer
+    where
+        F: Future<Output = Result<u64, Error>> + Send + 'static,
+    {
+        let mut producer = Producer::new(leaders, time, deliver);
+        producer.route.guarantee = Guarantee::ExactlyOnce;
+        producer
     }
 
     /// Sends a record to the shard of `key`, and returns once it is committed. The key is not part of the record.
@@ -181,8 +211,11 @@ impl Producer {
         }
         let (running, task) = watch::channel(());
         ranges.extend(range.zip(Some(task)));
-        let (sender, receiver) = mpsc::channel(RECORDS_MAX);
-        let serving = self.route.clone().serve(shard, receiver);
+        let (sender, receiver) = mpsc::channel(match self.route.guarantee {
+            Guarantee::AtMostOnce => RECORDS_MAX,
+            Guarantee::ExactlyOnce => BATCHED_RECORDS_MAX,
+        });
+        let serving = Sender::new(self.route.clone(), shard, receiver).run();
         tasks.spawn(async move {
             for (_, mut task) in ancestors {
                 let _ = task.changed().await;
@@ -193,88 +226,5 @@ impl Producer {
         let queue: Queue = Arc::new(sender.into());
         by_shard.insert(shard, (range, queue.clone()));
         Ok(queue)
-    }
-}
-
-impl Route {
-    async fn serve(mut self, own: u32, mut queue: mpsc::Receiver<Queued>) {
-        let mut waiting: Vec<Queued> = Vec::new();
-        let mut pause = FIRST_PAUSE;
-        while !waiting.is_empty() || queue.recv_many(&mut waiting, RECORDS_MAX).await > 0 {
-            let ranges = self.leaders.ranges();
-            let shard_of = |queued: &Queued| {
-                queued
-                    .hash
-                    .and_then(|hash| ranges.find(hash))
-                    .map_or(own, |range| range.number)
-            };
-            // The sort is stable, so each key keeps its order.
-            waiting.sort_by_key(shard_of);
-            let shard = shard_of(&waiting[0]);
-            let mut bytes = 0;
-            let count = waiting
-                .iter()
-                .take_while(|queued| {
-                    bytes += queued.value.len();
-                    bytes <= BATCH_BYTES_MAX && shard_of(queued) == shard
-                })
-                .count()
-                .max(1);
-            let is_sealed = !ranges.is_empty() && ranges.iter().all(|range| range.number != shard);
-            let values = waiting[..count]
-                .iter()
-                .map(|queued| queued.value.clone())
-                .collect();
-            let result = if is_sealed {
-                Err(Error::Sealed)
-            } else {
-                self.attempt(shard, values).await
-            };
-            match result {
-                Err(error) if error.may_retry() && !is_sealed => {
-                    let now = Instant::now();
-                    for late in waiting.extract_if(.., |queued| queued.deadline <= now) {
-                        let _ = late.reply.send(Err(error.clone()));
-                    }
-                    let _ = timeout_at(now + pause, self.leaders.changed()).await;
-                    pause = if self.leaders.ranges() == ranges {
-                        PAUSE_MAX.min(2 * pause)
-                    } else {
-                        FIRST_PAUSE
-                    };
-                }
-                result => {
-                    pause = FIRST_PAUSE;
-                    for (index, queued) in (0..).zip(waiting.drain(..count)) {
-                        let _ = queued.reply.send(result.clone().map(|first| Written {
-                            shard,
-                            offset: first + index,
-                        }));
-                    }
-                }
-            }
-        }
-    }
-
-    async fn attempt(&mut self, shard: u32, values: Vec<Bytes>) -> Result<u64, Error> {
-        let leader = self
-            .leaders
-            .shard(shard)
-            .filter(|leader| !leader.address.is_empty())
-            .ok_or_else(|| Error::unavailable("the shard has no leader with an address"))?;
-        // A leader that hangs or is cut off never responds.
-        let replaced = async {
-            while self
-                .leaders
-                .shard(shard)
-                .is_some_and(|now| [0, leader.node].contains(&now.node))
-                && self.leaders.changed().await.is_ok()
-            {}
-            tokio::time::sleep(DEPOSED_GRACE).await;
-        };
-        tokio::select! {
-            result = (self.deliver)(Delivery { address: leader.address, shard, values }) => result,
-            _ = timeout(self.time, replaced) => Err(Error::unknown("the leader has not responded")),
-        }
     }
 }

@@ -1,0 +1,169 @@
+//! Feeds a replica's committed records to its state machine, which runs on another thread, and deletes those that a
+//! snapshot has replaced.
+
+use super::reads::{Fetched, Read, Reader};
+use super::replica::Replica;
+use super::{Core, Event, Shared, key, led};
+use crate::state_machine::{Cursor, Phase};
+use crate::{Error, Record, ShardId};
+
+const FEED_BYTES: usize = 256 << 10;
+/// Requests are refused while this many committed records are not applied.
+const BACKLOG_MAX: u64 = 16_384;
+const BEHIND: &str = "the state machine is behind its log";
+const NO_SNAPSHOT: &str =
+    "the log has neither its first records nor a snapshot of the state machine";
+
+/// What the core knows of a state machine.
+#[derive(Default)]
+pub(super) struct Machine {
+    /// Whether the applier's state belongs to this log.
+    is_current: bool,
+    applied: u64,
+    /// The commit offset when the running read began. Later records may have been replaced since.
+    readable: u64,
+    failure: Option<String>,
+}
+
+/// What an applier does next.
+pub(crate) enum Feed {
+    /// The replica has left this broker.
+    End,
+    /// Run this, and ask again with its result.
+    Fetch(Read),
+    /// Empty if it has all that is committed.
+    Records(Vec<Record>),
+    /// Ask again after a pause.
+    Unreadable,
+}
+
+impl Replica {
+    /// Also if this program has no state machine for it.
+    pub(super) fn has_state(&self, shared: &Shared) -> bool {
+        self.machine.is_some()
+            || shared
+                .log
+                .producers(self.id)
+                .is_some_and(|table| table.has_state)
+    }
+
+    pub(super) fn discard_state(&mut self, shared: &mut Shared) {
+        if let Some(machine) = &mut self.machine {
+            machine.is_current = false;
+            shared.events.push(Event::Advanced(self.id));
+        }
+    }
+
+    pub(super) fn machine_failure(&self) -> Option<&str> {
+        self.machine.as_ref()?.failure.as_deref()
+    }
+
+    fn is_machine_behind(&self) -> bool {
+        self.machine
+            .as_ref()
+            .is_some_and(|machine| self.committed > machine.applied.max(self.start) + BACKLOG_MAX)
+    }
+
+    pub(super) fn machine_warning(&self) -> Option<String> {
+        self.is_machine_behind().then(|| {
+            format!("{BEHIND}; remedy: if that lasts, slow the clients or speed up `apply`")
+        })
+    }
+
+    pub(super) fn check_machine(&self) -> Result<(), Error> {
+        if self.lineage.is_some() {
+            return Err(Error::Invalid(
+                "an elastic group cannot have a state machine".to_owned(),
+            ));
+        }
+        if self.machine.is_none() {
+            return Err(Error::Invalid(
+                "the broker's options have no state machine for this group".to_owned(),
+            ));
+        }
+        let trouble = self
+            .machine_failure()
+            .or(self.is_machine_behind().then_some(BEHIND));
+        trouble.map_or(Ok(()), |cause| Err(Error::unavailable(cause)))
+    }
+}
+
+impl Core {
+    /// Returns whether a replica needs a new applier, which then calls [`Core::feed`] until that ends it.
+    pub(crate) fn attach_machine(&mut self, id: ShardId) -> bool {
+        let found = self.replicas.get_mut(&key(id));
+        let free = found.filter(|replica| {
+            replica.is_assigned && replica.lineage.is_none() && replica.machine.is_none()
+        });
+        free.map(|replica| replica.machine = Some(Box::default()))
+            .is_some()
+    }
+
+    /// Reports the replica as failing, until its applier has advanced or has nothing to do.
+    pub(crate) fn fail_machine(&mut self, id: ShardId, cause: String) -> Option<()> {
+        let machine = self.replicas.get_mut(&key(id))?.machine.as_mut()?;
+        if machine.failure.replace(cause.clone()).is_none() {
+            self.shared.events.push(Event::Warning(id, cause));
+        }
+        Some(())
+    }
+
+    /// What the state machine must have applied for a linearizable read.
+    pub(crate) fn read_barrier(&mut self, id: ShardId, has_lease: bool) -> Result<u64, Error> {
+        let replica = led(&mut self.replicas, id, has_lease)?;
+        replica.check_machine()?;
+        Ok(replica.committed_offsets()?.end)
+    }
+
+    /// Takes an applier's progress. It starts over if the log no longer continues its state.
+    pub(crate) fn feed(
+        &mut self,
+        id: ShardId,
+        cursor: &mut Cursor,
+        mut fetched: Option<Fetched>,
+    ) -> Feed {
+        let shared = &mut self.shared;
+        let Some(replica) = self.replicas.get_mut(&key(id)) else {
+            return Feed::End;
+        };
+        let Some(mut machine) = replica.machine.take().filter(|_| replica.is_assigned) else {
+            return Feed::End;
+        };
+        if !std::mem::replace(&mut machine.is_current, true) || cursor.next < replica.start {
+            *cursor = Cursor::at(replica.start);
+            fetched = None;
+        }
+        replica.delete_before(cursor.snapshot, shared);
+        if fetched.is_none() {
+            machine.readable = replica.committed;
+        }
+        if cursor.phase == Phase::Applying
+            && (cursor.next > machine.applied || cursor.next == replica.committed)
+        {
+            machine.applied = cursor.next;
+            machine.failure = None;
+        }
+        let is_stateless =
+            cursor.phase != Phase::Applying && replica.start > 0 && cursor.next == replica.tip.end;
+        if is_stateless && replica.shard.isr.contains(&shared.me.node) {
+            machine.failure = Some(NO_SNAPSHOT.to_owned());
+        }
+        let offsets = cursor.next..machine.readable;
+        let feed = if fetched.is_none()
+            && !offsets.is_empty()
+            && let Some(read) =
+                replica.start_read(Reader::Client, offsets.start, FEED_BYTES, shared)
+        {
+            Feed::Fetch(read)
+        } else {
+            replica
+                .read(offsets, FEED_BYTES, fetched, shared)
+                .map_or(Feed::Unreadable, Feed::Records)
+        };
+        if matches!(feed, Feed::Unreadable) && replica.has_lost_records(shared) {
+            machine.failure = Some("the state machine needs records that are corrupt".to_owned());
+        }
+        replica.machine = Some(machine);
+        feed
+    }
+}

@@ -1,0 +1,382 @@
+//! Clients that send batches: producers that retry, ordered appenders, and repeats that come much later.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use placement_client::cluster::key_hash;
+
+use super::Checked;
+use super::center::{GROUP, shard_id};
+use super::elastic::Place;
+use super::world::{BROKERS, Process, SHARDS, World};
+use crate::batch::Content;
+use crate::core::{Payload, Turn};
+use crate::producer::window::{Remedy, Window};
+use crate::{Appended, Error, NewBatch, Sequence, ShardId};
+
+const PRODUCERS: u8 = 3;
+const ATTEMPT_MS: u64 = 800;
+
+#[derive(Default)]
+pub(super) struct Producers {
+    clients: Vec<Client>,
+    /// Each with its broker and the time at which it arrives.
+    requests: Vec<(u32, u64, Request)>,
+    /// By attempt.
+    responses: BTreeMap<u64, Result<Appended, Error>>,
+    acknowledged: Vec<Request>,
+    times: BTreeMap<Place, u64>,
+}
+
+struct Client {
+    key: u8,
+    shard: u32,
+    window: Window<Bytes>,
+    waiting: VecDeque<Bytes>,
+    /// Of each batch of the window, with its deadline.
+    attempts: VecDeque<(u64, u64)>,
+    last: Option<Place>,
+}
+
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) shard: u32,
+    pub(super) values: Vec<Bytes>,
+    pub(super) sequence: Option<Sequence>,
+    pub(super) origin: Origin,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    Attempt(u64),
+    /// With the first result.
+    Repeat(Appended),
+    Appender {
+        id: u64,
+        serial: u64,
+    },
+    Snapshot,
+}
+
+/// One broker's batches.
+#[derive(Default)]
+pub(super) struct Pending {
+    by_ticket: BTreeMap<u64, Request>,
+    /// Its id and shard.
+    appender: Option<(u64, u32, Turn)>,
+    /// The first refused batch of each appender.
+    refused: BTreeMap<u64, u64>,
+}
+
+impl World {
+    fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    fn new_values(&mut self) -> Vec<Bytes> {
+        (0..=self.random.below(3))
+            .map(|_| format!("b{}", self.next_serial()).into())
+            .collect()
+    }
+
+    fn new_window(&mut self) -> Window<Bytes> {
+        Window::new(Some(self.next_serial().into()))
+    }
+
+    /// In some runs, an empty broker then has a log of version 0.5.0.
+    pub(super) fn start_producers(&mut self) -> Checked {
+        for key in 0..PRODUCERS {
+            let window = self.new_window();
+            let shard = self.route(key);
+            let client = Client {
+                key,
+                shard,
+                window,
+                waiting: VecDeque::new(),
+                attempts: VecDeque::new(),
+                last: None,
+            };
+            self.producers.clients.push(client);
+        }
+        self.run(1_000)?;
+        let is_old = !self.is_elastic && self.random.one_in(5);
+        let mut platter = self.machines[&BROKERS].disk.0.lock();
+        platter.is_basic = is_old && platter.visible.is_empty();
+        Ok(())
+    }
+
+    pub(super) fn upgrade_old_log(&mut self) {
+        if !self.producers.clients.is_empty()
+            && std::mem::take(&mut self.machine(BROKERS).disk.0.lock().is_basic)
+        {
+            self.crash(BROKERS, 0);
+        }
+    }
+
+    pub(super) fn await_producers(&mut self) -> Checked {
+        let before = Vec::from_iter(self.producers.clients.iter().map(|client| client.last));
+        for _ in 0..100 {
+            if self
+                .producers
+                .clients
+                .iter()
+                .zip(&before)
+                .all(|(client, last)| client.last > *last)
+            {
+                return Ok(());
+            }
+            self.run(200)?;
+        }
+        Err("a producer makes no progress".to_owned())
+    }
+
+    fn route(&self, key: u8) -> u32 {
+        let mut ranges = self.center.state().ranges(GROUP);
+        let found = ranges.find(|(_, range)| (range.first..=range.last).contains(&key_hash([key])));
+        found.map_or(u32::from(key) % SHARDS, |(number, _)| number)
+    }
+
+    fn post(&mut self, request: Request) {
+        let shard = self.center.state().shard(shard_id(request.shard));
+        let error = match shard.map(|shard| shard.leader) {
+            Some(Some(leader)) => {
+                let delay_ms =
+                    u64::from(self.random.chance(10 + self.noise)) * self.random.exponential(1_000);
+                let arrival_ms = self.now() + delay_ms;
+                return self
+                    .producers
+                    .requests
+                    .push((leader.node.0, arrival_ms, request));
+            }
+            Some(None) => Error::NotLeader(None),
+            None => Error::NotFound(String::new()),
+        };
+        if let Origin::Attempt(attempt) = request.origin {
+            self.producers.responses.insert(attempt, Err(error));
+        }
+    }
+
+    pub(super) fn step_producers(&mut self) -> Checked {
+        let mut clients = std::mem::take(&mut self.producers.clients);
+        for client in &mut clients {
+            self.take_responses(client)?;
+            self.send_batches(client);
+        }
+        self.producers.clients = clients;
+        if !self.producers.acknowledged.is_empty() && self.random.one_in(10) {
+            let repeat = self.random.pick(&self.producers.acknowledged).clone();
+            self.post(repeat);
+        }
+        Ok(())
+    }
+
+    fn send_batches(&mut self, client: &mut Client) {
+        let shard = self.route(client.key);
+        if client.window.batches.is_empty() && (shard != client.shard || self.random.one_in(15)) {
+            client.shard = shard;
+            client.window = self.new_window();
+        }
+        if client.window.has_room() && shard == client.shard && self.random.chance(self.load) {
+            client.waiting.extend(self.new_values());
+            client.window.push(client.waiting.drain(..).collect());
+        }
+        for batch in client.window.batches.range(client.attempts.len()..) {
+            let attempt = self.next_serial();
+            client
+                .attempts
+                .push_back((attempt, self.now() + ATTEMPT_MS));
+            let values = batch.records.clone();
+            self.post(Request {
+                shard: client.shard,
+                values,
+                sequence: batch.sequence,
+                origin: Origin::Attempt(attempt),
+            });
+        }
+    }
+
+    fn response(&self, (attempt, deadline_ms): &(u64, u64)) -> Option<Result<Appended, Error>> {
+        let response = self.producers.responses.get(attempt).cloned();
+        response
+            .or_else(|| (self.now() >= *deadline_ms).then(|| Err(Error::unknown("no response"))))
+    }
+
+    fn take_responses(&mut self, client: &mut Client) -> Checked {
+        while let Some(Ok(appended)) = client
+            .attempts
+            .front()
+            .and_then(|first| self.response(first))
+        {
+            client.attempts.pop_front();
+            let batch = client.window.batches.pop_front().expect("a batch");
+            let place = (client.shard, appended.offset);
+            if client.last.replace(place) >= Some(place) {
+                return Err(format!(
+                    "producer {} has gone back to {place:?}",
+                    client.key
+                ));
+            }
+            let origin = Origin::Repeat(appended);
+            self.producers.acknowledged.push(Request {
+                shard: client.shard,
+                values: batch.records,
+                sequence: batch.sequence,
+                origin,
+            });
+        }
+        let results: Option<Vec<_>> = client
+            .attempts
+            .iter()
+            .map(|attempt| self.response(attempt))
+            .collect();
+        if let Some([Err(error), later @ ..]) = results.as_deref().filter(|_| self.random.one_in(4))
+        {
+            client.attempts.clear();
+            match client
+                .window
+                .fail(error, later, self.route(client.key) == client.shard)
+            {
+                Remedy::RepeatNow => {}
+                // Otherwise its deadline has passed.
+                Remedy::RepeatLater if !self.random.one_in(100) => {}
+                _ => {
+                    let remains = std::mem::replace(&mut client.window, self.new_window()).close();
+                    client.waiting = remains.not_applied.into();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn serve_batches(&mut self, process: &mut Process) -> Checked {
+        let now = self.now();
+        let arrived = self
+            .producers
+            .requests
+            .extract_if(.., |(node, arrival_ms, _)| {
+                *node == process.member.node && *arrival_ms <= now
+            });
+        for (.., request) in Vec::from_iter(arrived) {
+            let mut batch = NewBatch::new(&request.values).sequence(request.sequence);
+            if self.states.is_active {
+                batch.header.content = Content::Command;
+            }
+            self.submit(process, Payload::Batch(batch.into(), None), request)?;
+        }
+        if self.producers.clients.is_empty() || !self.random.chance(self.load / 2) {
+            return Ok(());
+        }
+        let serial = self.next_serial();
+        process.batches.appender.take_if(|_| self.random.one_in(10));
+        let (id, shard, turn) = process
+            .batches
+            .appender
+            .get_or_insert_with(|| (serial, self.pick_shard(), Turn::first()));
+        let request = Request {
+            shard: *shard,
+            values: self.new_values(),
+            sequence: None,
+            origin: Origin::Appender { id: *id, serial },
+        };
+        let payload = Payload::Batch(NewBatch::new(&request.values).into(), Some(turn.take()));
+        self.submit(process, payload, request)
+    }
+
+    pub(super) fn submit(
+        &mut self,
+        process: &mut Process,
+        payload: Payload,
+        request: Request,
+    ) -> Checked {
+        let id = ShardId {
+            group: GROUP.0,
+            number: request.shard,
+        };
+        let has_lease = self.now() < process.lease_end_ms;
+        match process
+            .core
+            .submit(id, payload, self.wall_ms(process.member.node), has_lease)
+        {
+            Ok(ticket) => drop(process.batches.by_ticket.insert(ticket, request)),
+            Err(error) => self.judge(process, request, Err(error))?,
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_batch(
+        &mut self,
+        process: &mut Process,
+        ticket: u64,
+        result: Result<Appended, Error>,
+    ) -> Checked {
+        let request = process
+            .batches
+            .by_ticket
+            .remove(&ticket)
+            .expect("one answer for each batch");
+        self.judge(process, request, result)
+    }
+
+    fn judge(
+        &mut self,
+        process: &mut Process,
+        request: Request,
+        result: Result<Appended, Error>,
+    ) -> Checked {
+        if let Ok(Appended { offset, time_ms }) = result {
+            self.history
+                .note(request.shard, offset, request.values.clone())?;
+            self.check_time((request.shard, offset), time_ms)?;
+            self.expect_result(process, &request, offset);
+        }
+        let refused = &mut process.batches.refused;
+        match (request.origin, result) {
+            (Origin::Attempt(attempt), result) if !self.random.chance(10 + self.noise) => {
+                self.producers.responses.insert(attempt, result);
+            }
+            (
+                Origin::Repeat(first),
+                result @ (Ok(_) | Err(Error::OutOfSequence(_) | Error::Sealed)),
+            ) if result != Ok(first) => {
+                return Err(format!(
+                    "the repeat of {first:?} in shard {} got {result:?}",
+                    request.shard
+                ));
+            }
+            (Origin::Appender { id, serial }, Ok(_))
+                if refused.get(&id).is_some_and(|first| *first < serial) =>
+            {
+                return Err("a batch is committed behind a refused one".to_owned());
+            }
+            (Origin::Appender { id, serial }, Err(error)) if error.may_retry() => {
+                refused.entry(id).or_insert(serial);
+                self.history.refuse(request.shard, &request.values)?;
+            }
+            (Origin::Snapshot, result) => {
+                process
+                    .appliers
+                    .entry(request.shard)
+                    .and_modify(|running| running.end_chunk(result.is_ok()));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_time(&mut self, place: Place, time_ms: u64) -> Checked {
+        let times = &mut self.producers.times;
+        let earlier = times.range((place.0, 0)..=place).next_back();
+        let later = times.range(place..(place.0 + 1, 0)).next();
+        if !earlier
+            .into_iter()
+            .chain([(&place, &time_ms)])
+            .chain(later)
+            .is_sorted_by_key(|(_, time_ms)| *time_ms)
+        {
+            return Err(format!("the time decreases at {place:?}"));
+        }
+        times.insert(place, time_ms);
+        Ok(())
+    }
+}

@@ -1,0 +1,287 @@
+//! The task that sends the records of one shard's queue, to that shard or to its descendants.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
+use placement_client::cluster::KeyRanges;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::window::{Remedy, Sent, Window};
+use super::{Delivery, Guarantee, Queued, Route, Written};
+use crate::{Error, clock};
+
+/// A larger record is sent alone.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// A deposed leader still acknowledges the records that its successor commits.
+const DEPOSED_GRACE: Duration = Duration::from_secs(1);
+/// Where a repeat is safe, this many attempts without a response fit into a record's time.
+const ATTEMPTS_MIN: u32 = 3;
+/// A producer id has the Unix time in milliseconds above this many random bits.
+const RANDOM_BITS: u32 = 80;
+/// While new ids pass for forgotten ones, their time runs ahead by this factor more each time.
+const LEAD_FACTOR: u64 = 4;
+
+pub(super) struct Sender {
+    route: Route,
+    own: u32,
+    queue: mpsc::Receiver<Queued>,
+    waiting: VecDeque<Queued>,
+    pause: Duration,
+    lead_ms: u64,
+    /// Where to ask a sealed shard, which the table of leaders lacks.
+    sealed_address: Option<String>,
+    failures: usize,
+}
+
+fn fail(records: impl IntoIterator<Item = Queued>, error: &Error) {
+    for queued in records {
+        let _ = queued.reply.send(Err(error.clone()));
+    }
+}
+
+fn shard_of(queued: &Queued, ranges: &KeyRanges, own: u32) -> u32 {
+    queued
+        .hash
+        .and_then(|hash| ranges.find(hash))
+        .map_or(own, |range| range.number)
+}
+
+impl Sender {
+    pub(super) fn new(route: Route, own: u32, queue: mpsc::Receiver<Queued>) -> Sender {
+        Sender {
+            route,
+            own,
+            queue,
+            waiting: VecDeque::new(),
+            pause: FIRST_PAUSE,
+            lead_ms: 0,
+            sealed_address: None,
+            failures: 0,
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        while !self.waiting.is_empty() || self.receive().await {
+            let ranges = self.route.leaders.ranges();
+            // The sort is stable, so each key keeps its order.
+            self.waiting
+                .make_contiguous()
+                .sort_by_key(|queued| shard_of(queued, &ranges, self.own));
+            let shard = shard_of(&self.waiting[0], &ranges, self.own);
+            match self.new_producer() {
+                _ if !self.is_open(shard) => fail(self.next_batch(shard), &Error::Sealed),
+                Ok(producer) => self.send(shard, Window::new(producer)).await,
+                Err(error) => fail(self.next_batch(shard), &error),
+            }
+        }
+    }
+
+    /// Returns whether the queue is still open. Cancel-safe.
+    async fn receive(&mut self) -> bool {
+        let mut received = Vec::new();
+        let count = self
+            .queue
+            .recv_many(&mut received, self.queue.max_capacity())
+            .await;
+        self.waiting.extend(received);
+        count > 0
+    }
+
+    fn is_open(&self, shard: u32) -> bool {
+        self.route.leaders.shard(shard).is_some() || self.route.leaders.ranges().is_empty()
+    }
+
+    fn new_producer(&self) -> Result<Option<u128>, Error> {
+        if self.route.guarantee == Guarantee::AtMostOnce {
+            return Ok(None);
+        }
+        let mut random = [0; size_of::<u128>()];
+        getrandom::fill(&mut random).map_err(Error::cannot("draw a producer id"))?;
+        let time = u128::from(clock::unix_ms().wrapping_add(self.lead_ms)) << RANDOM_BITS;
+        Ok(Some(
+            time | (u128::from_be_bytes(random) % (1 << RANDOM_BITS)),
+        ))
+    }
+
+    /// Empty if the next record belongs to another shard.
+    fn next_batch(&mut self, shard: u32) -> Vec<Queued> {
+        let ranges = self.route.leaders.ranges();
+        let mut bytes = 0;
+        let fitting = self
+            .waiting
+            .iter()
+            .enumerate()
+            .take_while(|(index, queued)| {
+                bytes += queued.value.len();
+                (bytes <= BATCH_BYTES_MAX || *index == 0)
+                    && shard_of(queued, &ranges, self.own) == shard
+            });
+        let count = fitting.take(self.queue.max_capacity()).count();
+        self.waiting.drain(..count).collect()
+    }
+
+    /// Sends under one producer id, for as long as that works and the records belong to this shard.
+    async fn send(&mut self, shard: u32, mut window: Window<Queued>) {
+        let mut attempts = FuturesOrdered::new();
+        loop {
+            while window.has_room()
+                && self.is_open(shard)
+                && let Some(records) =
+                    Some(self.next_batch(shard)).filter(|records| !records.is_empty())
+            {
+                window.push(records);
+            }
+            for batch in window.batches.range(attempts.len()..) {
+                attempts.push_back(self.attempt(shard, batch));
+            }
+            let result = tokio::select! {
+                Some(result) = attempts.next() => result,
+                true = self.receive(), if window.has_room() && self.waiting.is_empty() => continue,
+                else => return,
+            };
+            let error = match result {
+                Ok(first) => {
+                    let records = window
+                        .batches
+                        .pop_front()
+                        .into_iter()
+                        .flat_map(|batch| batch.records);
+                    for (offset, queued) in (first..).zip(records) {
+                        let _ = queued.reply.send(Ok(Written { shard, offset }));
+                    }
+                    (self.pause, self.lead_ms) = (FIRST_PAUSE, 0);
+                    continue;
+                }
+                Err(error) => error,
+            };
+            let later: Vec<_> = std::mem::take(&mut attempts).collect().await;
+            let remedy = window.fail(&error, &later, self.is_open(shard));
+            // A batch in doubt cannot change, so it stays until the last of its records is late.
+            let Sent {
+                records,
+                is_in_doubt,
+                ..
+            } = &window.batches[0];
+            let decisive = if *is_in_doubt {
+                records.last()
+            } else {
+                records.first()
+            };
+            match remedy {
+                Remedy::RepeatNow => {}
+                Remedy::RepeatLater
+                    if decisive.is_some_and(|queued| Instant::now() < queued.deadline) =>
+                {
+                    self.rest(error).await
+                }
+                _ => return self.close(window, remedy, error).await,
+            }
+        }
+    }
+
+    async fn close(&mut self, mut window: Window<Queued>, remedy: Remedy, mut error: Error) {
+        if remedy == Remedy::Drop {
+            fail(window.batches[0].records.drain(..), &error);
+        }
+        let remains = window.close();
+        let doubt = match &error {
+            Error::OutcomeUnknown(_) => error.clone(),
+            last => Error::OutcomeUnknown(format!(
+                "an attempt had no response, and the last one failed with: {last}"
+            )),
+        };
+        fail(remains.unknown, &doubt);
+        self.waiting = remains
+            .not_applied
+            .into_iter()
+            .chain(self.waiting.drain(..))
+            .collect();
+        if error == Error::Forgotten {
+            self.lead_ms = self.lead_ms.saturating_mul(LEAD_FACTOR).max(1);
+        }
+        if !error.may_retry() {
+            if remedy == Remedy::Drop || self.route.guarantee == Guarantee::AtMostOnce {
+                return;
+            }
+            error = Error::unavailable("the record's time has passed behind a batch that failed");
+        }
+        let now = Instant::now();
+        let late;
+        (late, self.waiting) = self
+            .waiting
+            .drain(..)
+            .partition(|queued| queued.deadline <= now);
+        fail(late, &error);
+        self.rest(error).await;
+    }
+
+    async fn rest(&mut self, error: Error) {
+        let leaders = &mut self.route.leaders;
+        let before = leaders.ranges();
+        let _ = timeout(self.pause, leaders.changed()).await;
+        let ranges = leaders.ranges();
+        self.pause = if ranges == before {
+            PAUSE_MAX.min(2 * self.pause)
+        } else {
+            FIRST_PAUSE
+        };
+        self.sealed_address = match error {
+            Error::NotLeader(Some(address)) => Some(address),
+            // Any broker redirects.
+            _ => {
+                self.failures += 1;
+                let open = ranges
+                    .iter()
+                    .nth(self.failures % ranges.iter().count().max(1));
+                open.and_then(|range| leaders.shard(range.number))
+                    .map(|leader| leader.address)
+            }
+        };
+    }
+
+    fn attempt(
+        &self,
+        shard: u32,
+        batch: &Sent<Queued>,
+    ) -> impl Future<Output = Result<u64, Error>> + use<> {
+        let Route {
+            mut leaders,
+            time,
+            deliver,
+            ..
+        } = self.route.clone();
+        let leader = leaders.shard(shard);
+        let node = leader.as_ref().map(|leader| leader.node);
+        let address = leader
+            .map(|leader| leader.address)
+            .or_else(|| self.sealed_address.clone().filter(|_| batch.is_in_doubt));
+        let values = batch
+            .records
+            .iter()
+            .map(|queued| queued.value.clone())
+            .collect();
+        let sequence = batch.sequence;
+        // A leader that hangs or is cut off never responds.
+        let replaced = async move {
+            while [node, Some(0)].contains(&leaders.shard(shard).map(|now| now.node))
+                && leaders.changed().await.is_ok()
+            {}
+            sleep(DEPOSED_GRACE).await;
+        };
+        async move {
+            let address = address
+                .filter(|address| !address.is_empty())
+                .ok_or_else(|| Error::unavailable("the shard has no leader with an address"))?;
+            let limit = sequence.map_or(time, |_| time / ATTEMPTS_MIN);
+            tokio::select! {
+                result = deliver(Delivery { address, shard, values, sequence }) => result,
+                _ = timeout(limit, replaced) => Err(Error::unknown("the leader has not responded")),
+            }
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Appends, on their way between the builder's tasks and the driver.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::Broker;
+use super::driver::State;
+use crate::core::{Payload, Turn};
+use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId, clock};
+
+/// A refusal for overload takes at least this long, so that a client that retries at once does not spin.
+const REFUSAL_TIME: Duration = Duration::from_millis(500);
+
+/// Runs on the driver's thread, before any reader learns of the commit.
+type OnCommit = Box<dyn FnOnce(&mut State, Appended) + Send>;
+
+pub(super) struct Reply {
+    pub(super) sender: oneshot::Sender<Result<Appended, Error>>,
+    pub(super) on_commit: Option<OnCommit>,
+}
+
+/// An append that has its place in the driver's queue, or was refused one.
+pub(super) struct Submitted {
+    shard: ShardId,
+    began: Instant,
+    result: Result<oneshot::Receiver<Result<Appended, Error>>, Error>,
+}
+
+impl State {
+    pub(super) fn submit(&mut self, shard: ShardId, payload: Payload, reply: Reply) {
+        if self.is_closing {
+            return drop(reply.sender.send(Err(Error::NotLeader(None))));
+        }
+        match self
+            .core
+            .submit(shard, payload, clock::unix_ms(), self.lease.holds())
+        {
+            Ok(ticket) => drop(self.appends.insert(ticket, reply)),
+            Err(error) => drop(reply.sender.send(Err(error))),
+        }
+    }
+
+    pub(super) fn answer(&mut self, ticket: u64, result: Result<Appended, Error>) {
+        let Some(reply) = self.appends.remove(&ticket) else {
+            return;
+        };
+        if let (Some(on_commit), Ok(appended)) = (reply.on_commit, &result) {
+            on_commit(self, *appended);
+        }
+        let _ = reply.sender.send(result);
+    }
+}
+
+impl Broker {
+    pub(super) async fn submit(
+        &self,
+        shard: ShardId,
+        payload: Payload,
+        on_commit: Option<OnCommit>,
+    ) -> Submitted {
+        let began = Instant::now();
+        let requests = &self.0.requests;
+        let bytes = payload.bytes().min(APPEND_BYTES_MAX as u64) as u32;
+        let queueing = async {
+            // An append that waited here could be overtaken.
+            let room = Arc::clone(&requests.queued_bytes)
+                .try_acquire_many_owned(bytes)
+                .map_err(|_| Error::overloaded())?;
+            let (sender, result) = oneshot::channel();
+            let append = move |state: &mut State| {
+                drop(room);
+                state.submit(shard, payload, Reply { sender, on_commit });
+            };
+            requests.appends.send(append).await.map(|()| result)
+        };
+        Submitted {
+            shard,
+            began,
+            result: queueing.await,
+        }
+    }
+
+    pub(super) async fn outcome(&self, submitted: Submitted) -> Result<Appended, Error> {
+        let Submitted {
+            shard,
+            began,
+            result,
+        } = submitted;
+        let result = async {
+            result?
+                .await
+                .map_err(|_| Error::unknown("the broker has stopped"))?
+        }
+        .await;
+        self.0.meters.lock().note_append(&result, began.elapsed());
+        if result
+            .as_ref()
+            .is_err_and(|error| *error == Error::overloaded())
+        {
+            self.pause(REFUSAL_TIME.saturating_sub(began.elapsed()))
+                .await;
+        }
+        self.with_leader(shard, result).await
+    }
+
+    /// Appends records, and returns the offset of the first one once all in-sync replicas have synced them. Concurrent
+    /// calls share messages and syncs. Dropping the future abandons the reply, not the records.
+    ///
+    /// While the replicas are behind, it waits for about two seconds, and is then [`Error::Unavailable`]. Concurrent
+    /// calls have no order, and one can succeed after an earlier one has failed; see [`Broker::appender`].
+    pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
+        let submitted = self.submit(shard, Payload::Values(values), None).await;
+        Ok(self.outcome(submitted).await?.offset)
+    }
+
+    /// Like [`Broker::append`], but the batch is committed whole or not at all. It is refused until the logs of all the
+    /// shard's replicas [keep batches](crate::Log::keeps_batches).
+    ///
+    /// With a [sequence](NewBatch::sequence), a repeat returns the first result, also from a sealed shard.
+    /// [`Error::Sealed`] then says that no attempt is or will be committed there.
+    pub async fn append_batch(&self, shard: ShardId, batch: NewBatch) -> Result<Appended, Error> {
+        let submitted = self
+            .submit(shard, Payload::Batch(batch.into(), None), None)
+            .await;
+        self.outcome(submitted).await
+    }
+
+    /// An appender for a client that sends further batches before it has the response to the first.
+    pub fn appender(&self, shard: ShardId) -> Appender {
+        Appender {
+            broker: self.clone(),
+            shard,
+            turn: Turn::first(),
+        }
+    }
+}
+
+/// Appends batches to one shard in order, with many in flight. A batch is committed only if all earlier ones are.
+pub struct Appender {
+    broker: Broker,
+    shard: ShardId,
+    turn: Turn,
+}
+
+impl Appender {
+    /// Queues a batch, and returns the future of its [result](Broker::append_batch). That one may be dropped, while
+    /// cancelling this call fails the batch.
+    pub async fn append(
+        &mut self,
+        batch: NewBatch,
+    ) -> impl Future<Output = Result<Appended, Error>> + Send + use<> {
+        let payload = Payload::Batch(batch.into(), Some(self.turn.take()));
+        let submitted = self.broker.submit(self.shard, payload, None).await;
+        let broker = self.broker.clone();
+        async move { broker.outcome(submitted).await }
+    }
+
+    /// Whether a batch has failed, after which all new ones are refused. Take a new appender once the client knows.
+    pub fn has_failed(&self) -> bool {
+        self.turn.follows_failure()
+    }
+}

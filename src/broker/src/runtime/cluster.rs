@@ -1,0 +1,114 @@
+//! What a broker needs beyond its own shards: all topics, new ones, and other leaders.
+
+use std::time::Duration;
+
+use placement_client::cluster::{ClusterView, NewGroup};
+use tokio::time::Instant;
+
+use super::Broker;
+use crate::Error;
+
+/// How long a view may take to show what the center has.
+const VIEW_TIME: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+fn lagging() -> Error {
+    Error::unavailable("the center has not sent its state in time")
+}
+
+impl Broker {
+    pub(super) async fn pause(&self, time: Duration) {
+        self.0
+            .requests
+            .within(time, std::future::pending::<()>())
+            .await;
+    }
+
+    /// Like [`Broker::view`], with the leaders and replicas of all shards. The first call begins to watch them, and is
+    /// [`Error::Unavailable`] without the center. Cancel-safe.
+    pub async fn cluster_view(&self) -> Result<ClusterView, Error> {
+        let handle = &self.0;
+        let mut view = handle
+            .cluster_view
+            .get_or_init(|| handle.center.follow(handle.cluster.clone()))
+            .clone();
+        let first = async { view.wait_for(|layout| layout.revision > 0).await.map(drop) };
+        handle
+            .requests
+            .within(VIEW_TIME, first)
+            .await
+            .ok_or_else(lagging)?
+            .map_err(Error::of_center)?;
+        Ok(view)
+    }
+
+    /// Creates a group unless one has its name, and returns once this broker's views show it. The result says whether
+    /// this call has created it. It is safe to cancel and to repeat.
+    ///
+    /// With logins, the broker's user needs the role `create-groups`, or else this is [`Error::Invalid`].
+    pub async fn create_group(&self, group: NewGroup) -> Result<bool, Error> {
+        let handle = &self.0;
+        let name = group.name().to_owned();
+        let is_known = handle.view.layout().group(&name).is_some();
+        let is_created = !is_known
+            && match Box::pin(handle.center.create(&handle.cluster, group)).await {
+                Ok(_) => true,
+                Err(error) if error.code() == Some(tonic::Code::AlreadyExists) => false,
+                Err(placement_client::Error::Refused {
+                    code: tonic::Code::PermissionDenied,
+                    message,
+                }) => {
+                    return Err(Error::Invalid(format!(
+                        "{message}; the broker's user needs the role `create-groups`"
+                    )));
+                }
+                Err(error) => return Err(Error::of_center(error)),
+            };
+        for mut view in [Some(self.view()), handle.cluster_view.get().cloned()]
+            .into_iter()
+            .flatten()
+        {
+            let shown = async {
+                view.wait_for(|layout| layout.group(&name).is_some())
+                    .await
+                    .map(drop)
+            };
+            handle
+                .requests
+                .within(VIEW_TIME, shown)
+                .await
+                .ok_or_else(lagging)?
+                .map_err(Error::of_center)?;
+        }
+        Ok(is_created)
+    }
+
+    /// Forwards a request for a client that follows no redirects. `attempt` gets `None` to serve it here, or the
+    /// address of the leader to send it to, which must not forward it again.
+    ///
+    /// It retries [what was not applied](Error::may_retry) for `time`. An attempt that takes as long has an unknown
+    /// outcome, and so has a cancelled call.
+    pub async fn at_leader<T, F>(
+        &self,
+        time: Duration,
+        mut attempt: impl FnMut(Option<String>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let began = Instant::now();
+        let mut leader = None;
+        loop {
+            let is_local = leader.is_none();
+            let result = self.0.requests.within(time, attempt(leader.take())).await;
+            match result.ok_or_else(|| Error::unknown("the leader has not responded"))? {
+                Err(Error::NotLeader(Some(address))) if is_local => leader = Some(address),
+                Err(error @ Error::NotFound(_)) if is_local => return Err(error),
+                Err(error) if error.may_retry() && began.elapsed() < time => {
+                    self.pause(RETRY_PAUSE).await
+                }
+                result => return result,
+            }
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Runs the state machines. Each replica has a task on the driver's thread, which calls the builder's code on others.
+
+use std::any::{Any, type_name};
+use std::collections::HashMap;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use placement_client::cluster::Layout;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Broker;
+use super::appends::Reply;
+use super::driver::{Driver, State};
+use crate::batch::Content;
+use crate::core::{Feed, Fetched, Payload};
+use crate::state_machine::{Applier, Chunks, Factory, Phase, Waiter};
+use crate::{Appended, Error, NewBatch, Record, Sequence, ShardId, StateMachine};
+
+/// The state machines that run at a time.
+const THREADS_MAX: usize = 16;
+/// Then another one gets the thread.
+const TURN: Duration = Duration::from_millis(20);
+/// A longer call makes its replica failing. A request waits as long, and so does the next attempt after a failure.
+const STUCK_TIME: Duration = Duration::from_secs(10);
+/// Before an unreadable record or a refused chunk is tried again.
+const PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(super) struct Binding {
+    pub(super) matches: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+    pub(super) factory: Factory,
+}
+
+pub(super) struct Tasks {
+    bindings: Vec<Binding>,
+    threads: Arc<Semaphore>,
+    running: JoinSet<()>,
+    by_shard: HashMap<ShardId, AbortHandle>,
+}
+
+#[derive(Clone)]
+struct Task {
+    driver: Arc<Driver>,
+    shard: ShardId,
+    threads: Arc<Semaphore>,
+}
+
+impl Tasks {
+    pub(super) fn new(bindings: Vec<Binding>) -> Tasks {
+        Tasks {
+            bindings,
+            threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            running: JoinSet::new(),
+            by_shard: HashMap::new(),
+        }
+    }
+
+    pub(super) fn update(&mut self, driver: &Arc<Driver>, layout: &Layout) {
+        while self.running.try_join_next().is_some() {}
+        self.by_shard.retain(|_, task| !task.is_finished());
+        let bound = |name| self.bindings.iter().find(|binding| (binding.matches)(name));
+        let by_group: HashMap<_, _> = layout
+            .groups
+            .iter()
+            .filter_map(|(id, group)| Some((*id, bound(&group.name)?)))
+            .collect();
+        for &shard in layout.shards.keys() {
+            if let Some(binding) = by_group.get(&shard.group)
+                && driver.with(|state| state.core.attach_machine(shard))
+            {
+                let task = Task {
+                    driver: Arc::clone(driver),
+                    shard,
+                    threads: Arc::clone(&self.threads),
+                };
+                let running = self.running.spawn(task.run(Arc::clone(&binding.factory)));
+                // That of a deleted replica may not have noticed yet.
+                self.by_shard
+                    .insert(shard, running)
+                    .inspect(AbortHandle::abort);
+            }
+        }
+    }
+}
+
+impl State {
+    fn wait_for_machine(
+        &mut self,
+        shard: ShardId,
+        end: u64,
+        answer: impl FnOnce(&Applier) + Send + 'static,
+    ) {
+        self.waiters.entry(shard).or_default().push(Waiter {
+            end,
+            answer: Box::new(answer),
+        });
+        self.readers.remove(&shard);
+    }
+
+    fn feed(&mut self, shard: ShardId, applier: &mut Applier, fetched: Option<Fetched>) -> Feed {
+        let was_new = applier.cursor.phase == Phase::New;
+        let feed = self.core.feed(shard, &mut applier.cursor, fetched);
+        applier
+            .waiters
+            .extend(self.waiters.remove(&shard).unwrap_or_default());
+        applier
+            .waiters
+            .make_contiguous()
+            .sort_by_key(|waiter| waiter.end);
+        // Their offsets may have other records now.
+        if applier.cursor.phase == Phase::New && !was_new {
+            applier.waiters.clear();
+        }
+        feed
+    }
+}
+
+impl Task {
+    async fn run(self, factory: Factory) {
+        while let Err(error) = self.serve(Arc::clone(&factory)).await {
+            self.fail(format!("the state machine has failed: {error}"));
+            sleep(STUCK_TIME).await;
+        }
+    }
+
+    fn fail(&self, cause: String) {
+        self.driver
+            .with(|state| state.core.fail_machine(self.shard, cause));
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let permit = self.threads.acquire().await;
+        let mut running = self.driver.outside.spawn_blocking(work);
+        if let Ok(ended) = timeout(2 * TURN, &mut running).await {
+            return Ok(ended?);
+        }
+        // A call that blocks must not keep the other shards waiting.
+        drop(permit);
+        if let Ok(ended) = timeout(STUCK_TIME, &mut running).await {
+            return Ok(ended?);
+        }
+        self.fail(format!(
+            "a call of the state machine takes more than {STUCK_TIME:?}"
+        ));
+        let ended = running.await;
+        self.driver.with(|state| state.readers.remove(&self.shard));
+        Ok(ended?)
+    }
+
+    /// Ends when the replica has left this broker.
+    async fn serve(&self, factory: Factory) -> io::Result<()> {
+        let shard = self.shard;
+        let mut applier = self.blocking(|| Box::new(Applier::new(factory))).await?;
+        let mut writer = JoinSet::new();
+        let mut fetched = None;
+        loop {
+            writer.try_join_next().transpose()?.transpose()?;
+            let (feed, mut advanced) = self.driver.with(|state| {
+                (
+                    state.feed(shard, &mut applier, fetched.take()),
+                    state.readers.entry(shard).or_default().subscribe(),
+                )
+            });
+            // The snapshot is of a state that the log may have taken back.
+            if applier.cursor.phase == Phase::New {
+                writer.shutdown().await;
+            }
+            match feed {
+                Feed::End => return self.blocking(|| drop(applier)).await,
+                Feed::Unreadable => sleep(PAUSE).await,
+                Feed::Fetch(read) => fetched = Some(self.blocking(|| read.run()).await?),
+                Feed::Records(records) => {
+                    let is_at_end = records.is_empty();
+                    if !is_at_end || !applier.waiters.is_empty() {
+                        applier = self.blocking(|| take_turn(applier, records)).await??;
+                    }
+                    let leads = |state: &mut State| {
+                        state.core.committed(shard, state.lease.holds()).is_ok()
+                    };
+                    if applier.is_snapshot_due() && writer.is_empty() && self.driver.with(leads) {
+                        let chunks;
+                        (chunks, applier) = self.blocking(|| (applier.snapshot(), applier)).await?;
+                        writer.spawn(self.clone().write(chunks));
+                    }
+                    if is_at_end {
+                        let _ = advanced.changed().await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Gives up if another broker leads, or a chunk may be missing.
+    async fn write(self, mut chunks: Chunks) -> io::Result<()> {
+        while let (Some(chunk), rest) = self.blocking(|| (chunks.next(), chunks)).await? {
+            chunks = rest;
+            loop {
+                let (sender, result) = oneshot::channel();
+                let payload = Payload::Batch(chunk.clone().into(), None);
+                self.driver.with(|state| {
+                    state.submit(
+                        self.shard,
+                        payload,
+                        Reply {
+                            sender,
+                            on_commit: None,
+                        },
+                    )
+                });
+                match result.await {
+                    Ok(Ok(_)) => break,
+                    Ok(Err(Error::Unavailable(_))) => sleep(PAUSE).await,
+                    _ => return Ok(()),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn take_turn(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result<Box<Applier>> {
+    let mut began = None;
+    applier.take(
+        records
+            .into_iter()
+            .take_while(|_| began.get_or_insert_with(Instant::now).elapsed() < TURN),
+    )?;
+    Ok(applier)
+}
+
+impl Broker {
+    /// Appends a command for the shard's [`StateMachine`], and returns what `apply` has returned. With a `sequence`, a
+    /// repeat is not applied again and returns the same. It orders, fails and cancels like [`Broker::append_batch`].
+    pub async fn propose(
+        &self,
+        shard: ShardId,
+        command: impl AsRef<[u8]>,
+        sequence: Option<Sequence>,
+    ) -> Result<Bytes, Error> {
+        let batch = NewBatch::of(Content::Command, command.as_ref()).sequence(sequence);
+        let (reply, result) = oneshot::channel();
+        let on_commit = Box::new(move |state: &mut State, Appended { offset, .. }| {
+            state.wait_for_machine(shard, offset + 1, move |applier| {
+                drop(reply.send(applier.results.get(offset)))
+            });
+        });
+        let submitted = self
+            .submit(shard, Payload::Batch(batch.into(), None), Some(on_commit))
+            .await;
+        self.outcome(submitted).await?;
+        match self.0.requests.within(STUCK_TIME, result).await {
+            Some(Ok(Some(result))) => Ok(result),
+            Some(Ok(None)) if sequence.is_some() => Err(Error::Forgotten),
+            _ => Err(Error::unknown(
+                "the command is committed, but the state machine has not returned its result",
+            )),
+        }
+    }
+
+    /// Reads the state of a shard that this broker leads, with every command that was acknowledged before the call. The
+    /// shard's commands wait for `read`. Cancel-safe.
+    pub async fn query<M: StateMachine, T: Send + 'static>(
+        &self,
+        shard: ShardId,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let (reply, result) = oneshot::channel();
+        let answer = move |applier: &Applier| {
+            let machine: &dyn Any = &*applier.machine;
+            if !reply.is_closed() {
+                let _ = reply.send(catch_unwind(AssertUnwindSafe(|| {
+                    machine.downcast_ref().map(read)
+                })));
+            }
+        };
+        let queued = self.0.requests.reads.ask(move |state| {
+            let end = state.core.read_barrier(shard, state.lease.holds())?;
+            state.wait_for_machine(shard, end, answer);
+            Ok(())
+        });
+        self.with_leader(shard, queued.await?).await?;
+        match self.0.requests.within(STUCK_TIME, result).await {
+            Some(Ok(Ok(Some(value)))) => Ok(value),
+            Some(Ok(Ok(None))) => Err(Error::Invalid(format!(
+                "the group's state machine is no {}",
+                type_name::<M>()
+            ))),
+            Some(Ok(Err(panic))) => resume_unwind(panic),
+            Some(Err(_)) | None => Err(Error::unavailable("the state machine has not caught up")),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! A snapshot in the log: `(length: u64, piece)*`, cut into chunks. The first piece has the remembered results.
+
+use std::io;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use prost::Message;
+
+use super::Snapshot;
+use crate::batch::{Content, Header};
+use crate::{NewBatch, Record};
+
+const CHUNK_BYTES: usize = if cfg!(test) { 200 } else { 256 << 10 };
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Chunk {
+    /// The snapshot covers the records before this one.
+    #[prost(uint64, tag = "1")]
+    pub(super) end: u64,
+    /// The bytes of the earlier chunks.
+    #[prost(uint64, tag = "2")]
+    pub(super) position: u64,
+    #[prost(bool, tag = "3")]
+    pub(super) is_last: bool,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(super) bytes: Bytes,
+}
+
+/// Cuts a snapshot.
+pub(crate) struct Chunks {
+    pieces: Snapshot,
+    unsent: BytesMut,
+    previous: Chunk,
+}
+
+impl Chunks {
+    pub(super) fn new(end: u64, pieces: Snapshot) -> Chunks {
+        Chunks {
+            pieces,
+            unsent: BytesMut::new(),
+            previous: Chunk {
+                end,
+                ..Chunk::default()
+            },
+        }
+    }
+}
+
+impl Iterator for Chunks {
+    type Item = NewBatch;
+
+    fn next(&mut self) -> Option<NewBatch> {
+        let chunk = Some(&mut self.previous).filter(|previous| !previous.is_last)?;
+        while self.unsent.len() <= CHUNK_BYTES
+            && let Some(piece) = self.pieces.next()
+        {
+            self.unsent.put_u64(piece.len() as u64);
+            self.unsent.put_slice(&piece);
+        }
+        chunk.position += chunk.bytes.len() as u64;
+        chunk.bytes = self
+            .unsent
+            .split_to(CHUNK_BYTES.min(self.unsent.len()))
+            .freeze();
+        chunk.is_last = self.unsent.is_empty();
+        Some(NewBatch::of(Content::Snapshot, &chunk.encode_to_vec()))
+    }
+}
+
+/// Follows the last snapshot that has begun. Two leaders may encode one state differently, so a snapshot counts only if
+/// all its chunks are of one leader epoch.
+#[derive(Default)]
+pub(super) struct Assembly {
+    epoch: u64,
+    end: u64,
+    position: u64,
+    pub(super) unparsed: BytesMut,
+    pieces: u64,
+}
+
+impl Assembly {
+    /// `None` for a chunk of an abandoned snapshot.
+    pub(super) fn accept(&mut self, record: &Record) -> io::Result<Option<Chunk>> {
+        let chunk = Chunk::decode(record.value.slice(Header::BYTES + size_of::<u32>()..))?;
+        if chunk.position == 0 {
+            *self = Assembly {
+                epoch: record.epoch,
+                end: chunk.end,
+                ..Assembly::default()
+            };
+        }
+        if (record.epoch, chunk.end, chunk.position) != (self.epoch, self.end, self.position) {
+            return Ok(None);
+        }
+        self.position += chunk.bytes.len() as u64;
+        Ok(Some(chunk))
+    }
+
+    /// With its index. It is a copy, so that a state that keeps it does not keep a whole chunk.
+    pub(super) fn next_piece(&mut self) -> Option<(u64, Bytes)> {
+        let mut rest = &self.unparsed[..];
+        let length = rest.try_get_u64().ok()? as usize;
+        let piece = Bytes::copy_from_slice(rest.get(..length)?);
+        self.unparsed.advance(size_of::<u64>() + length);
+        self.pieces += 1;
+        Some((self.pieces - 1, piece))
+    }
+}

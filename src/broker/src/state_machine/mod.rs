@@ -1,0 +1,212 @@
+//! A state that each replica derives from its shard's log.
+//!
+//! The leader writes snapshots into that same log, in chunks between the commands. They are thus synced, replicated,
+//! throttled and repaired like any record. Once a replica has passed the last chunk, it deletes the records that the
+//! snapshot covers. A log that does not begin at 0 is read twice: for its first snapshot, and for the later commands.
+
+mod chunks;
+mod results;
+
+use std::any::Any;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::batch::Content;
+use crate::core::mistake;
+use crate::{Record, StoredBatch};
+use chunks::Assembly;
+pub(crate) use chunks::Chunks;
+use results::Results;
+
+/// A snapshot is due after this many bytes of commands, and after this many times the size of the last one.
+const SNAPSHOT_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
+const SNAPSHOT_FACTOR: u64 = 2;
+
+/// The pieces of a state, of any size. They are taken on another thread while commands are applied.
+pub type Snapshot = Box<dyn Iterator<Item = Bytes> + Send>;
+
+/// The state of one shard. See [`Options::state_machine`](crate::Options::state_machine).
+///
+/// Its methods may block, which delays only this shard. After a panic, an error, or a call of more than ten seconds,
+/// the replica is reported as failing.
+pub trait StateMachine: Any + Send {
+    /// Applies a committed record, and returns the result for its proposer. Every replica must come to the same state
+    /// and result, so use no clock but the record's. Return a result for a malformed command too.
+    fn apply(&mut self, offset: u64, record: Record) -> Bytes;
+
+    /// A view of the current state. The shard waits for this call, so leave the encoding to the iterator.
+    fn snapshot(&self) -> Snapshot;
+
+    /// Adds a piece of a snapshot. A new state machine gets all of them in order, perhaps from another version of your
+    /// program, before any other call.
+    fn restore(&mut self, piece: Bytes) -> io::Result<()>;
+}
+
+pub(crate) type Factory = Arc<dyn Fn() -> Box<dyn StateMachine> + Send + Sync>;
+
+/// How far an [`Applier`] is.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Cursor {
+    pub(crate) next: u64,
+    pub(crate) phase: Phase,
+    /// No record before this one is needed.
+    pub(crate) snapshot: u64,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    #[default]
+    New,
+    Restoring,
+    Applying,
+}
+
+impl Cursor {
+    pub(crate) fn at(start: u64) -> Cursor {
+        Cursor {
+            next: start,
+            phase: Phase::New,
+            snapshot: start,
+        }
+    }
+}
+
+/// A request that is answered once the records below `end` are applied.
+pub(crate) struct Waiter {
+    pub(crate) end: u64,
+    pub(crate) answer: Box<dyn FnOnce(&Applier) + Send>,
+}
+
+/// Runs the builder's state machine of one replica. It does no I/O.
+pub(crate) struct Applier {
+    factory: Factory,
+    pub(crate) machine: Box<dyn StateMachine>,
+    pub(crate) cursor: Cursor,
+    /// In order.
+    pub(crate) waiters: VecDeque<Waiter>,
+    pub(crate) results: Results,
+    assembly: Assembly,
+    /// Of the last snapshot, and of the commands since one was begun.
+    snapshot_bytes: u64,
+    command_bytes: u64,
+}
+
+impl Applier {
+    pub(crate) fn new(factory: Factory) -> Applier {
+        Applier {
+            machine: factory(),
+            factory,
+            cursor: Cursor::default(),
+            waiters: VecDeque::new(),
+            results: Results::default(),
+            assembly: Assembly::default(),
+            snapshot_bytes: 0,
+            command_bytes: 0,
+        }
+    }
+
+    fn clear(&mut self) {
+        self.machine = (self.factory)();
+        self.results = Results::default();
+    }
+
+    /// Takes records from the cursor on. It may stop before their end.
+    pub(crate) fn take(&mut self, records: impl IntoIterator<Item = Record>) -> io::Result<()> {
+        if self.cursor.phase == Phase::New {
+            self.clear();
+            self.assembly = Assembly::default();
+            self.cursor.phase = if self.cursor.next == 0 {
+                Phase::Applying
+            } else {
+                Phase::Restoring
+            };
+        }
+        self.answer_waiters();
+        let phase = self.cursor.phase;
+        for record in records {
+            let offset = self.cursor.next;
+            self.cursor.next += record.span();
+            if record
+                .header()
+                .is_some_and(|header| header.content == Content::Snapshot)
+            {
+                self.take_chunk(&record)?;
+            } else if phase == Phase::Applying {
+                self.apply(offset, record);
+            }
+            self.answer_waiters();
+            if self.cursor.phase != phase {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn answer_waiters(&mut self) {
+        while self.cursor.phase == Phase::Applying
+            && let Some(waiter) = self
+                .waiters
+                .pop_front_if(|waiter| waiter.end <= self.cursor.next)
+        {
+            (waiter.answer)(self);
+        }
+    }
+
+    fn apply(&mut self, first: u64, record: Record) {
+        self.command_bytes += record.bytes();
+        let sequence = record.header().and_then(|header| header.sequence);
+        for (offset, command) in (first..).zip(StoredBatch::of(first, record).records()) {
+            let result = self.machine.apply(offset, command);
+            self.results
+                .insert(offset, sequence.map(|sequence| sequence.producer), result);
+        }
+    }
+
+    fn take_chunk(&mut self, record: &Record) -> io::Result<()> {
+        let Some(chunk) = self
+            .assembly
+            .accept(record)?
+            .filter(|chunk| chunk.end >= self.cursor.snapshot)
+        else {
+            return Ok(());
+        };
+        let is_restoring = self.cursor.phase == Phase::Restoring;
+        if is_restoring {
+            if chunk.position == 0 {
+                self.clear();
+            }
+            self.assembly.unparsed.extend_from_slice(&chunk.bytes);
+            while let Some((index, piece)) = self.assembly.next_piece() {
+                match index {
+                    0 => self.results = Results::decode(piece)?,
+                    _ => self.machine.restore(piece)?,
+                }
+            }
+        }
+        if chunk.is_last || !is_restoring && mistake!(TrimsBeforeSnapshotEnds) {
+            self.snapshot_bytes = chunk.position + chunk.bytes.len() as u64;
+            self.command_bytes = 0;
+            self.cursor.snapshot = chunk.end;
+            if is_restoring {
+                self.cursor.next = chunk.end;
+                self.cursor.phase = Phase::Applying;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_snapshot_due(&self) -> bool {
+        self.cursor.phase == Phase::Applying
+            && self.command_bytes >= SNAPSHOT_BYTES.max(SNAPSHOT_FACTOR * self.snapshot_bytes)
+    }
+
+    /// The batches that a leader appends, each after the commit of the last.
+    pub(crate) fn snapshot(&mut self) -> Chunks {
+        self.command_bytes = 0;
+        let pieces = std::iter::once(self.results.encode()).chain(self.machine.snapshot());
+        Chunks::new(self.cursor.next, Box::new(pieces.fuse()))
+    }
+}
