@@ -200,15 +200,16 @@ async fn consume(
 ) -> Response {
     let result = async {
         let shard = broker.shard(&topic, number)?;
-        let offset = match (request.offset, request.time_ms) {
-            (Some(offset), None) => offset,
-            (None, Some(time_ms)) => broker.offset_at(shard, time_ms).await?,
-            (None, None) => broker.committed(shard).await?.start,
-            _ => return Err(Error::Invalid("give either `offset` or `time_ms`".into())),
-        };
-        let wait = Duration::from_millis(request.wait_ms);
-        let _ = timeout(wait, broker.wait_for(shard, offset)).await;
-        let batch = broker.read(shard, offset, RESPONSE_BYTES).await?;
+        let start = async || match (request.offset, request.time_ms) {
+(Some(offset), None) => Ok(offset),
+(None, Some(time_ms)) => broker.offset_at(shard, time_ms).await,
+(None, None) => Ok(broker.committed(shard).await?.start),
+_ => Err(Error::Invalid("give either `offset` or `time_ms`".into())),
+};
+let wait = Duration::from_millis(request.wait_ms);
+let _ = timeout(wait, broker.wait_for(shard, start().await?)).await;
+let offset = start().await?;
+let batch = broker.read(shard, offset, RESPONSE_BYTES).await?;
         let values = batch
             .records
             .iter()

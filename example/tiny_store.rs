@@ -16,7 +16,7 @@ use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use clap::Parser;
-use placement_broker::client::cluster::{NewGroup, cluster};
+use placement_broker::client::cluster::{NewGroup, cluster, key_hash};
 use placement_broker::client::{Client, broker::Registration};
 use placement_broker::{
     Broker, Bytes, Error, FileLog, Options, Record, Sequence, Snapshot, StateMachine,
@@ -153,7 +153,7 @@ async fn read(State(broker): State<Broker>, Path((table, key)): Target, uri: Uri
     respond(result.await, &uri)
 }
 
-/// With both, a repeat gets the first response. The sequence counts from 0 in each shard.
+/// With both, a repeat gets the first response. The sequence counts from 0 for each key, as a client knows no shards.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Once {
@@ -170,8 +170,9 @@ async fn write(
     body: Bytes,
 ) -> Response {
     let result = async {
+let with_key = |id: u64| u128::from(id) << u64::BITS | u128::from(key_hash(&key));
         let sequence = match (once.producer, once.sequence) {
-            (Some(producer), Some(number)) => Some(Sequence::new(producer.into(), number)),
+            (Some(producer), Some(number)) => Some(Sequence::new(with_key(producer), number)),
             (None, None) => None,
             _ => return Err(Error::Invalid("give both `producer` and `sequence`".into())),
         };

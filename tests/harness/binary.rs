@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
 /// Binaries that tests start, relative to the profile directory.
-const PROGRAMS: [&str; 8] = [
+const PROGRAMS: [&str; 9] = [
     "placement-agent",
     "placement-center",
     "placement-ctl",
@@ -18,6 +18,7 @@ const PROGRAMS: [&str; 8] = [
     "examples/kv_quickstart",
     "examples/replicated_counter",
     "examples/tiny_broker",
+    "examples/tiny_store",
 ];
 
 /// The server: `PLACEMENT_SERVER_BIN` when set, else the build of this workspace.

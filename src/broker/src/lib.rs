@@ -39,6 +39,7 @@ pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
 pub use bytes::Bytes;
 pub use error::Error;
 pub use file_log::FileLog;
+pub use input::retention::Limit as RetentionLimit;
 pub use placement_client as client;
 pub use placement_client::cluster::ShardId;
 pub use producer::{Delivery, Producer, Written};

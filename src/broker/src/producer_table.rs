@@ -34,6 +34,8 @@ pub struct ProducerTable {
     pub(crate) end: u64,
     /// The log feeds a state machine, so only a snapshot can replace its records.
     pub(crate) has_state: bool,
+    /// How many offsets it has not seen, because their records were lost.
+    pub(crate) missing: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,7 +172,12 @@ impl ProducerTable {
     /// Its bytes, which every later version decodes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![VERSION, self.has_state.into()];
-        for number in [self.time_ms, self.end, self.forgotten.len() as u64] {
+        for number in [
+            self.time_ms,
+            self.end,
+            self.missing,
+            self.forgotten.len() as u64,
+        ] {
             encode_varint(number, &mut bytes);
         }
         for range in &self.forgotten {
@@ -206,6 +213,7 @@ impl ProducerTable {
             has_state: bytes.try_get_u8()? != 0,
             time_ms: decode_varint(bytes)?,
             end: decode_varint(bytes)?,
+            missing: decode_varint(bytes)?,
             ..ProducerTable::default()
         };
         for _ in 0..decode_varint(bytes)? {

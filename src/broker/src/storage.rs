@@ -253,7 +253,8 @@ pub trait Log: Send + 'static {
     }
 
     /// Whether it stores [`Record::is_batch`], gives each record its [`Record::span`] of offsets, reads it at any of
-    /// them, and implements the next two methods. Without that, batches and state machines are refused.
+    /// them, and implements [`Log::stored_commit`], [`Log::expire`] and the next two methods. Without that, batches and
+    /// state machines are refused.
     fn keeps_batches(&self) -> bool {
         false
     }

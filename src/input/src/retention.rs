@@ -42,6 +42,18 @@ impl Limit {
     }
 }
 
+/// The value of the setting; empty without a limit.
+impl std::fmt::Display for Limit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match (self.age_ms, self.bytes) {
+            (Some(age_ms), Some(bytes)) => write!(f, "time:{age_ms}ms,size:{bytes}B"),
+            (Some(age_ms), None) => write!(f, "{age_ms}ms"),
+            (None, Some(bytes)) => write!(f, "{bytes}B"),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
 /// The valid spelling of a size that lacks its `B`, such as `10GiB` for `10g`.
 pub fn as_size(text: &str) -> Option<String> {
     let text = text.trim().to_uppercase();

@@ -221,6 +221,9 @@ impl Replica {
         if !self.is_open() && !mistake!(AppendsWhileSealing) {
             return Err(Error::Sealed);
         }
+        if self.lacks_snapshot() {
+            return self.check_machine();
+        }
         if self.shard.isr.len() < self.min_isr {
             return Err(Error::unavailable("too few in-sync replicas"));
         }

@@ -69,6 +69,7 @@ impl Shared {
     pub(super) fn producers_at(&self, id: ShardId, offset: u64) -> Option<ProducerTable> {
         let mut table = Arc::unwrap_or_clone(self.log.producers(id).filter(|_| offset > 0)?);
         table.truncate(offset);
+        table.missing = 0;
         Some(table)
     }
 }
@@ -108,13 +109,39 @@ impl Replica {
         let excluded = self
             .followers()
             .filter(|progress| progress.is_excluded(self.id, shared));
-        let node = excluded.map(|progress| progress.member.node).find(|node| {
-            self.shard.replicas.contains(node) || self.shard.learners.contains(node)
-        })?;
+        let node = excluded
+            .map(|progress| progress.member.node)
+            .find(|node| self.has_replica_on(*node))?;
         Some(format!(
             "a follower gets no records, because {}",
             lacks_batches(node)
         ))
+    }
+
+    /// Has a follower copied anew if records that it had lost have expired before a repair could add them to its table.
+    pub(super) fn check_table(&mut self, shared: &mut Shared) {
+        let others = self
+            .shard
+            .isr
+            .iter()
+            .filter(|node| **node != shared.me.node);
+        if self.doubts_table
+            && self.follower.is_some()
+            && self.damage.is_none()
+            && others.count() >= self.min_isr
+        {
+            self.doubts_table = false;
+            if shared
+                .log
+                .producers(self.id)
+                .is_some_and(|table| table.missing > 0)
+            {
+                self.note_damage(
+                    "its table of producers lacks lost records".to_owned(),
+                    shared,
+                );
+            }
+        }
     }
 
     /// A repeat adds no load, so it need not wait for admission.

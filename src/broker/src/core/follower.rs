@@ -168,6 +168,15 @@ impl Replica {
             .take_while(|(offsets, _)| offsets.end <= self.tip.end)
             .count();
         records.drain(..known);
+        // After an unclean election, an empty log can end within a batch.
+        if records
+            .first()
+            .and_then(Record::header)
+            .is_some_and(|first| first.offset < self.tip.end)
+        {
+            let _ = self.restart(0, None, shared);
+            return self.ask_leader(shared);
+        }
         if records.is_empty() || self.write(&records, shared).is_ok() {
             shared.totals.replicated.add(&records);
             self.commit(update.committed.min(self.tip.end), shared);

@@ -233,7 +233,7 @@ impl Replica {
         } else if is_known {
             Ok(None)
         } else {
-            self.find_divergence(&position, shared)
+            self.check_log(from.node, &position, shared)
         };
 
         let progress = self.progress(from.node)?;
@@ -277,6 +277,31 @@ impl Replica {
             offset: self.start,
             ..Answer::of(Kind::Restart)
         }
+    }
+
+    /// Like [`Replica::find_divergence`], with the caution that an unclean election needs.
+    fn check_log(
+        &mut self,
+        node: u32,
+        position: &Position,
+        shared: &mut Shared,
+    ) -> Result<Option<Answer>, Error> {
+        if !self.counts_on(node) && !self.shard.elr.contains(&node) {
+            if self.restoring().is_some() {
+                return Err(Error::unavailable(
+                    "the follower may have the only whole snapshot",
+                ));
+            }
+            // Such an empty log has the producers of a history that is lost.
+            let inherited = self.leader.as_ref().map_or(0, |leader| leader.inherited);
+            if position.last_epoch == 0
+                && position.end > self.start.max(inherited)
+                && shared.log.producers(self.id).is_some()
+            {
+                return Ok(Some(self.restart_answer()));
+            }
+        }
+        self.find_divergence(position, shared)
     }
 
     /// What a follower has to remove; `None` if its log is a prefix of this one. Each offset is written once per epoch,

@@ -10,6 +10,10 @@ use crate::{Error, Record, ShardId};
 const FEED_BYTES: usize = 256 << 10;
 /// Requests are refused while this many committed records are not applied.
 const BACKLOG_MAX: u64 = 16_384;
+/// A leader keeps up to this much for a follower that is behind, which would otherwise start over at each snapshot.
+const KEPT_BYTES_MAX: u64 = if cfg!(test) { 16 << 10 } else { 64 << 20 };
+const OVERDUE: &str = "a log grows, because its state machine finishes no snapshot; remedy: check its \
+                       `snapshot`, and that all replicas keep batches";
 const BEHIND: &str = "the state machine is behind its log";
 const NO_SNAPSHOT: &str =
     "the log has neither its first records nor a snapshot of the state machine";
@@ -20,6 +24,7 @@ pub(super) struct Machine {
     /// Whether the applier's state belongs to this log.
     is_current: bool,
     applied: u64,
+    cursor: Cursor,
     /// The commit offset when the running read began. Later records may have been replaced since.
     readable: u64,
     failure: Option<String>,
@@ -50,12 +55,38 @@ impl Replica {
     pub(super) fn discard_state(&mut self, shared: &mut Shared) {
         if let Some(machine) = &mut self.machine {
             machine.is_current = false;
+            machine.cursor = Cursor::default();
             shared.events.push(Event::Advanced(self.id));
         }
     }
 
     pub(super) fn machine_failure(&self) -> Option<&str> {
-        self.machine.as_ref()?.failure.as_deref()
+        let is_incomplete = self.lacks_snapshot() && self.leader.is_some();
+        self.machine
+            .as_ref()?
+            .failure
+            .as_deref()
+            .or(is_incomplete.then_some(NO_SNAPSHOT))
+    }
+
+    /// The applier's cursor, while it has yet to find the snapshot that replaces the first records.
+    pub(super) fn restoring(&self) -> Option<Cursor> {
+        Some(self.machine.as_ref()?.cursor)
+            .filter(|cursor| self.start > 0 && cursor.phase != Phase::Applying)
+    }
+
+    /// Such a log is an unfinished copy, and worth less than any other.
+    pub(super) fn lacks_snapshot(&self) -> bool {
+        self.restoring()
+            .is_some_and(|cursor| cursor.next == self.tip.end)
+    }
+
+    fn needed_by_followers(&self, shared: &Shared) -> Option<u64> {
+        let behind = self.followers().filter(|progress| {
+            self.has_replica_on(progress.member.node) && progress.is_live(shared)
+        });
+        let needed = behind.map(|progress| progress.matched.unwrap_or(0)).min()?;
+        (shared.log.extent(self.id).bytes < KEPT_BYTES_MAX).then_some(needed)
     }
 
     fn is_machine_behind(&self) -> bool {
@@ -65,6 +96,9 @@ impl Replica {
     }
 
     pub(super) fn machine_warning(&self) -> Option<String> {
+        if self.machine.as_ref()?.cursor.is_snapshot_overdue {
+            return Some(OVERDUE.to_owned());
+        }
         self.is_machine_behind().then(|| {
             format!("{BEHIND}; remedy: if that lasts, slow the clients or speed up `apply`")
         })
@@ -133,7 +167,9 @@ impl Core {
             *cursor = Cursor::at(replica.start);
             fetched = None;
         }
-        replica.delete_before(cursor.snapshot, shared);
+        machine.cursor = *cursor;
+        let needed = replica.needed_by_followers(shared).unwrap_or(u64::MAX);
+        replica.delete_before(cursor.snapshot.min(needed), shared);
         if fetched.is_none() {
             machine.readable = replica.committed;
         }
@@ -142,11 +178,6 @@ impl Core {
         {
             machine.applied = cursor.next;
             machine.failure = None;
-        }
-        let is_stateless =
-            cursor.phase != Phase::Applying && replica.start > 0 && cursor.next == replica.tip.end;
-        if is_stateless && replica.shard.isr.contains(&shared.me.node) {
-            machine.failure = Some(NO_SNAPSHOT.to_owned());
         }
         let offsets = cursor.next..machine.readable;
         let feed = if fetched.is_none()

@@ -48,6 +48,7 @@ pub(super) struct Replica {
     pub(super) handover: Option<Box<Handover>>,
     pub(super) failure: Option<Failure>,
     pub(super) damage: Option<Damage>,
+    pub(super) doubts_table: bool,
     pub(super) traffic: Traffic,
     settings_version: u64,
     pub(super) limit: Option<Limit>,
@@ -88,6 +89,7 @@ impl Replica {
     pub(super) fn open(id: ShardId, shared: &mut Shared) -> Replica {
         let mut replica = Replica {
             id,
+            doubts_table: shared.log.producers(id).is_some(),
             ..Replica::default()
         };
         replica.reload(shared);
@@ -208,6 +210,10 @@ impl Replica {
         self.ask_leader(shared);
     }
 
+    pub(super) fn has_replica_on(&self, node: u32) -> bool {
+        self.shard.replicas.contains(&node) || self.shard.learners.contains(&node)
+    }
+
     pub(super) fn is_synced(&self) -> bool {
         self.synced == Some(self.tip)
     }
@@ -251,6 +257,7 @@ impl Replica {
         }
         self.tick_handover(shared);
         self.tick_repair(shared);
+        self.check_table(shared);
         self.tick_follower(shared);
         self.tick_leader(shared);
     }

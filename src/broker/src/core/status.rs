@@ -175,7 +175,13 @@ impl Core {
             .filter(|replica| replica.is_assigned && replica.shard.leader == 0)
             // A record that could still be lost must not decide an election.
             .filter(|replica| replica.is_synced())
-            .map(Replica::log_end)
+            .map(|replica| {
+                let mut log = replica.log_end();
+                if replica.lacks_snapshot() {
+                    (log.last_epoch, log.end) = (0, 0);
+                }
+                log
+            })
             .collect()
     }
 

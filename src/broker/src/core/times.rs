@@ -17,6 +17,8 @@ const FUTURE_MS: u64 = 3_600_000;
 /// With this many followers, the leader's clock counts for retention only if another agrees. A single one may share the
 /// center's machine.
 const WITNESSES_MIN: usize = 2;
+/// The other clocks are estimates, which may be this far ahead.
+const ESTIMATE_MS: u64 = 250;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct LastTimes {
@@ -53,11 +55,10 @@ impl Shared {
         } else {
             batch_ms
         };
+        let others_ms = followers.min().unwrap_or(0).max(*center.end());
         Stamp {
             batch_ms,
-            retention_ms: trusted_ms
-                .max(*center.end())
-                .max(followers.min().unwrap_or(0)),
+            retention_ms: trusted_ms.max(others_ms.saturating_sub(ESTIMATE_MS)),
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::segment::Segment;
 use super::shard::{EpochStart, ShardLog};
@@ -19,6 +20,8 @@ pub(crate) struct Anchor {
     last_epoch: Option<EpochStart>,
     #[prost(uint64, optional, tag = "4")]
     previous_epoch: Option<u64>,
+    #[prost(bool, tag = "5")]
+    has_batches: bool,
 }
 
 impl ShardLog {
@@ -28,6 +31,7 @@ impl ShardLog {
             end: self.end,
             last_epoch: self.epochs.last().cloned(),
             previous_epoch: self.epochs.iter().nth_back(1).map(|start| start.epoch),
+            has_batches: self.producers.is_some(),
         }
     }
 
@@ -68,6 +72,10 @@ impl ShardLog {
                 is_closed: true,
                 ..Segment::default()
             });
+            if anchor.has_batches {
+                Arc::make_mut(self.producers.get_or_insert_default()).missing +=
+                    anchor.end - self.end;
+            }
             self.end = anchor.end;
             self.epochs.extend(anchor.last_epoch);
             self.epochs.dedup();

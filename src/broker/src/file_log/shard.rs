@@ -285,6 +285,9 @@ impl ShardLog {
         {
             self.segments[index].note_times(record);
             self.note_producer(record);
+            if let Some(table) = self.producers.as_mut().map(Arc::make_mut) {
+                table.missing = table.missing.saturating_sub(record.span());
+            }
         }
         Ok(())
     }

@@ -362,7 +362,7 @@ fn repair_of_a_lost_write_completes_the_table_of_producers() {
     edit(&log.path.join("wal-0"), "second", |rest| rest[0] ^= 1);
     log = FileLog::open(&directory).unwrap();
     assert_eq!(log.damaged_ranges(ONE).pop(), Some(10..20));
-    assert_ne!(log.producers(ONE), complete);
+    assert_eq!(log.producers(ONE).unwrap().missing, 10);
     log.repair(ONE, 10, &records[1..2]).unwrap();
     log.sync().unwrap();
     assert_eq!(FileLog::open(&directory).unwrap().producers(ONE), complete);

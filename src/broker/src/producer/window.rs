@@ -82,7 +82,7 @@ impl<T> Window<T> {
         match error {
             _ if std::mem::take(&mut first.was_early) => Remedy::RepeatNow,
             Error::OutcomeUnknown(_) if first.sequence.is_some() => Remedy::RepeatLater,
-            Error::OutOfSequence(_) | Error::Forgotten => Remedy::Close,
+            Error::OutOfSequence(_) | Error::Forgotten if first.sequence.is_some() => Remedy::Close,
             // A sealed shard that is deleted can no longer tell.
             Error::NotFound(_) if !is_open => Remedy::Close,
             _ if error.may_retry() && (is_open || first.is_in_doubt) => Remedy::RepeatLater,

@@ -24,6 +24,14 @@ impl Broker {
             .await;
     }
 
+    /// Whether the center has confirmed this broker lately. If not, its views may be stale, and it serves no shard.
+    pub fn has_lease(&self) -> bool {
+        self.0
+            .session
+            .upgrade()
+            .is_some_and(|session| session.lease().holds())
+    }
+
     /// Like [`Broker::view`], with the leaders and replicas of all shards. The first call begins to watch them, and is
     /// [`Error::Unavailable`] without the center. Cancel-safe.
     pub async fn cluster_view(&self) -> Result<ClusterView, Error> {
@@ -80,14 +88,19 @@ impl Broker {
                 .ok_or_else(lagging)?
                 .map_err(Error::of_center)?;
         }
+        // Otherwise the first request could find this broker named as the leader, but not leading yet.
+        let revision = handle.view.layout().revision;
+        while !is_known && handle.control.ask(|state| state.revision).await? < revision {
+            self.pause(RETRY_PAUSE).await;
+        }
         Ok(is_created)
     }
 
     /// Forwards a request for a client that follows no redirects. `attempt` gets `None` to serve it here, or the
     /// address of the leader to send it to, which must not forward it again.
     ///
-    /// It retries [what was not applied](Error::may_retry) for `time`. An attempt that takes as long has an unknown
-    /// outcome, and so has a cancelled call.
+    /// It retries [what was not applied](Error::may_retry) for `time`, except in a sealed shard. An attempt that takes
+    /// as long has an unknown outcome, and so has a cancelled call.
     pub async fn at_leader<T, F>(
         &self,
         time: Duration,
@@ -104,6 +117,7 @@ impl Broker {
             match result.ok_or_else(|| Error::unknown("the leader has not responded"))? {
                 Err(Error::NotLeader(Some(address))) if is_local => leader = Some(address),
                 Err(error @ Error::NotFound(_)) if is_local => return Err(error),
+                Err(Error::Sealed) => return Err(Error::Sealed),
                 Err(error) if error.may_retry() && began.elapsed() < time => {
                     self.pause(RETRY_PAUSE).await
                 }

@@ -23,6 +23,8 @@ use crate::{Appended, Error, NewBatch, Record, Sequence, ShardId, StateMachine};
 
 /// The state machines that run at a time.
 const THREADS_MAX: usize = 16;
+/// With those whose call blocks. Tokio's pool has 512 threads, which the builder needs too.
+static BLOCKED: Semaphore = Semaphore::const_new(256);
 /// Then another one gets the thread.
 const TURN: Duration = Duration::from_millis(20);
 /// A longer call makes its replica failing. A request waits as long, and so does the next attempt after a failure.
@@ -137,6 +139,7 @@ impl Task {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
+        let _thread = BLOCKED.acquire().await;
         let permit = self.threads.acquire().await;
         let mut running = self.driver.outside.spawn_blocking(work);
         if let Ok(ended) = timeout(2 * TURN, &mut running).await {
@@ -178,7 +181,7 @@ impl Task {
                 Feed::Unreadable => sleep(PAUSE).await,
                 Feed::Fetch(read) => fetched = Some(self.blocking(|| read.run()).await?),
                 Feed::Records(records) => {
-                    let is_at_end = records.is_empty();
+                    let is_at_end = records.is_empty() && applier.cursor.phase != Phase::New;
                     if !is_at_end || !applier.waiters.is_empty() {
                         applier = self.blocking(|| take_turn(applier, records)).await??;
                     }

@@ -9,7 +9,7 @@ use super::Snapshot;
 use crate::batch::{Content, Header};
 use crate::{NewBatch, Record};
 
-const CHUNK_BYTES: usize = if cfg!(test) { 200 } else { 256 << 10 };
+const CHUNK_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Chunk {

@@ -24,6 +24,8 @@ use results::Results;
 /// A snapshot is due after this many bytes of commands, and after this many times the size of the last one.
 const SNAPSHOT_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
 const SNAPSHOT_FACTOR: u64 = 2;
+/// Snapshots count as stopped after this many times as many bytes.
+const OVERDUE_FACTOR: u64 = 64;
 
 /// The pieces of a state, of any size. They are taken on another thread while commands are applied.
 pub type Snapshot = Box<dyn Iterator<Item = Bytes> + Send>;
@@ -54,6 +56,7 @@ pub(crate) struct Cursor {
     pub(crate) phase: Phase,
     /// No record before this one is needed.
     pub(crate) snapshot: u64,
+    pub(crate) is_snapshot_overdue: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -70,6 +73,7 @@ impl Cursor {
             next: start,
             phase: Phase::New,
             snapshot: start,
+            is_snapshot_overdue: false,
         }
     }
 }
@@ -92,6 +96,8 @@ pub(crate) struct Applier {
     /// Of the last snapshot, and of the commands since one was begun.
     snapshot_bytes: u64,
     command_bytes: u64,
+    /// Of the commands since one has ended.
+    uncovered_bytes: u64,
 }
 
 impl Applier {
@@ -105,6 +111,7 @@ impl Applier {
             assembly: Assembly::default(),
             snapshot_bytes: 0,
             command_bytes: 0,
+            uncovered_bytes: 0,
         }
     }
 
@@ -157,6 +164,9 @@ impl Applier {
 
     fn apply(&mut self, first: u64, record: Record) {
         self.command_bytes += record.bytes();
+        self.uncovered_bytes += record.bytes();
+        self.cursor.is_snapshot_overdue =
+            self.uncovered_bytes > OVERDUE_FACTOR * self.snapshot_interval();
         let sequence = record.header().and_then(|header| header.sequence);
         for (offset, command) in (first..).zip(StoredBatch::of(first, record).records()) {
             let result = self.machine.apply(offset, command);
@@ -173,6 +183,9 @@ impl Applier {
         else {
             return Ok(());
         };
+        if chunk.position == 0 {
+            self.command_bytes = 0;
+        }
         let is_restoring = self.cursor.phase == Phase::Restoring;
         if is_restoring {
             if chunk.position == 0 {
@@ -188,7 +201,8 @@ impl Applier {
         }
         if chunk.is_last || !is_restoring && mistake!(TrimsBeforeSnapshotEnds) {
             self.snapshot_bytes = chunk.position + chunk.bytes.len() as u64;
-            self.command_bytes = 0;
+            self.uncovered_bytes = 0;
+            self.cursor.is_snapshot_overdue = false;
             self.cursor.snapshot = chunk.end;
             if is_restoring {
                 self.cursor.next = chunk.end;
@@ -198,9 +212,12 @@ impl Applier {
         Ok(())
     }
 
+    fn snapshot_interval(&self) -> u64 {
+        SNAPSHOT_BYTES.max(SNAPSHOT_FACTOR * self.snapshot_bytes)
+    }
+
     pub(crate) fn is_snapshot_due(&self) -> bool {
-        self.cursor.phase == Phase::Applying
-            && self.command_bytes >= SNAPSHOT_BYTES.max(SNAPSHOT_FACTOR * self.snapshot_bytes)
+        self.cursor.phase == Phase::Applying && self.command_bytes >= self.snapshot_interval()
     }
 
     /// The batches that a leader appends, each after the commit of the last.

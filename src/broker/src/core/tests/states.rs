@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
+use scheduler::entity::NodeId;
+use scheduler::{Command, LogReport, Recovery};
 
 use super::Checked;
 use super::center::{GROUP, shard_id};
@@ -198,4 +200,62 @@ impl World {
                 })
             })
     }
+}
+
+#[test]
+fn unclean_leader_without_a_snapshot_erases_no_other_replica() -> Checked {
+    let mut world = World::new(0);
+    world.states.is_active = true;
+    world.history.expires = true;
+    world.begin(2, None)?;
+    world.run(30_000)?;
+    world.load = 0;
+    world.run(1_000)?;
+    (1..=3).for_each(|node| world.crash(node, u64::MAX));
+    world.history = Default::default();
+    world.machine(1).is_wiped = true;
+    world.machine(1).resumes_ms = 0;
+    world
+        .machine(1)
+        .disk
+        .0
+        .lock()
+        .overwrite((GROUP.0, 0), |stored| stored.records.truncate(1));
+    world.run(15_000)?;
+    let core = &world.machine(1).process.as_ref().expect("it runs").core;
+    assert_eq!(core.leaderless()[0].end, 0);
+    let node_epoch = core.shared.me.epoch;
+    let expected = world
+        .center
+        .state()
+        .shard(shard_id(0))
+        .expect("a shard")
+        .shard_epoch;
+    let report = LogReport {
+        node: NodeId(1),
+        node_epoch,
+        last_epoch: 0,
+        end: 0,
+    };
+    world.center.apply(Command::ApproveUnclean(Recovery {
+        shard: shard_id(0),
+        expected,
+        reports: vec![report],
+        waited: true,
+        approved: true,
+    }));
+    assert!(
+        world
+            .center
+            .state()
+            .shard(shard_id(0))
+            .expect("a shard")
+            .is_led_by(NodeId(1))
+    );
+    let end = |world: &World| world.machines[&2].disk.0.lock().visible[&(GROUP.0, 0)].end();
+    let before = end(&world);
+    world.machine(2).resumes_ms = 0;
+    world.run(10_000)?;
+    assert_eq!(end(&world), before);
+    Ok(())
 }
