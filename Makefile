@@ -52,15 +52,20 @@ SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/
 SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
 SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
 PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py src/python/*/*.py)
+KAFKA_MANIFEST := --manifest-path example/kafka/Cargo.toml
+KAFKA_FLAGS := $(KAFKA_MANIFEST) --release --locked --target-dir "$(TARGET_DIR)/kafka"
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
+KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$(TOOLS)/kafka-clients" \
+    EXTRA_PYTHONPATH="$(TOOLS)/kafka-clients/python" $(EXAMPLE_TESTS)
 
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
 	api-test compat-test chart-test redis-test workflow-test fuzz check fix bench bench-control bench-redis deny \
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
-	python-stubs test-tools stress-test bench-broker bench-elastic programs
+	python-stubs test-tools stress-test bench-broker bench-elastic programs kafka kafka-tools kafka-test demo-kafka \
+	demo-kafka-stop bench-kafka
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -138,6 +143,15 @@ demo-redis: needs-redis programs
 
 demo-redis-stop: ## stop the Redis demo
 	@example/redis/demo.sh stop
+
+kafka: needs-kafka
+	@$(CARGO) build $(KAFKA_FLAGS)
+
+demo-kafka: kafka programs ## start one member and three brokers that speak Kafka's protocol; installs kcat
+	@example/kafka/demo.sh start
+
+demo-kafka-stop: ## stop the Kafka demo
+	@example/kafka/demo.sh stop
 
 demo-mqtt: needs-mqtt programs ## start three members and three agents with one Mosquitto per shard; installs Mosquitto
 	@example/mqtt/demo.sh start
@@ -263,6 +277,16 @@ redis-test: redis-tools test-programs
 	exit $$status
 	@$(if $(ARGS),,tests/redis/demo.sh "$(BINARIES)")
 
+kafka-tools: needs-kafka-clients kafka
+	@install -D -m 644 -t "$(TOOLS)/kafka-clients" tests/kafka/{package.json,client.js}
+	@npm install --prefix "$(TOOLS)/kafka-clients" --ignore-scripts --no-audit --no-fund --loglevel=error
+	@bin/python.sh pip install --quiet --disable-pip-version-check --upgrade \
+	    --target "$(TOOLS)/kafka-clients/python" --requirement tests/kafka/requirements.txt
+
+kafka-test: kafka-tools programs ## lint the Kafka example, and test it with four clients and faults; installs them
+	@$(if $(ARGS),,$(CARGO) clippy $(KAFKA_FLAGS) --all-targets -- -D warnings)
+	@$(KAFKA_TESTS) tests/kafka/kafka_tests.py $(ARGS)
+
 postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
 postgres-test: needs-postgres test-programs
 	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
@@ -304,6 +328,7 @@ fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects 
 check: ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
 check: needs-lint setup
 	@$(CARGO) fmt --all --check
+	@$(CARGO) fmt $(KAFKA_MANIFEST) --check
 	@python3 tests/tidy/unformatted.py
 	@$(CARGO) clippy $(RUN_FLAGS) --all-targets -- -D warnings
 	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(RUN_FLAGS) --no-deps --document-private-items --quiet
@@ -315,6 +340,7 @@ check: needs-lint setup
 
 fix: setup ## format the code and apply automatic lint fixes
 	@$(CARGO) fmt --all
+	@$(CARGO) fmt $(KAFKA_MANIFEST)
 	@$(CARGO) clippy $(RUN_FLAGS) --all-targets --fix --allow-dirty --allow-staged
 	@$(CARGO) fmt --all
 	@bin/python.sh ruff check --quiet --fix-only $(PYTHON)
@@ -322,6 +348,9 @@ fix: setup ## format the code and apply automatic lint fixes
 
 bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
+
+bench-kafka: kafka-tools programs ## benchmark the Kafka example with librdkafka, beside the disk's limit
+	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py
 
 bench-broker: setup ## benchmark the broker library beside 0.4.0's example and NATS, idle replicas and copy rates
 	@tests/release/examples.sh 754ee18 $(FLAGS)

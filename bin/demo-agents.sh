@@ -7,6 +7,7 @@ name=$1
 agent=${AGENT:-$(bin/program.sh placement-agent)}
 ctl=${CTL:-$(bin/program.sh placement-ctl)}
 demo=run/demo-$name
+process=placement-agent
 self=example/$name/demo.sh
 export RUN_DIR=$demo DATA_DIR=$demo/data LOG_DIR=$demo/logs
 
@@ -22,7 +23,7 @@ fail() {
 
 # After a crash the pid may belong to another process, so check the process name.
 runs() {
-    [[ -s $demo/$name$1.pid && $(cat "/proc/$(<"$demo/$name$1.pid")/comm" 2>/dev/null) == placement-agent ]]
+    [[ -s $demo/$name$1.pid && $(cat "/proc/$(<"$demo/$name$1.pid")/comm" 2>/dev/null) == "$process" ]]
 }
 
 # The second argument of start_agent, for each agent that the demo starts with.
@@ -41,7 +42,7 @@ run_agent() {
     echo $! >"$demo/$name$node.pid"
     # Or the shell would report its kill.
     disown
-    echo "instance $node $description, agent's pid $!, output in $demo/$name$node.out"
+    echo "instance $node $description, pid $! of $process, output in $demo/$name$node.out"
 }
 
 # Repeats a command until it succeeds, for half a minute.
@@ -58,6 +59,14 @@ all_serve() {
     [[ $("$ctl" broker list | grep -c ' serving ') == "${#fleet[@]}" ]]
 }
 
+start_center() {
+    bin/cluster.sh start
+}
+
+stop_center() {
+    bin/cluster.sh stop
+}
+
 # Starts the center and the agents with empty data.
 start_fleet() {
     [[ -x $agent ]] || fail "$agent not found; make demo-$name builds it"
@@ -67,7 +76,7 @@ start_fleet() {
     done
     rm -rf "$demo"
     mkdir -p "$demo"
-    bin/cluster.sh start >"$demo/cluster.out" || fail "$(<"$demo/cluster.out")"
+    start_center >"$demo/cluster.out" || fail "$(<"$demo/cluster.out")"
     for index in "${!fleet[@]}"; do
         start_agent $((index + 1)) "${fleet[index]}"
     done
@@ -99,7 +108,7 @@ stop() {
         fi
         rm -f "$file"
     done
-    bin/cluster.sh stop
+    stop_center
     echo "The demo is stopped. Its files stay in $demo until the next start."
 }
 

@@ -45,5 +45,6 @@ mkdir -p "$(dirname "$directory")"
 
 export PATH=$directory/bin:$PATH PYTHONDONTWRITEBYTECODE=1
 export PYTHONPATH=$root/src/python:$root/example/redis:$root/tests/redis:$root/tests/postgres
+PYTHONPATH+=${EXTRA_PYTHONPATH:+:$EXTRA_PYTHONPATH}
 export RUFF_CACHE_DIR=$directory/cache/ruff MYPY_CACHE_DIR=$directory/cache/mypy
 exec "$@"

@@ -106,6 +106,11 @@ missing_packages() {
   elif [ "$wanted" = postgres ]; then
     compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || echo postgresql
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+  elif [ "$wanted" = kafka ]; then
+    command -v kcat >/dev/null || echo kcat
+  elif [ "$wanted" = kafka-clients ]; then
+    command -v npm >/dev/null || echo npm
+    command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
   elif [ "$wanted" = mqtt ]; then
     command -v mosquitto >/dev/null || [ -x /usr/sbin/mosquitto ] || echo mosquitto
     command -v mosquitto_pub >/dev/null || echo mosquitto-clients

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 
 suites=(check test stress-test test-long corruption-test upgrade-test semver-test console-test installation-test
   api-test compat-test chart-test agent-test redis-test postgres-test lookup-test dns-test workflow-test deny
-  advisories systemd-test manual fuzz)
+  advisories kafka-test systemd-test manual fuzz)
 # These mostly wait, each in namespaces of its own. The rows run side by side.
 lanes=("redis-test" "postgres-test lookup-test dns-test" "systemd-test chart-test")
 logs=${1:?usage: tests/all.sh LOG_DIRECTORY [SUITE...]}
@@ -47,7 +47,9 @@ obstacle() {
         echo "needs namespaces"
       fi
       ;;
-    postgres-test | lookup-test) unshare --net --pid --fork true 2>/dev/null || echo "needs root and namespaces" ;;
+    postgres-test | lookup-test | kafka-test)
+      unshare --net --pid --fork true 2>/dev/null || echo "needs root and namespaces"
+      ;;
     advisories)
       GIT_TERMINAL_PROMPT=0 timeout 60 git ls-remote https://github.com/rustsec/advisory-db HEAD >/dev/null 2>&1 ||
         echo "the RustSec database cannot be reached"

@@ -1,0 +1,203 @@
+//! The APIs with their versions, and which function serves each. An error here closes the connection.
+
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::{Buf, BufMut, Bytes};
+use futures::future::BoxFuture;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsResponse, ProduceRequest, RequestHeader, ResponseHeader,
+};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
+
+use crate::groups::{self, Caller};
+use crate::produce::{self, Appenders};
+use crate::server::Server;
+use crate::{fetch, metadata, topics};
+
+/// These stay below the versions that name topics by UUID.
+const VERSIONS: [(ApiKey, RangeInclusive<i16>); 20] = [
+    (ApiKey::ApiVersions, 0..=3),
+    (ApiKey::Metadata, 0..=8),
+    // Only 3 and later are served, but older librdkafka compresses only if it is offered 0.
+    (ApiKey::Produce, 0..=7),
+    (ApiKey::InitProducerId, 0..=4),
+    (ApiKey::Fetch, 4..=11),
+    (ApiKey::ListOffsets, 1..=5),
+    (ApiKey::FindCoordinator, 0..=2),
+    (ApiKey::JoinGroup, 0..=5),
+    (ApiKey::SyncGroup, 0..=3),
+    (ApiKey::Heartbeat, 0..=3),
+    (ApiKey::LeaveGroup, 0..=3),
+    (ApiKey::OffsetCommit, 2..=7),
+    (ApiKey::OffsetFetch, 1..=5),
+    (ApiKey::DescribeGroups, 0..=4),
+    (ApiKey::ListGroups, 0..=2),
+    (ApiKey::DeleteGroups, 0..=1),
+    (ApiKey::CreateTopics, 2..=4),
+    (ApiKey::DeleteTopics, 1..=3),
+    (ApiKey::CreatePartitions, 0..=1),
+    (ApiKey::DescribeConfigs, 1..=2),
+];
+/// The topics and partitions of one request. Each takes far more memory than its bytes on the wire.
+const ITEMS_MAX: usize = 20_000;
+
+/// Yields a frame, which is empty if the client expects none.
+pub type Response<'a> = BoxFuture<'a, Result<Vec<u8>>>;
+
+struct Request {
+    header: RequestHeader,
+    body: Bytes,
+}
+
+impl Request {
+    fn decode<T: Decodable>(&self) -> Result<T> {
+        T::decode(&mut self.body.clone(), self.header.request_api_version)
+    }
+
+    fn reply<T: Encodable + HeaderVersion>(&self, body: T) -> Result<Vec<u8>> {
+        let version = self.header.request_api_version;
+        let header = ResponseHeader::default().with_correlation_id(self.header.correlation_id);
+        let length =
+            header.compute_size(T::header_version(version))? + body.compute_size(version)?;
+        let mut frame = Vec::with_capacity(size_of::<u32>() + length);
+        frame.put_u32(length.try_into()?);
+        header.encode(&mut frame, T::header_version(version))?;
+        body.encode(&mut frame, version)?;
+        Ok(frame)
+    }
+}
+
+/// Takes the number of partitions of each topic.
+pub fn check_items(topics: impl Iterator<Item = usize>) -> Result<()> {
+    let items: usize = topics.map(|partitions| 1 + partitions).sum();
+    ensure!(
+        items <= ITEMS_MAX,
+        "a request names {items} topics and partitions"
+    );
+    Ok(())
+}
+
+/// Queues the batches of a Produce at once, so that several share a sync. Any other request runs when the earlier ones
+/// are answered, as in Kafka.
+pub async fn begin<'a>(
+    server: &'a Server,
+    mut frame: Bytes,
+    peer: SocketAddr,
+    appenders: &mut Appenders,
+) -> Result<Response<'a>> {
+    let mut start = &frame[..];
+    let (number, version) = (start.try_get_i16()?, start.try_get_i16()?);
+    let offered = VERSIONS.into_iter().find(|(key, _)| *key as i16 == number);
+    let (key, versions) = offered.with_context(|| format!("the API {number} is not supported"))?;
+    if !versions.contains(&version) {
+        ensure!(
+            key == ApiKey::ApiVersions,
+            "{key:?} has no version {version}"
+        );
+        // In version 0, from which the client learns what to ask for.
+        let header = RequestHeader::default().with_correlation_id(start.try_get_i32()?);
+        let refusal = api_versions().with_error_code(ResponseError::UnsupportedVersion.code());
+        return Ok(Box::pin(async {
+            Request {
+                header,
+                body: frame,
+            }
+            .reply(refusal)
+        }));
+    }
+    let header = RequestHeader::decode(&mut frame, key.request_header_version(version))?;
+    let request = Request {
+        header,
+        body: frame,
+    };
+    if key != ApiKey::Produce {
+        return Ok(Box::pin(serve(server, key, request, peer)));
+    }
+    let body: ProduceRequest = request.decode()?;
+    check_items(
+        body.topic_data
+            .iter()
+            .map(|topic| topic.partition_data.len()),
+    )?;
+    let wants_response = body.acks != 0;
+    let committing = produce::produce(server, appenders, body).await;
+    Ok(Box::pin(async move {
+        let response = committing.await;
+        if wants_response {
+            return request.reply(response);
+        }
+        // Nothing else makes such a client look up the leader again.
+        let mut partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses);
+        ensure!(
+            partitions.all(|partition| partition.error_code == 0),
+            "a write with acks=0 has failed"
+        );
+        Ok(Vec::new())
+    }))
+}
+
+async fn serve(
+    server: &Server,
+    key: ApiKey,
+    request: Request,
+    peer: SocketAddr,
+) -> Result<Vec<u8>> {
+    let version = request.header.request_api_version;
+    match key {
+        ApiKey::ApiVersions => request.reply(api_versions()),
+        ApiKey::Metadata => {
+            request.reply(metadata::describe(server, request.decode()?, version).await?)
+        }
+        ApiKey::FindCoordinator => {
+            request.reply(metadata::find_coordinator(server, request.decode()?).await?)
+        }
+        ApiKey::InitProducerId => request.reply(produce::init_producer(server, request.decode()?)),
+        ApiKey::Fetch => request.reply(fetch::fetch(server, request.decode()?).await?),
+        ApiKey::ListOffsets => request.reply(fetch::list_offsets(server, request.decode()?).await?),
+        ApiKey::JoinGroup => {
+            let client_id = request.header.client_id.clone().unwrap_or_default();
+            let caller = Caller {
+                client_id,
+                host: peer.ip(),
+                version,
+            };
+            request.reply(groups::join(server, request.decode()?, caller).await)
+        }
+        ApiKey::SyncGroup => request.reply(groups::sync(server, request.decode()?).await),
+        ApiKey::Heartbeat => request.reply(groups::heartbeat(server, request.decode()?)),
+        ApiKey::LeaveGroup => request.reply(groups::leave(server, request.decode()?)),
+        ApiKey::OffsetCommit => {
+            request.reply(groups::commit_offsets(server, request.decode()?).await?)
+        }
+        ApiKey::OffsetFetch => {
+            request.reply(groups::fetch_offsets(server, request.decode()?).await?)
+        }
+        ApiKey::DescribeGroups => request.reply(groups::describe(server, request.decode()?).await),
+        ApiKey::ListGroups => request.reply(groups::list(server).await),
+        ApiKey::DeleteGroups => request.reply(groups::delete(server, request.decode()?).await),
+        ApiKey::CreateTopics => request.reply(topics::create(server, request.decode()?).await),
+        ApiKey::DeleteTopics => request.reply(topics::delete(server, request.decode()?).await),
+        ApiKey::CreatePartitions => request.reply(topics::grow(server, request.decode()?).await),
+        ApiKey::DescribeConfigs => {
+            request.reply(topics::describe_configs(server, request.decode()?))
+        }
+        _ => bail!("{key:?} is not supported"),
+    }
+}
+
+fn api_versions() -> ApiVersionsResponse {
+    let keys = VERSIONS.map(|(key, versions)| {
+        ApiVersion::default()
+            .with_api_key(key as i16)
+            .with_min_version(*versions.start())
+            .with_max_version(*versions.end())
+    });
+    ApiVersionsResponse::default().with_api_keys(keys.into())
+}

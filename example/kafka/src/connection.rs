@@ -1,0 +1,142 @@
+//! Reads a connection's requests ahead, and writes the responses in the same order.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use bytes::{BufMut, Bytes};
+use kafka_protocol::messages::ApiKey;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::api::{self, Response};
+use crate::produce::Appenders;
+use crate::server::Server;
+
+const PRODUCE_BYTES_MAX: usize = 8 << 20;
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Of one connection.
+const IN_FLIGHT_MAX: usize = 16;
+/// What a request has beyond this counts against [`BUDGET`], so heartbeats never wait for producers.
+const FREE_BYTES: usize = 16 << 10;
+/// For the unanswered requests of all connections.
+static BUDGET: Semaphore = Semaphore::const_new(128 << 20);
+/// For the rest of a request that has begun, and for a response.
+const TRANSFER_TIME: Duration = Duration::from_secs(30);
+/// As Kafka's `connections.max.idle.ms`.
+const IDLE_TIME: Duration = Duration::from_secs(600);
+/// For the requests in flight when the client has closed its side, or the broker stops.
+const CLOSING_TIME: Duration = Duration::from_secs(2);
+
+type Room = Option<SemaphorePermit<'static>>;
+
+pub async fn accept(server: Arc<Server>, listener: TcpListener) {
+    let mut connections = JoinSet::new();
+    loop {
+        let (stream, peer) = tokio::select! {
+            accepted = server.broker.accept(&listener) => accepted,
+            Some(_) = connections.join_next() => continue,
+            () = server.broker.stopping() => break,
+        };
+        let server = Arc::clone(&server);
+        connections.spawn(async move {
+            if let Err(error) = serve(&server, stream, peer).await
+                && !error.is::<std::io::Error>()
+            {
+                log::info!("closing the connection of {peer}: {error:#}");
+            }
+        });
+    }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+async fn serve(server: &Server, mut stream: TcpStream, peer: SocketAddr) -> Result<()> {
+    stream.set_nodelay(true)?;
+    let (input, output) = stream.split();
+    let (queue, responses) = mpsc::channel(IN_FLIGHT_MAX);
+    let mut writing = pin!(write_responses(output, responses));
+    tokio::select! {
+        ended = read_requests(server, BufReader::new(input), peer, queue) => ended?,
+        ended = &mut writing => return ended,
+    }
+    timeout(CLOSING_TIME, writing).await.unwrap_or(Ok(()))
+}
+
+async fn read_requests<'a>(
+    server: &'a Server,
+    mut input: BufReader<ReadHalf<'_>>,
+    peer: SocketAddr,
+    queue: mpsc::Sender<(Response<'a>, Room)>,
+) -> Result<()> {
+    let mut appenders = Appenders::new();
+    let mut stopping = pin!(server.broker.stopping());
+    while let Ok(place) = queue.reserve().await {
+        let has_ended = tokio::select! {
+            filled = timeout(IDLE_TIME, input.fill_buf()) => filled.context("it is idle")??.is_empty(),
+            () = &mut stopping => true,
+        };
+        if has_ended {
+            break;
+        }
+        let (frame, room) = read_frame(&mut input).await?;
+        place.send((api::begin(server, frame, peer, &mut appenders).await?, room));
+    }
+    Ok(())
+}
+
+async fn read_frame(input: &mut BufReader<ReadHalf<'_>>) -> Result<(Bytes, Room)> {
+    let length = timeout(TRANSFER_TIME, input.read_u32()).await?? as usize;
+    ensure!(length <= PRODUCE_BYTES_MAX, "a request has {length} bytes");
+    let mut frame = Vec::new();
+    fill(input, &mut frame, length.min(FREE_BYTES)).await?;
+    if length <= FREE_BYTES {
+        return Ok((frame.into(), None));
+    }
+    let is_produce = frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes());
+    ensure!(
+        is_produce || length <= REQUEST_BYTES_MAX,
+        "a request has {length} bytes"
+    );
+    let room = BUDGET.acquire_many((length - FREE_BYTES) as u32).await?;
+    fill(input, &mut frame, length).await?;
+    Ok((frame.into(), Some(room)))
+}
+
+async fn fill(
+    input: &mut BufReader<ReadHalf<'_>>,
+    frame: &mut Vec<u8>,
+    length: usize,
+) -> Result<()> {
+    let missing = length - frame.len();
+    frame.reserve_exact(missing);
+    let mut rest = frame.limit(missing);
+    let reading = async {
+        while rest.has_remaining_mut() {
+            ensure!(input.read_buf(&mut rest).await? > 0, "a request is cut off");
+        }
+        Ok(())
+    };
+    timeout(TRANSFER_TIME, reading)
+        .await
+        .context("a request is incomplete")?
+}
+
+async fn write_responses(
+    mut output: WriteHalf<'_>,
+    mut responses: mpsc::Receiver<(Response<'_>, Room)>,
+) -> Result<()> {
+    while let Some((response, _room)) = responses.recv().await {
+        let frame = response.await?;
+        timeout(TRANSFER_TIME, output.write_all(&frame))
+            .await
+            .context("it reads no responses")??;
+    }
+    Ok(())
+}

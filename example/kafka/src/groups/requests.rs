@@ -1,0 +1,161 @@
+//! The requests of a group's members and of its administrators.
+
+use std::collections::{BTreeMap, HashSet};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+use kafka_protocol::messages::describe_groups_response::DescribedGroup;
+use kafka_protocol::messages::leave_group_response::MemberResponse;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::{
+    DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
+    GroupId, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
+    LeaveGroupRequest, LeaveGroupResponse, ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+use placement_broker::Error;
+
+use super::commits::{load, store};
+use super::group::{Awaited, Caller};
+use super::{OFFSETS_SHARDS, OFFSETS_TOPIC, Offsets, with_group};
+use crate::server::{Server, code};
+
+/// A group is dropped, with the replies that it owes, when its shard gets another leader.
+async fn wait<T>(awaited: Result<Awaited<T>, ResponseError>) -> Result<T, ResponseError> {
+    awaited?.await.unwrap_or(Err(ResponseError::NotCoordinator))
+}
+
+pub async fn join(server: &Server, request: JoinGroupRequest, caller: Caller) -> JoinGroupResponse {
+    let new_id = StrBytes::from(format!(
+        "{:.200}-{:x}",
+        caller.client_id.as_str(),
+        server.new_id()
+    ));
+    let (name, old_id) = (request.group_id.clone(), request.member_id.clone());
+    let awaited = with_group(server, &name, |group, now| {
+        group.join(request, caller, new_id.clone(), now)
+    });
+    wait(awaited).await.unwrap_or_else(|error| {
+        let id = if error == ResponseError::MemberIdRequired {
+            new_id
+        } else {
+            old_id
+        };
+        JoinGroupResponse::default()
+            .with_error_code(error.code())
+            .with_member_id(id)
+    })
+}
+
+pub async fn sync(server: &Server, request: SyncGroupRequest) -> SyncGroupResponse {
+    let result = wait(with_group(server, &request.group_id, |group, now| {
+        group.sync(&request, now)
+    }))
+    .await;
+    SyncGroupResponse::default()
+        .with_error_code(code(&result))
+        .with_assignment(result.unwrap_or_default())
+}
+
+pub fn heartbeat(server: &Server, request: HeartbeatRequest) -> HeartbeatResponse {
+    let result = with_group(server, &request.group_id, |group, now| {
+        group.heartbeat(
+            &request.member_id,
+            &request.group_instance_id,
+            request.generation_id,
+            now,
+        )
+    });
+    HeartbeatResponse::default().with_error_code(code(&result))
+}
+
+/// Up to version 2, it names one member, and later a list.
+pub fn leave(server: &Server, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    let mut response = LeaveGroupResponse::default();
+    let result = with_group(server, &request.group_id, |group, now| {
+        if request.members.is_empty() {
+            return group.leave(&request.member_id, &None, now);
+        }
+        for member in request.members {
+            let left = group.leave(&member.member_id, &member.group_instance_id, now);
+            let answer = MemberResponse::default()
+                .with_member_id(member.member_id)
+                .with_group_instance_id(member.group_instance_id);
+            response.members.push(answer.with_error_code(code(&left)));
+        }
+        Ok(())
+    });
+    response.with_error_code(code(&result))
+}
+
+pub async fn describe(
+    server: &Server,
+    mut request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
+    // A short request could otherwise have a huge response.
+    let mut seen = HashSet::new();
+    request.groups.retain(|name| seen.insert(name.clone()));
+    let mut response = DescribeGroupsResponse::default();
+    for name in request.groups {
+        let described = match find(server, &name).await {
+            Ok(described) => described,
+            Err(ResponseError::GroupIdNotFound) => {
+                DescribedGroup::default().with_group_state("Dead".into())
+            }
+            Err(error) => DescribedGroup::default().with_error_code(error.code()),
+        };
+        response.groups.push(described.with_group_id(name));
+    }
+    response
+}
+
+/// A group exists while it has members or offsets.
+async fn find(server: &Server, name: &str) -> Result<DescribedGroup, ResponseError> {
+    let offsets = load(server, name).await?;
+    let described = with_group(server, name, |group, _| Ok(group.describe()))?;
+    if offsets.is_empty() && described.members.is_empty() {
+        return Err(ResponseError::GroupIdNotFound);
+    }
+    Ok(described)
+}
+
+/// Those that this broker coordinates. A client asks every broker.
+pub async fn list(server: &Server) -> ListGroupsResponse {
+    let response = ListGroupsResponse::default();
+    let mut types = BTreeMap::new();
+    for shard in (0..OFFSETS_SHARDS).flat_map(|number| server.broker.shard(OFFSETS_TOPIC, number)) {
+        let names = |offsets: &Offsets| Vec::from_iter(offsets.0.keys().cloned());
+        match server.broker.query(shard, names).await {
+            Ok(names) => types.extend(names.into_iter().map(|name| (name, "consumer".into()))),
+            Err(Error::NotLeader(Some(_))) => {}
+            Err(_) => {
+                return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
+            }
+        }
+    }
+    for (name, group) in server.coordinator.0.lock().values().flatten() {
+        if !group.is_unused() {
+            types.insert(name.clone(), group.protocol_type());
+        }
+    }
+    let groups = types.into_iter().map(|(name, protocol_type)| {
+        ListedGroup::default()
+            .with_group_id(GroupId(name.into()))
+            .with_protocol_type(protocol_type)
+    });
+    response.with_groups(groups.collect())
+}
+
+pub async fn delete(server: &Server, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+    let mut response = DeleteGroupsResponse::default();
+    for name in request.groups_names {
+        let result = match find(server, &name).await {
+            Ok(group) if group.members.is_empty() => store(server, &name, Vec::new()).await,
+            Ok(_) => Err(ResponseError::NonEmptyGroup),
+            Err(error) => Err(error),
+        };
+        let answer = DeletableGroupResult::default().with_group_id(name);
+        response.results.push(answer.with_error_code(code(&result)));
+    }
+    response
+}

@@ -1,0 +1,78 @@
+//! A replicated broker that speaks Kafka's protocol. `docs/guides/kafka.md` walks through it.
+
+mod api;
+mod connection;
+mod fetch;
+mod groups;
+mod metadata;
+mod produce;
+mod records;
+mod server;
+mod topics;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::{Parser, value_parser};
+use placement_broker::client::{Client, broker::Registration, cluster::cluster};
+use placement_broker::{Broker, FileLog, Options};
+use tokio::net::TcpListener;
+
+use groups::{OFFSETS_TOPIC, Offsets};
+use server::Server;
+
+/// A replicated broker that speaks Kafka's protocol.
+#[derive(Parser)]
+struct Flags {
+    /// Broker id; stays with the data directory.
+    #[arg(long, value_parser = value_parser!(u32).range(1..server::NODES_MAX))]
+    node: u32,
+    /// Data directory.
+    #[arg(long)]
+    data: PathBuf,
+    /// HOST:PORT for clients, which is also advertised to them.
+    #[arg(long)]
+    listen: String,
+    /// HOST:PORT for the other brokers.
+    #[arg(long)]
+    replication: String,
+    /// Rack (failure domain).
+    #[arg(long, default_value = "")]
+    rack: String,
+    /// Name of the cluster, whose kind is `kafka`.
+    #[arg(long, default_value = "main")]
+    cluster: String,
+    /// Members of the placement center.
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:8871")]
+    center: Vec<String>,
+    /// Partitions of a topic whose creator does not choose.
+    #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..))]
+    partitions: u32,
+    /// Replicas of such a topic, and of the committed offsets.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    replicas: u32,
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
+    let flags = Flags::parse();
+    // Only checks the port: until the broker has started, a client is better refused than kept waiting.
+    drop(TcpListener::bind(&flags.listen).await?);
+
+    let center = Client::new(&flags.center)?;
+    let cluster = cluster("kafka", &flags.cluster);
+    let registration = Registration::new(cluster.clone(), flags.node)?
+        .address(&flags.listen)
+        .rack(&flags.rack);
+    let options = Options::new(registration, &flags.data)
+        .replication(&flags.replication)
+        .state_machine(|group| group == OFFSETS_TOPIC, Offsets::default);
+    let (broker, running) = Broker::start(center.clone(), options, FileLog::open).await?;
+    let listener = TcpListener::bind(&flags.listen).await?;
+    let server = Arc::new(Server::new(flags, center, cluster, broker));
+    let running = running
+        .with_server(groups::maintain(Arc::clone(&server)))
+        .with_server(connection::accept(server, listener));
+    Ok(running.until_signal().await?.finish()?)
+}

@@ -1,0 +1,204 @@
+//! Metadata and FindCoordinator, from the center's layout. A topic is a group there, and a partition a shard.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use anyhow::ensure;
+use futures::future::join_all;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_protocol::messages::{
+    BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
+    TopicName,
+};
+use placement_broker::ShardId;
+use placement_broker::client::cluster::{
+    ClusterView, Group, Layout, NodeState, is_assignment_group,
+};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::api::check_items;
+use crate::groups::{self, OFFSETS_TOPIC};
+use crate::produce::NO_TRANSACTIONS;
+use crate::server::Server;
+use crate::topics;
+
+/// The `key_type` of FindCoordinator for a consumer group.
+const GROUP_KEY: i8 = 0;
+/// One Metadata creates at most this many topics. Its client asks again for the others.
+const CREATIONS_MAX: usize = 100;
+/// The newest version of Metadata that kafkajs speaks.
+const KAFKAJS_VERSION: i16 = 6;
+const PROBE_TIME: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// A broker that is cut off would go on naming itself as a leader. Its client asks another if the connection closes.
+async fn current_view(server: &Server) -> anyhow::Result<ClusterView> {
+    ensure!(
+        server.broker.has_lease(),
+        "this broker has no lease from the center"
+    );
+    Ok(server.broker.cluster_view().await?)
+}
+
+/// Clients choose a partition by their number, which an elastic group does not have.
+fn is_topic(group: &Group) -> bool {
+    group.shards > 0 && !is_assignment_group(group)
+}
+
+fn live_broker(layout: &Layout, id: u32) -> Option<MetadataResponseBroker> {
+    let node = layout
+        .nodes
+        .get(&id)
+        .filter(|node| matches!(node.state(), NodeState::Serving | NodeState::Draining))?;
+    let (host, port) = node.addresses.first()?.rsplit_once(':')?;
+    let rack = node.labels.as_ref().map(|labels| labels.rack.clone());
+    let broker = MetadataResponseBroker::default()
+        .with_node_id(BrokerId(id as i32))
+        .with_host(host.trim_matches(['[', ']']).to_owned().into())
+        .with_port(port.parse().ok()?)
+        .with_rack(rack.filter(|rack| !rack.is_empty()).map(Into::into));
+    Some(broker)
+}
+
+pub fn live_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
+    let mut brokers = Vec::from_iter(
+        layout
+            .nodes
+            .keys()
+            .filter_map(|id| live_broker(layout, *id)),
+    );
+    brokers.sort_by_key(|broker| broker.node_id);
+    brokers
+}
+
+/// kafkajs uses up its five retries before a dead broker's lease has expired. A late response makes them last.
+async fn delay_during_failover(view: &ClusterView) {
+    let brokers = live_brokers(&view.layout());
+    let probes = brokers.iter().map(async |broker| {
+        let connecting = TcpStream::connect((broker.host.as_str(), broker.port as u16));
+        let result = timeout(PROBE_TIME, connecting).await;
+        matches!(result, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+    });
+    if join_all(probes).await.contains(&true) {
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+pub async fn describe(
+    server: &Server,
+    request: MetadataRequest,
+    version: i16,
+) -> anyhow::Result<MetadataResponse> {
+    let view = current_view(server).await?;
+    if version <= KAFKAJS_VERSION {
+        delay_during_failover(&view).await;
+    }
+    // Each with its error in case it does not exist.
+    let mut wanted = BTreeMap::new();
+    if let Some(named) = request
+        .topics
+        .filter(|named| version > 0 || !named.is_empty())
+    {
+        check_items(named.iter().map(|_| 0))?;
+        let mut creations = 0..CREATIONS_MAX;
+        for name in named.into_iter().filter_map(|topic| topic.name) {
+            let is_missing = view.layout().group(&name).is_none();
+            let error = if !topics::is_valid_name(&name) {
+                ResponseError::InvalidTopicException
+            } else if is_missing && request.allow_auto_topic_creation {
+                if creations.next().is_some() {
+                    topics::create_on_first_use(server, name.clone()).await;
+                }
+                ResponseError::LeaderNotAvailable
+            } else {
+                ResponseError::UnknownTopicOrPartition
+            };
+            wanted.insert(name, error);
+        }
+    } else {
+        for group in view
+            .layout()
+            .groups
+            .values()
+            .filter(|group| is_topic(group))
+        {
+            wanted.insert(
+                TopicName(group.name.clone().into()),
+                ResponseError::UnknownTopicOrPartition,
+            );
+        }
+    }
+    let layout = view.layout();
+    let topics = wanted.into_iter().map(|(name, error)| {
+        let topic = match layout.group(&name).filter(|group| is_topic(group)) {
+            Some(group) => describe_topic(&layout, group),
+            None => MetadataResponseTopic::default().with_error_code(error.code()),
+        };
+        topic.with_name(Some(name))
+    });
+    let brokers = live_brokers(&layout);
+    // Any broker serves the requests that clients send to the controller.
+    let controller = brokers.first().map_or(BrokerId(-1), |first| first.node_id);
+    Ok(MetadataResponse::default()
+        .with_cluster_id(Some(server.flags.cluster.clone().into()))
+        .with_controller_id(controller)
+        .with_brokers(brokers)
+        .with_topics(topics.collect()))
+}
+
+/// Without leader epochs, with which clients would call OffsetForLeaderEpoch.
+fn describe_topic(layout: &Layout, group: &Group) -> MetadataResponseTopic {
+    let ids = |nodes: &[u32]| nodes.iter().map(|node| BrokerId(*node as i32)).collect();
+    let partitions = (0..group.shards).map(|number| {
+        let shard = layout
+            .shards
+            .get(&ShardId {
+                group: group.id,
+                number,
+            })
+            .cloned()
+            .unwrap_or_default();
+        let partition = MetadataResponsePartition::default()
+            .with_partition_index(number as i32)
+            .with_replica_nodes(ids(&shard.replicas))
+            .with_isr_nodes(ids(&shard.isr));
+        match live_broker(layout, shard.leader) {
+            Some(leader) => partition.with_leader_id(leader.node_id),
+            None => partition
+                .with_leader_id(BrokerId(-1))
+                .with_error_code(ResponseError::LeaderNotAvailable.code()),
+        }
+    });
+    MetadataResponseTopic::default()
+        .with_is_internal(group.name == OFFSETS_TOPIC)
+        .with_partitions(partitions.collect())
+}
+
+pub async fn find_coordinator(
+    server: &Server,
+    request: FindCoordinatorRequest,
+) -> anyhow::Result<FindCoordinatorResponse> {
+    let response = FindCoordinatorResponse::default().with_node_id(BrokerId(-1));
+    if request.key_type != GROUP_KEY {
+        return Ok(response
+            .with_error_code(NO_TRANSACTIONS.code())
+            .with_error_message(Some("this broker has no transactions".into())));
+    }
+    let view = current_view(server).await?;
+    let shard = groups::shard_of(server, &request.key).ok();
+    let layout = view.layout();
+    Ok(
+        match shard.and_then(|shard| live_broker(&layout, layout.shards.get(&shard)?.leader)) {
+            Some(leader) => response
+                .with_node_id(leader.node_id)
+                .with_host(leader.host)
+                .with_port(leader.port),
+            None => response.with_error_code(ResponseError::CoordinatorNotAvailable.code()),
+        },
+    )
+}

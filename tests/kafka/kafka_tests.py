@@ -1,0 +1,227 @@
+"""The Kafka example with unmodified clients. `make kafka-test ARGS=NAME` selects by a part of the name."""
+
+import contextlib
+import os
+import random
+import re
+import socket
+import struct
+import subprocess
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import kafka
+from confluent_kafka import OFFSET_INVALID, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import ConfigResource, NewPartitions
+
+import kafka_faults
+from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, write
+from rig import BINARIES, DEADLINE_S, ROOT, run, run_tests, until
+
+TOPIC = "news"
+PYTHON_CLIENT = [sys.executable, str(Path(__file__).with_name("kafka_client.py"))]
+LIBRARIES = {
+    "confluent": [*PYTHON_CLIENT, "confluent"],
+    "python": [*PYTHON_CLIENT, "python"],
+    "kafkajs": ["node", f"{os.environ['KAFKA_CLIENTS']}/client.js"],
+}
+KCAT = {"produce": "-P -t", "consume": "-u -X auto.offset.reset=earliest -G readers"}
+
+
+def client_fails_over(client: str, directory: Path) -> None:
+    """Each broker dies once, and so does the group's coordinator."""
+
+    def command(mode: str) -> list[str]:
+        if client == "kcat":
+            return ["kcat", "-b", BROKERS, *KCAT[mode].split(), TOPIC]
+        return [*LIBRARIES[client], mode, BROKERS, TOPIC]
+
+    def exchange() -> None:
+        values = [f"record-{len(sent) + index}" for index in range(40)]
+        sent.update(values)
+        # kcat reads its input in blocks.
+        print(*values, "x" * 5_000, sep="\n", file=producer.stdin, flush=True)
+        until("the topic", lambda: fleet.leader(TOPIC))
+
+    fleet = Fleet(directory)
+    sent: set[str] = set()
+    received = directory / "received"
+    log = (directory / "clients.out").open("w")
+    producer = subprocess.Popen(command("produce"), stdin=subprocess.PIPE, stderr=log, text=True)
+    exchange()
+    subprocess.Popen(command("consume"), stdout=received.open("w"), stderr=log)
+    until("the first records", lambda: sent <= set(received.read_text().split()))
+    for node in (1, 2, 3):
+        fleet.kill(node)
+        exchange()
+        until(f"the records without broker {node}", lambda: sent <= set(received.read_text().split()))
+        fleet.start(node)
+        fleet.await_replicas()
+    producer.communicate(timeout=DEADLINE_S)
+    assert producer.returncode == 0
+    total = sum(1 for _ in read(TOPIC, 4))
+    observer = Consumer(CONFIG | {"group.id": "readers"})
+    partitions = [TopicPartition(TOPIC, index) for index in range(4)]
+    until("the commits", lambda: sum(max(0, found.offset) for found in observer.committed(partitions)) == total)
+
+
+def refusal(call: Callable[[], Any]) -> str:
+    try:
+        call()
+    except KafkaException as error:
+        return str(error.args[0].name())
+    raise AssertionError("it has succeeded")
+
+
+def compressed_batches_are_kept_and_found_by_time(directory: Path) -> None:
+    fleet = Fleet(directory)
+    records = {1_000 + 10 * index: b"%d" % index + b" " * 1_000 for index in range(3_000)}
+    consumer = Consumer(CONFIG | {"group.id": "times"})
+    for codec in ("gzip", "snappy", "lz4", "zstd"):
+        fleet.create(codec, 1)
+        write(codec, records, {"compression.type": codec})
+        assert [message.value() for message in read(codec)] == list(records.values())
+        for timestamp, offset in ((0, 0), (1_015, 2), (26_000, 2_500), (99_000, -1)):
+            assert consumer.offsets_for_times([TopicPartition(codec, 0, timestamp)])[0].offset == offset
+    assert sum(file.stat().st_size for file in directory.glob("1/logs/*")) < 2_000_000
+
+
+def topics_are_created_grown_expired_and_deleted(directory: Path) -> None:
+    fleet = Fleet(directory)
+    consumer = Consumer(CONFIG | {"group.id": "readers"})
+    for name, value in (("retention.ms", "1000"), ("retention.bytes", "1000000")):
+        fleet.create(name, 1, {name: value})
+        [configs] = fleet.admin.describe_configs([ConfigResource("topic", name)]).values()
+        assert configs.result()[name].value == value
+        write(name, dict.fromkeys(range(1, 7), b"x" * 600_000))
+    partitions = [TopicPartition("retention.ms", 0), TopicPartition("retention.bytes", 0)]
+    until("the expiry", lambda: list(map(consumer.get_watermark_offsets, partitions)) == [(6, 6), (4, 6)])
+
+    assert refusal(lambda: fleet.create("a b", 1)) == "TOPIC_EXCEPTION"
+    assert refusal(lambda: fleet.create(TOPIC, 1, {"cleanup.policy": "compact"})) == "INVALID_CONFIG"
+    fleet.create(TOPIC, 1)
+    assert refusal(lambda: fleet.create(TOPIC, 1)) == "TOPIC_ALREADY_EXISTS"
+    fleet.admin.create_partitions([NewPartitions(TOPIC, 3)])[TOPIC].result()
+    assert fleet.show(f"group show {TOPIC}")["shards"] == 3
+    consumer.commit(offsets=[TopicPartition(TOPIC, 0, 7, "a note")], asynchronous=False)
+    [found] = consumer.committed([TopicPartition(TOPIC, 0)])
+    assert (found.offset, found.metadata) == (7, "a note")
+    fleet.admin.delete_topics([TOPIC])[TOPIC].result()
+    fleet.create(TOPIC, 1)
+    assert consumer.committed([TopicPartition(TOPIC, 0)])[0].offset == OFFSET_INVALID
+    transactional = Producer(CONFIG | {"transactional.id": "one"})
+    assert refusal(lambda: transactional.init_transactions(10)) == "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"
+
+
+def members_share_the_partitions(directory: Path) -> None:
+    def shares() -> list[int]:
+        for member in members:
+            member.poll(0)
+        return sorted(len(member.assignment()) for member in members)
+
+    fleet = Fleet(directory)
+    fleet.create(TOPIC, 6)
+    members = [Consumer(CONFIG | {"group.id": "readers"}) for _ in range(2)]
+    for member in members:
+        member.subscribe([TOPIC])
+    third = subprocess.Popen(["kcat", "-q", "-b", BROKERS, "-X", "session.timeout.ms=6000", "-G", "readers", TOPIC])
+    until("three members", lambda: shares() == [2, 2])
+    assert [group.group_id for group in fleet.admin.list_consumer_groups().result().valid] == ["readers"]
+    assert refusal(fleet.admin.delete_consumer_groups(["readers"])["readers"].result) == "NON_EMPTY_GROUP"
+    third.kill()
+    until("the end of its session", lambda: shares() == [3, 3])
+    members.pop().close()
+    until("one member", lambda: shares() == [6])
+
+
+def old_versions_of_the_protocol_work(directory: Path) -> None:
+    Fleet(directory)
+    for version in ((0, 11), (1, 1), (2, 1), (2, 3)):
+        name = "-".join(map(str, version))
+        settings = {"bootstrap_servers": BROKERS, "api_version": version}
+        kafka.KafkaProducer(**settings).send(name, b"old").get(DEADLINE_S)
+        consumer = kafka.KafkaConsumer(
+            name, group_id=name, auto_offset_reset="earliest", consumer_timeout_ms=30_000, **settings
+        )
+        assert next(consumer).value == b"old"
+        consumer.commit()
+        consumer.close()
+
+
+def bad_requests_close_only_their_connections(directory: Path) -> None:
+    def frame(key: int, version: int, body: bytes) -> bytes:
+        return struct.pack(">ihhih", 10 + len(body), key, version, 1, 0) + body
+
+    def response(request: bytes, is_last: bool = False) -> bytes:
+        with socket.create_connection(("127.0.0.1", 9092), 10) as connection, contextlib.suppress(ConnectionError):
+            connection.sendall(request)
+            if is_last:
+                with contextlib.suppress(OSError):
+                    connection.shutdown(socket.SHUT_WR)
+            return connection.recv(100)
+        return b""
+
+    fleet = Fleet(directory)
+    many_topics = struct.pack(">hhii", -1, 1, 0, 1_300_000) + bytes(6 * 1_300_000)
+    for request in (
+        b"GET / HTTP/1.1\r\n\r\n",
+        bytes(4),
+        b"\xff" * 4,
+        frame(999, 0, b""),
+        frame(3, 1, b"\x7f\xff\xff\xff"),
+        frame(3, 1, bytes(2 << 20)),
+        frame(0, 3, many_topics),
+    ):
+        assert response(request) == b"", request[:20]
+    assert response(frame(18, 99, b""))[8:10] == struct.pack(">h", 35)
+    draw = random.Random(0)
+    for _ in range(5_000):
+        body = bytes(draw.choices([0, 1, 97, 255], [12, 3, 1, 1], k=draw.randrange(80)))
+        # Not Fetch, which may wait. Produce may have no response.
+        response(frame(draw.choice([0, *range(2, 23), 32, 37, 42]), draw.randrange(6), body), is_last=True)
+    # These announce the largest request, and send half of it or what the broker takes.
+    stalled = [socket.create_connection(("127.0.0.1", 9092), 0.02) for _ in range(200)]
+    for connection in stalled:
+        with contextlib.suppress(TimeoutError):
+            connection.sendall(struct.pack(">i", 8 << 20) + bytes(4 << 20))
+    fleet.create(TOPIC, 1)
+    write(TOPIC, {1: b"fine"})
+    [peak_kib] = re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{fleet.brokers[1].pid}/status").read_text())
+    assert int(peak_kib) < 300_000, peak_kib
+    assert "panicked" not in (directory / "broker1.out").read_text()
+
+
+def demo_works_as_printed(_directory: Path) -> None:
+    enter_namespace()
+    os.chdir(ROOT)
+    Path("run").mkdir(exist_ok=True)
+    run("mount", "-t", "tmpfs", "tmpfs", "run")
+    os.environ.update(BIN=str(BINARIES / "placement-center"), CTL=str(BINARIES / "placement-ctl"))
+    commands = [line for line in run("example/kafka/demo.sh", "start").splitlines() if line.startswith("  ")]
+    assert sum(run("bash", "-c", command) == "hello\n" for command in commands) == 2
+    run("example/kafka/demo.sh", "stop")
+    until("the end", lambda: not run("ss", "-Hltn"))
+
+
+TESTS: dict[str, Callable[[Path], None]] = {
+    "faults_with_idempotence": partial(kafka_faults.run, is_idempotent=True),
+    "faults_without_idempotence": partial(kafka_faults.run, is_idempotent=False),
+    **{f"client_{client}": partial(client_fails_over, client) for client in ("kcat", *LIBRARIES)},
+    **{
+        test.__name__: test
+        for test in (
+            compressed_batches_are_kept_and_found_by_time,
+            topics_are_created_grown_expired_and_deleted,
+            members_share_the_partitions,
+            old_versions_of_the_protocol_work,
+            bad_requests_close_only_their_connections,
+            demo_works_as_printed,
+        )
+    },
+}
+
+if __name__ == "__main__":
+    sys.exit(run_tests(list(TESTS), lambda name, directory: TESTS[name](directory)))
