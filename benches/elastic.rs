@@ -170,11 +170,55 @@ async fn consumers(center: &Cluster, client: &Client, count: u32) -> Result<()> 
     Ok(())
 }
 
+async fn keep_polling(mut consumer: placement_client::Consumer) {
+    while consumer.poll().await.is_ok() {
+        sleep(WRITE_TIME).await;
+    }
+}
+
+/// The median times of a roll, which is a split into one shard, and of the heartbeat of a consumer with all shards.
+async fn sealed_costs(center: &Cluster, client: &Client, sealed: u32) -> Result<()> {
+    let mut service =
+        wire::consumer_service_client::ConsumerServiceClient::connect(center.urls().remove(0))
+            .await?;
+    let consumer = wire::Consumer {
+        cluster: Some(name()),
+        group: GROUP.to_owned(),
+        name: "timed".to_owned(),
+        incarnation: vec![1; 16].into(),
+    };
+    let mut request = wire::ConsumeRequest {
+        consumer: Some(consumer),
+        ..Default::default()
+    };
+    let leaders = client.leaders(name(), GROUP).await?;
+    let mut times = [Vec::new(), Vec::new()];
+    for range in &leaders.ranges()[..SPLITS] {
+        sleep(WRITE_TIME).await;
+        let began = Instant::now();
+        let response = service.consume(request.clone()).await?.into_inner();
+        times[0].push(began.elapsed());
+        (request.member, request.applied_revision) = (response.member, response.revision);
+        let began = Instant::now();
+        client.reshard(&name(), GROUP, &[range.number], 1).await?;
+        times[1].push(began.elapsed());
+    }
+    sleep(WRITE_TIME).await;
+    let [heartbeat, roll] = times.map(|mut times| *times.select_nth_unstable(SPLITS / 2).1);
+    println!(
+        "| with {sealed} sealed shards: a consumer's heartbeat, a roll | {heartbeat:.1?}, {roll:.1?} |"
+    );
+    Ok(())
+}
+
 async fn failover(center: &Cluster, client: &Client, sealed: u32) -> Result<()> {
     const VICTIM: u32 = 1;
     let mut brokers = start_brokers(center, OPEN_SHARDS)?;
     let name = name();
     let leaders = client.leaders(name.clone(), GROUP).await?;
+    let consumer = client.consume(name.clone(), GROUP, "billing").await?;
+    let reading = tokio::spawn(keep_polling(consumer));
+    sealed_costs(center, client, 0).await?;
     for _ in 0..sealed / OPEN_SHARDS {
         let open = Vec::from_iter(leaders.ranges().iter().map(|range| range.number));
         try_join_all(
@@ -191,6 +235,8 @@ async fn failover(center: &Cluster, client: &Client, sealed: u32) -> Result<()> 
         .member(1)?
         .ctl()
         .retry("cluster health --check", DEADLINE)?;
+    sealed_costs(center, client, sealed).await?;
+    reading.abort();
     let mut view = client.follow(name);
     let led = view
         .wait_for(|layout| layout.revision > 0)

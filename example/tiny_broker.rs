@@ -201,15 +201,15 @@ async fn consume(
     let result = async {
         let shard = broker.shard(&topic, number)?;
         let start = async || match (request.offset, request.time_ms) {
-(Some(offset), None) => Ok(offset),
-(None, Some(time_ms)) => broker.offset_at(shard, time_ms).await,
-(None, None) => Ok(broker.committed(shard).await?.start),
-_ => Err(Error::Invalid("give either `offset` or `time_ms`".into())),
-};
-let wait = Duration::from_millis(request.wait_ms);
-let _ = timeout(wait, broker.wait_for(shard, start().await?)).await;
-let offset = start().await?;
-let batch = broker.read(shard, offset, RESPONSE_BYTES).await?;
+            (Some(offset), None) => Ok(offset),
+            (None, Some(time_ms)) => broker.offset_at(shard, time_ms).await,
+            (None, None) => Ok(broker.committed(shard).await?.start),
+            _ => Err(Error::Invalid("give either `offset` or `time_ms`".into())),
+        };
+        let wait = Duration::from_millis(request.wait_ms);
+        let _ = timeout(wait, broker.wait_for(shard, start().await?)).await;
+        let offset = start().await?;
+        let batch = broker.read(shard, offset, RESPONSE_BYTES).await?;
         let values = batch
             .records
             .iter()

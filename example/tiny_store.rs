@@ -170,7 +170,7 @@ async fn write(
     body: Bytes,
 ) -> Response {
     let result = async {
-let with_key = |id: u64| u128::from(id) << u64::BITS | u128::from(key_hash(&key));
+        let with_key = |id: u64| u128::from(id) << u64::BITS | u128::from(key_hash(&key));
         let sequence = match (once.producer, once.sequence) {
             (Some(producer), Some(number)) => Some(Sequence::new(with_key(producer), number)),
             (None, None) => None,

@@ -313,3 +313,31 @@ tests:
         exp_samples:
           - labels: '{instance="a"}'
             value: 6
+
+  - name: consumer groups
+    interval: 1m
+    input_series:
+      - series: 'placement_consumer_lag_records{consumer="slow"}'
+        values: "0+9x20"
+      - series: 'placement_consumer_members{consumer="slow"}'
+        values: "1x20"
+      - series: 'placement_consumer_lag_records{consumer="recovering"}'
+        values: "900-9x20"
+      - series: 'placement_consumer_members{consumer="recovering"}'
+        values: "1x20"
+      - series: 'placement_consumer_lag_records{consumer="gone"}'
+        values: "0+9x20"
+      - series: 'placement_consumer_members{consumer="gone"}'
+        values: "0x20"
+      - series: 'placement_consumer_lag_records{consumer="done"}'
+        values: "0x20"
+      - series: 'placement_consumer_members{consumer="done"}'
+        values: "0x20"
+    promql_expr_test:
+      - expr: count by (alertname, consumer) (ALERTS{alertname=~"PlacementConsumer.*", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - labels: '{alertname="PlacementConsumerLagGrows", consumer="slow"}'
+            value: 1
+          - labels: '{alertname="PlacementConsumerGroupAbandoned", consumer="gone"}'
+            value: 1

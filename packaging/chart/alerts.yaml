@@ -326,3 +326,29 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} refuses connections for lack of file descriptors"
           description: "Raise its limit, or close idle clients."
+
+  - name: placement-consumers
+    rules:
+      - alert: PlacementConsumerLagGrows
+        expr: |
+          min by (job, kind, cluster, group, consumer) (min_over_time(placement_consumer_lag_records[5m]))
+            > min by (job, kind, cluster, group, consumer) (min_over_time(placement_consumer_lag_records[5m] offset 5m))
+          and on (job, kind, cluster, group, consumer) placement_consumer_members > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The lag of consumer group {{ $labels.consumer }} of {{ $labels.group }} grows"
+          description: "`placement-ctl consumer show` has each member's lag and last poll."
+
+      - alert: PlacementConsumerGroupAbandoned
+        expr: |
+          max by (job, kind, cluster, group, consumer) (
+            placement_consumer_lag_records > 0 and placement_consumer_members == 0
+          )
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Consumer group {{ $labels.consumer }} of {{ $labels.group }} has lag and no member"
+          description: "Start a consumer, or run `placement-ctl consumer delete`."

@@ -3,6 +3,7 @@
 
 mod actions;
 mod browser;
+mod consumers;
 mod driver;
 mod edge_cases;
 mod edits;

@@ -100,7 +100,7 @@ def elect(fleet: Fleet) -> None:
     leader = next(line.split()[0] for line in fleet.ctl("member list").splitlines() if " leader " in line)
     pid = int((fleet.directory / f"center/node{leader}/placement-center.pid").read_text())
     send_signal([pid], signal.SIGKILL)
-    until("an election", lambda: fleet.ctl("put elected yes"))
+    until("an election", lambda: fleet.ctl("kv put elected yes"))
 
 
 def run(directory: Path, is_idempotent: bool) -> None:

@@ -26,7 +26,7 @@ mod retry;
 mod watch;
 
 pub use client::Client;
-pub use consumer::{ConsumedShard, Consumer};
+pub use consumer::{ConsumedShard, Consumer, Seek, ShardChanges, StartAt, Subscription};
 pub use election::{Leadership, Observer};
 pub use error::{Error, Outcome};
 pub use kv::{

@@ -97,23 +97,34 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
             let granted = client.put(&path, NO_BODY)?;
             done(output, &granted, format!("role {role} may {access}"))
         }
-        RoleCommand::GrantCluster { role, access, name } => {
+        RoleCommand::GrantCluster {
+            role,
+            access,
+            name,
+            consumer_group,
+        } => {
+            let (query, scope) = consumer_scope('&', consumer_group.as_deref());
             let granted = client.put(
-                &format!("{}?access={access}", cluster_of(role, name)),
+                &format!("{}?access={access}{query}", cluster_of(role, name)),
                 NO_BODY,
             )?;
             done(
                 output,
                 &granted,
-                format!("role {role} has {access} access to cluster {name}"),
+                format!("role {role} has {access} access to {scope}cluster {name}"),
             )
         }
-        RoleCommand::RevokeCluster { role, name } => {
-            let revoked = client.delete(&cluster_of(role, name))?;
+        RoleCommand::RevokeCluster {
+            role,
+            name,
+            consumer_group,
+        } => {
+            let (query, scope) = consumer_scope('?', consumer_group.as_deref());
+            let revoked = client.delete(&(cluster_of(role, name) + &query))?;
             done(
                 output,
                 &revoked,
-                format!("grant of role {role} on cluster {name} revoked"),
+                format!("grant of role {role} on {scope}cluster {name} revoked"),
             )
         }
         RoleCommand::Revoke { role, keys } => {
@@ -221,4 +232,15 @@ fn permission(role: &str, keys: &Keys) -> String {
         (None, key, _) => format!("key={}", key.as_ref().map(encoded).unwrap_or_default()),
     };
     format!("/v1/roles/{}/permissions?{keys}", segment(role))
+}
+
+/// The query parameter and the words for a grant that is limited to a consumer group.
+fn consumer_scope(separator: char, name: Option<&str>) -> (String, String) {
+    name.map(|name| {
+        (
+            format!("{separator}consumer={}", segment(name)),
+            format!("consumer group {name} in "),
+        )
+    })
+    .unwrap_or_default()
 }

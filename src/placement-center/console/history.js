@@ -9,7 +9,8 @@ import * as pulse from './pulse.js';
  * @typedef {{ time: number, members: { member: { id: number }, status: Status | null }[] }} Sample
  * @typedef {Record<string, { shards: number, writable: number }>} Health
  * @typedef {{ age_ms: number, members: Status[], peak_permille: Record<string, number>, health: Health }} ServerSample
- * @typedef {{ samples: ServerSample[] }} Recorded
+ * @typedef {{ traffic: Record<string, { bytes_in: number, bytes_out: number }> }} Traffic
+ * @typedef {{ samples: (ServerSample & Traffic)[] }} Recorded
  */
 
 /** The server's interval between samples. */
@@ -17,7 +18,7 @@ const REFRESH_MS = 15_000;
 /** Rates over a shorter interval would be noise. */
 const INTERVAL_MIN_MS = 1_000;
 
-/** @type {(Sample & { peaks: Record<string, number>, health: Health })[]} */
+/** @type {(Sample & Traffic & { peaks: Record<string, number>, health: Health })[]} */
 let recorded = [];
 let loadedAt = -Infinity;
 
@@ -30,10 +31,11 @@ export async function refresh() {
     const history = /** @type {Recorded | null} */ (await get('/v1/status/history').catch(() => null));
     if (!history) return;
     loadedAt = performance.now();
-    recorded = history.samples.map(({ age_ms: age, members, peak_permille: peaks, health }) => ({
+    recorded = history.samples.map(({ age_ms: age, members, peak_permille: peaks, health, traffic }) => ({
         time: loadedAt - age,
         peaks,
         health,
+        traffic,
         members: members.map((status) => ({ member: { id: status.node_id }, status })),
     }));
 }
@@ -72,5 +74,16 @@ export function peakLoad(cluster) {
  */
 export function fleetShards(time, field) {
     const clusters = Object.values(recorded.filter((sample) => sample.time <= time).at(-1)?.health ?? {});
+    return clusters.length > 0 ? clusters.reduce((sum, cluster) => sum + cluster[field], 0) : null;
+}
+
+/**
+ * Like `fleetShards`, for the bytes per second of all brokers that report them.
+ * @param {number} time
+ * @param {'bytes_in' | 'bytes_out'} field
+ * @returns {number | null}
+ */
+export function fleetTraffic(time, field) {
+    const clusters = Object.values(recorded.filter((sample) => sample.time <= time).at(-1)?.traffic ?? {});
     return clusters.length > 0 ? clusters.reduce((sum, cluster) => sum + cluster[field], 0) : null;
 }

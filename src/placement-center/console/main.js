@@ -12,6 +12,7 @@ import audit from './pages/audit.js';
 import broadcasts from './pages/broadcasts.js';
 import brokers from './pages/brokers.js';
 import claims from './pages/claims.js';
+import consumers from './pages/consumers.js';
 import counters from './pages/counters.js';
 import events from './pages/events.js';
 import groups from './pages/groups.js';
@@ -31,7 +32,7 @@ import users from './pages/users.js';
 /** Every page by the name in its address, in the parts of the menu. */
 const MENU = [
     ['', { overview }],
-    ['Placement', { map, brokers, load, groups, shards, moves, restarts, broadcasts, settings }],
+    ['Placement', { map, brokers, load, groups, shards, consumers, moves, restarts, broadcasts, settings }],
     ['Coordination', { services, ...claims, counters }],
     ['Data', { keys, leases }],
     ['Administration', { users, audit, events, routes }],

@@ -3,7 +3,7 @@
 import { chart } from './chart.js';
 import * as history from './history.js';
 import * as pulse from './pulse.js';
-import { count, milliseconds, span } from './words.js';
+import { bytes, count, milliseconds, span } from './words.js';
 
 /** The newest committed entry that any member knows of. */
 export function committed(members) {
@@ -24,7 +24,20 @@ export function trends(kept, draw) {
         const values = samples.map(({ time }) => history.fleetShards(time, field));
         return { name, values, isStale: values.at(-1) === null };
     });
+    const traffic = Object.entries({ in: 'bytes_in', out: 'bytes_out' }).map(([name, field]) => {
+        const values = samples.map(({ time }) => history.fleetTraffic(time, field));
+        return { name, values, isStale: values.at(-1) === null };
+    });
     return [
+        traffic[0].values.some((value) => value !== null) &&
+            chart({
+                ...common,
+                title: 'Broker traffic',
+                hint: 'Bytes per second that the brokers report, with replication',
+                lines: traffic,
+                format: (value) => (value === null ? '–' : `${bytes(Math.round(value))}/s`),
+                least: 1_024,
+            }),
         fleet[0].values.some((value) => value > 0) &&
             chart({
                 ...common,

@@ -57,6 +57,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "pages/cause.js",
     "pages/checks.js",
     "pages/claims.js",
+    "pages/consumer.js",
     "pages/consumers.js",
     "pages/copies.js",
     "pages/counters.js",

@@ -10,7 +10,7 @@ from typing import Self
 
 from . import _arguments as check
 from ._arguments import Data
-from ._consumer import Consumer
+from ._consumer import Consumer, Listener, StartAt, Subscription
 from ._errors import InvalidError, UnavailableError
 from ._groups import Groups
 from ._keys import Condition, Item, Listing, Operation, TxnResult, item, transact
@@ -135,7 +135,30 @@ class Client:
 
     def consume(self, group: str, name: str) -> Consumer:
         """Joins the consumer group `name` of a group, and creates it if need be."""
-        return Consumer(self._transport, check.cluster(self._cluster), group, name, self._listener)
+        groups = [check.text("group", group)]
+        return Consumer(self._transport, check.cluster(self._cluster), groups, name, self._listener)
+
+    def subscribe(
+        self,
+        groups: Iterable[str],
+        name: str,
+        *,
+        start: StartAt = "earliest",
+        on_expired: StartAt = "earliest",
+        poll_limit: float | None = None,
+        expiry: float | None = None,
+        on_gained: Listener | None = None,
+        on_lost: Listener | None = None,
+    ) -> Consumer:
+        """Like `consume`, for up to 1,000 groups. Needs version 0.6.0 of the center.
+
+        A new consumer group begins at `start`, and an offset that retention has passed moves to `on_expired`.
+        `poll_limit` and `expiry` change the consumer groups' settings, in seconds. `poll` calls `on_gained` and
+        `on_lost` with the shards that come and go; the next holder waits until `on_lost` has returned.
+        """
+        options = Subscription(start, on_expired, poll_limit, expiry, on_gained, on_lost)
+        names = check.texts("groups", groups)
+        return Consumer(self._transport, check.cluster(self._cluster), names, name, self._listener, options)
 
     @property
     def groups(self) -> Groups:

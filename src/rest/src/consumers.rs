@@ -14,6 +14,15 @@ pub struct ConsumerGroupView {
     pub members: Vec<ConsumerView>,
     /// The records that it has yet to read; null unless the leaders of all shards report their ends.
     pub lag: Option<u64>,
+    #[schema(value_type = Option<LagWarning>)]
+    pub warning: Option<crate::Open<LagWarning>>,
+    /// A member that does not poll for this long is evicted, if another can take over.
+    pub poll_limit_ms: Option<u64>,
+    /// It is deleted after this long without members; null means never.
+    pub expiry_ms: Option<u64>,
+    /// The lag every five seconds, oldest first, for up to 15 minutes under one leader of the center. Absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lag_history: Vec<Option<u64>>,
     /// Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shards: Vec<ConsumedShardView>,
@@ -27,6 +36,28 @@ pub struct ConsumerView {
     pub alias: String,
     /// The number of shards that are assigned to it.
     pub shards: u32,
+    /// The time since its last poll; null unless it reports that.
+    pub last_poll_ms: Option<u64>,
+    /// Of the shards that it holds; null if one is unknown.
+    pub lag: Option<u64>,
+    /// It goes when its lease has expired.
+    #[serde(default)]
+    pub evicted: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LagWarning {
+    /// The lag has grown for a minute.
+    Growing,
+    /// It has lag and no members.
+    Abandoned,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Eviction {
+    pub member: NodeId,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -72,4 +103,6 @@ pub enum ResetTarget {
     /// The end that each shard's leader has last reported.
     Latest,
     Offset(u64),
+    /// The first record at or after this Unix time, if the brokers can look that up.
+    TimeMs(u64),
 }

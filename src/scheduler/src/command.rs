@@ -4,7 +4,7 @@
 mod consumers;
 mod group;
 
-pub use consumers::{NewConsumer, OffsetCommit};
+pub use consumers::{ConsumptionChange, NewConsumer, OffsetCommit};
 pub use group::{GroupChange, NewGroup, Origin, SealReport};
 
 use std::collections::BTreeMap;
@@ -245,6 +245,10 @@ pub enum Command {
     JoinConsumers(NewConsumer),
     /// Stores how far the holder of a consumer group's shard has read. It does not advance the revision.
     CommitOffset(OffsetCommit),
+    /// A holder resets its own shard.
+    SeekOffset(OffsetCommit),
+    /// Changes the settings of a consumer group.
+    SetConsumption(GroupId, ConsumptionChange),
     /// Sets or clears offsets of a consumer group, by shard number. Their holders start over.
     ResetOffsets(GroupId, BTreeMap<u32, Option<u64>>),
     /// Begins to seal shards of an elastic group. A broker must lead them, in this leader epoch.

@@ -32,6 +32,12 @@ mod plant {
     /// A deliberate bug that the invariant checks must detect.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Mutation {
+        /// A consumer gets as little time to release a shard as a broker.
+        ConsumersStepDown,
+        /// A consumer loses its commit to a member that has left without starting the shard.
+        ReturnedShardGetsEpoch,
+        /// The poll limit stays, although it evicts every holder of a shard.
+        PollLimitStays,
         /// Any ISR member may be elected, even a dead one.
         SuccessorUnchecked,
         /// An unclean election compares logs by length first, then by last epoch.

@@ -1,10 +1,12 @@
 """Consumer groups."""
 
 import itertools
+import threading
+import time
 import unittest
 
 from center import Center, until
-from placement_client import DeposedError, NewGroup, RefusedError
+from placement_client import ConsumedShard, DeposedError, NewGroup, RefusedError
 
 
 class Consumers(unittest.TestCase):
@@ -47,6 +49,11 @@ class Consumers(unittest.TestCase):
         self.start()
         hanging = self.client.consume("orders", "billing")
         stale = hanging.poll()[0]
+        self.center.ctl("consumer update orders billing --poll-limit 2s")
+        until(
+            "the limit", lambda: self.center.show("consumer show orders billing")["members"][0]["last_poll_ms"] > 4000
+        )
+        self.assertTrue(stale.is_held())
         other = self.client.consume("orders", "billing")
         until("all shards", lambda: len(other.poll(1)) == 4)
         self.assertFalse(stale.is_held())
@@ -66,3 +73,59 @@ class Consumers(unittest.TestCase):
             self.center.start(member)
         shards = self.client.consume("orders", "billing").poll()
         self.assertEqual([shard.offset for shard in shards], [5, 6, None, None])
+
+    def test_programs_share_many_topics_and_only_the_shards_that_move_stop(self) -> None:
+        def commit(shards: list[ConsumedShard]) -> None:
+            lost.extend(shards)
+            first.commit(dict.fromkeys(shards, 7))
+
+        self.start()
+        topics = [f"topic-{index}" for index in range(200)]
+        for topic in topics:
+            self.client.groups.create(NewGroup(topic, 1, mode="assignment"))
+        lost: list[ConsumedShard] = []
+        threads = threading.active_count()
+        first = self.client.subscribe(topics, "billing", on_lost=commit)
+        before = set(first.poll())
+        self.assertLessEqual(threading.active_count(), threads + 1)
+        second = self.client.subscribe(topics, "billing")
+        until("half each", lambda: [len(first.poll()), len(second.poll(0))] == [100, 100])
+        self.assertCountEqual(lost + first.poll(), before)
+        self.assertEqual({shard.offset for shard in second.poll()}, {7})
+        self.assertRaises(DeposedError, first.commit, dict.fromkeys(before, 9))
+        self.assertEqual({shard.offset for shard in first.poll()}, {9})
+        self.client.groups.delete(second.poll()[0].group)
+        until("the deletion", lambda: len(second.poll()) == 99)
+
+    def test_a_seek_on_gain_is_no_further_gain(self) -> None:
+        self.start()
+        self.assertRaisesRegex(RefusedError, "no consumer group", self.client.subscribe, ["orders"], "a", start="error")
+        consumer = self.client.subscribe(["orders"], "a", on_gained=lambda shards: shards[1].seek(5))
+        self.assertEqual([shard.offset for shard in consumer.poll()], [None, 5, None, None])
+        consumer.poll()[1].seek(2)
+        consumer.poll()[1].commit(3)
+        time.sleep(1.5)
+        self.assertEqual([shard.offset for shard in consumer.poll()], [None, 3, None, None])
+
+    def test_a_grant_can_be_limited_to_consumer_groups(self) -> None:
+        center = Center(self, tls=True)
+        for command in (
+            "cluster create worker:main",
+            "group create orders --mode assignment --shards 1",
+            "user add root --no-password",
+            "user grant root root",
+            "user add bob --new-password-file -",
+            "role add billing",
+            "user grant bob billing",
+            "role grant-cluster billing consume worker:main --consumer-group billing-*",
+            "access restrict",
+            "cluster close worker:main",
+        ):
+            center.ctl(command, "secret\n")
+        client = center.client(tls=center.tls("root"), user="bob", password="secret")
+        [shard] = client.subscribe(["orders"], "billing-eu").poll()
+        shard.commit(1)
+        self.assertRaisesRegex(RefusedError, "lacks consume", client.consume, "orders", "audit")
+        self.assertRaisesRegex(RefusedError, "lacks consume", client.subscribe, ["orders"], "audit")
+        center.ctl("role revoke-cluster billing worker:main --consumer-group billing-*")
+        self.assertRaises(RefusedError, shard.commit, 2)

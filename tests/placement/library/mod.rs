@@ -12,6 +12,7 @@ mod orderly;
 mod own_log;
 mod pressure;
 mod restore;
+mod subscriptions;
 pub(crate) mod tiny;
 mod upgrade;
 mod visibility;

@@ -235,9 +235,7 @@ impl Sender {
             // Any broker redirects.
             _ => {
                 self.failures += 1;
-                let open = ranges
-                    .iter()
-                    .nth(self.failures % ranges.iter().count().max(1));
+                let open = ranges.get(self.failures % ranges.len().max(1));
                 open.and_then(|range| leaders.shard(range.number))
                     .map(|leader| leader.address)
             }

@@ -145,7 +145,7 @@ impl Broker {
             calls.clone(),
             reference,
         ));
-        tasks.spawn(reports::offsets(Arc::clone(&session), calls.clone()));
+        tasks.spawn(reports::offsets(Arc::clone(&session), broker.clone()));
         tasks.spawn(reports::logs(
             Arc::clone(&session),
             calls.clone(),

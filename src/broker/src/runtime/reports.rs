@@ -73,18 +73,40 @@ pub(super) async fn states(
     }
 }
 
-/// Reports the committed offsets, and the followers' lag.
-pub(super) async fn offsets(session: Arc<Session>, calls: Calls) -> Result<Infallible, Error> {
+/// Reports the committed offsets, the followers' lag, and the offsets of the times that the center asks for.
+pub(super) async fn offsets(
+    session: Arc<Session>,
+    broker: crate::Broker,
+) -> Result<Infallible, Error> {
     let mut refusals = Refusals::default();
     let mut pause = LOGS_INTERVAL;
+    let mut lookups = Vec::new();
     loop {
         sleep(pause).await;
-        let offsets = calls.ask(|state| state.core.offsets()).await?;
+        let offsets = broker.0.control.ask(|state| state.core.offsets()).await?;
         let intervals = 1 + (offsets.len() / OFFSETS_PER_INTERVAL) as u32;
-        pause = match refusals.check("the offsets", session.report_offsets(offsets).await) {
+        pause = match refusals.check(
+            "the offsets",
+            session.report_offsets(offsets, &mut lookups).await,
+        ) {
             Some(false) => OFFSETS_PAUSE_MAX.min(intervals * LOGS_INTERVAL),
             Some(true) | None => LOGS_INTERVAL,
         };
+        let began = Instant::now();
+        for lookup in &mut lookups {
+            if began.elapsed() > LOGS_INTERVAL {
+                break;
+            }
+            if let Ok(Ok(offset)) = timeout(
+                OFFSETS_PAUSE_MAX,
+                broker.offset_at(lookup.shard, lookup.time_ms),
+            )
+            .await
+            {
+                lookup.offset = Some(offset);
+                pause = Duration::ZERO;
+            }
+        }
     }
 }
 

@@ -49,7 +49,7 @@ pub use load::LoadReporter;
 pub use load_report::LoadReport;
 pub use readiness::{CopyProgress, ShardReporter};
 pub use registration::Registration;
-pub use reports::ShardOffsets;
+pub use reports::{ShardOffsets, TimeLookup};
 pub use shutdown::{Shutdown, ShutdownEnd};
 
 use crate::backoff::Backoff;

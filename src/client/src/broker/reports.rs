@@ -40,6 +40,18 @@ impl ShardOffsets {
     }
 }
 
+/// The center wants the offset of a shard's first record at or after a time, or else of its end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TimeLookup {
+    /// The shard.
+    pub shard: ShardId,
+    /// The Unix time.
+    pub time_ms: u64,
+    /// For the broker to fill in.
+    pub offset: Option<u64>,
+}
+
 impl Broker {
     /// Reports the committed offsets of all shards that this broker leads, for the lag of consumer groups. Call it
     /// about every second. Returns whether the cluster has any consumer group; the next report can be empty otherwise.
@@ -50,11 +62,25 @@ impl Broker {
         let shards = extents
             .iter()
             .map(|(id, committed)| ShardOffsets::new(*id, committed.clone()));
-        self.report_offsets(shards.collect()).await
+        self.report_offsets(shards.collect(), &mut Vec::new()).await
     }
 
     /// Like [`Broker::report_extents`], with the followers' lag. `placement-ctl shard show` has both for ten seconds.
-    pub async fn report_offsets(&self, shards: Vec<ShardOffsets>) -> Result<bool, Error> {
+    ///
+    /// It sends the `lookups` that have an offset, and replaces them by those that a seek or a reset waits for. A
+    /// broker that can look up times should do so, and report again at once.
+    pub async fn report_offsets(
+        &self,
+        shards: Vec<ShardOffsets>,
+        lookups: &mut Vec<TimeLookup>,
+    ) -> Result<bool, Error> {
+        let found = std::mem::take(lookups).into_iter().filter_map(|lookup| {
+            Some(wire::TimeLookup {
+                shard: Some(lookup.shard),
+                time_ms: lookup.time_ms,
+                offset: lookup.offset?,
+            })
+        });
         let shards = shards.into_iter().map(|offsets| wire::ShardExtent {
             shard: Some(offsets.shard),
             start: offsets.committed.start,
@@ -64,6 +90,7 @@ impl Broker {
         let request = wire::ReportExtentsRequest {
             session: Some(self.session.clone()),
             shards: shards.collect(),
+            found: found.collect(),
         };
         let call = |channel, request| async move {
             crate::consumer::service(channel)
@@ -76,7 +103,17 @@ impl Broker {
             .await
         {
             Err(error) if error.code() == Some(crate::Code::Unimplemented) => Ok(false),
-            result => Ok(result?.wanted),
+            result => {
+                let response = result?;
+                lookups.extend(response.lookups.iter().filter_map(|lookup| {
+                    Some(TimeLookup {
+                        shard: lookup.shard?,
+                        time_ms: lookup.time_ms,
+                        offset: None,
+                    })
+                }));
+                Ok(response.wanted)
+            }
         }
     }
 

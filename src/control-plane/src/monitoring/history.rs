@@ -52,8 +52,17 @@ struct StatusSample {
     /// By cluster, the highest utilization of any resource on any broker, in thousandths. Omits a cluster without fresh
     /// reports of a capacity.
     peak_permille: BTreeMap<String, u64>,
+    /// By cluster. Omits a cluster unless all its serving brokers report their load.
+    traffic: BTreeMap<String, Traffic>,
     /// By cluster. Omits a cluster whose health could not be determined.
     health: BTreeMap<String, HealthSample>,
+}
+
+/// Of all brokers, per second.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+struct Traffic {
+    bytes_in: u64,
+    bytes_out: u64,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -129,6 +138,9 @@ async fn history(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusHi
         sample
             .peak_permille
             .retain(|cluster, _| Caller::may_read(cluster));
+        sample
+            .traffic
+            .retain(|cluster, _| Caller::may_read(cluster));
         sample.health.retain(|cluster, _| Caller::may_read(cluster));
     }
     Ok(Json(StatusHistory { samples }))
@@ -142,17 +154,16 @@ pub async fn record(
 ) -> Result<(), Infallible> {
     let recording = async {
         loop {
-            let peak_permille = peak_loads(&placement).await;
+            let loads = sample_loads(&placement).await;
             let health = health_of_clusters(&placement).await;
             // A failure leaves a sample without members, which shows as a gap.
             let all = shared.service.admin.status_all().await.unwrap_or_default();
             let members = all.into_iter().filter_map(|(_, status)| status.ok());
             let members = members.map(MemberSample::from).collect();
             let sample = StatusSample {
-                age_ms: 0,
                 members,
-                peak_permille,
                 health,
+                ..loads
             };
             shared.service.history.add(Instant::now(), sample);
             sleep(INTERVAL).await;
@@ -197,7 +208,7 @@ async fn health_of_clusters(placement: &Placement) -> BTreeMap<String, HealthSam
     samples
 }
 
-async fn peak_loads(placement: &Placement) -> BTreeMap<String, u64> {
+async fn sample_loads(placement: &Placement) -> StatusSample {
     let names: Vec<String> = placement.raft.published.placement.read(|state| {
         let reporting = state
             .clusters()
@@ -205,15 +216,36 @@ async fn peak_loads(placement: &Placement) -> BTreeMap<String, u64> {
         reporting.map(full_name).collect()
     });
     let load = placement.services(Deadline::after(LOAD_TIMEOUT)).load();
-    let mut peaks = BTreeMap::new();
+    let mut sample = StatusSample::default();
     for name in names {
         let cluster = ClusterName::Text(name.clone());
-        let peak = load.status(&cluster, Some(0), |_, it| measured_peak(&it.summary));
-        if let Ok(Some(peak)) = peak.await {
-            peaks.insert(name, peak);
-        }
+        let figures = load.status(&cluster, Some(0), |_, status| {
+            (measured_peak(&status.summary), traffic(&status.summary))
+        });
+        let (peak, traffic) = figures.await.unwrap_or_default();
+        sample.peak_permille.extend(Some(name.clone()).zip(peak));
+        sample.traffic.extend(Some(name).zip(traffic));
     }
-    peaks
+    sample
+}
+
+fn traffic(summary: &Summary) -> Option<Traffic> {
+    let is_known = !summary.nodes.is_empty()
+        && summary
+            .nodes
+            .iter()
+            .all(|broker| matches!(broker.reports, Freshness::Fresh | Freshness::WarmingUp));
+    let sum = |rate: fn(&Resources) -> u64| {
+        summary
+            .nodes
+            .iter()
+            .map(|broker| rate(&broker.used))
+            .fold(0, u64::saturating_add)
+    };
+    is_known.then(|| Traffic {
+        bytes_in: sum(|used| used.bytes_in),
+        bytes_out: sum(|used| used.bytes_out),
+    })
 }
 
 fn measured_peak(summary: &Summary) -> Option<u64> {

@@ -10,10 +10,12 @@ use data_path::server::http::reference::{Api, Parameter, Values, about};
 use data_path::server::http::shared::Changed;
 use fleet::service::names::{ClusterName, ConsumerGroupName};
 use http::Uri;
-use rest::consumers::{ConsumerGroupView, ConsumerGroups, OffsetReset};
+use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, OffsetReset};
+use scheduler::ConsumptionChange;
 
-const HINT_RESET: &str =
-    "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\" or \"latest\"";
+const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms";
+const HINT_EVICT: &str = "send {\"member\": 7}";
+const HINT_SETTINGS: &str = "send {\"poll_limit_ms\": 600000, \"expiry_ms\": 0}";
 const GROUP: Parameter = Parameter::new("group", Values::Text, "Only those that read this group.");
 
 type Names = Named<(String, String, String)>;
@@ -48,6 +50,26 @@ pub(super) fn routes() -> Api<Shared> {
                 "Moves offsets. Running members go on from there.",
             )
             .takes::<OffsetReset>(HINT_RESET)
+            .returns::<Changed>(200),
+        )
+        .post(
+            &format!("{path}/evict"),
+            evict,
+            about(
+                "evict_consumer",
+                "Gives a member's shards to the others. It joins again when it polls.",
+            )
+            .takes::<Eviction>(HINT_EVICT)
+            .returns::<Changed>(200),
+        )
+        .patch(
+            path,
+            configure,
+            about(
+                "update_consumer_group",
+                "Changes the poll limit or the expiry.",
+            )
+            .takes::<ConsumptionChange>(HINT_SETTINGS)
             .returns::<Changed>(200),
         )
         .delete(
@@ -116,6 +138,28 @@ async fn reset(
             .reset(&name, reset)
             .await?,
     ))
+}
+
+async fn evict(
+    State(shared): State<Shared>,
+    names: Names,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let name = consumer_group(names)?;
+    let Eviction { member } = shared.body(request, HINT_EVICT).await?;
+    let groups = shared.services().consumer_groups();
+    Ok(Changed::at(groups.evict(&name, member).await?))
+}
+
+async fn configure(
+    State(shared): State<Shared>,
+    names: Names,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let name = consumer_group(names)?;
+    let change = shared.body(request, HINT_SETTINGS).await?;
+    let groups = shared.services().consumer_groups();
+    Ok(Changed::at(groups.configure(&name, change).await?))
 }
 
 async fn delete(

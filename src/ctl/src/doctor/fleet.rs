@@ -1,6 +1,7 @@
-//! Checks of each cluster's brokers, shards and services.
+//! Checks of each cluster's brokers, shards, consumer groups and services.
 
 use rest::Entries;
+use rest::consumers::{ConsumerGroupView, ConsumerGroups, LagWarning};
 use rest::health::{Report, Severity};
 use rest::services::ServiceView;
 
@@ -21,6 +22,11 @@ pub fn check(client: &Client) -> Vec<Finding> {
         let all = client.pages::<Entries<_>>(&format!("{path}/services"), "services", 0)?;
         let mut findings = placement(name, &health);
         findings.extend(services(name, &all.entries));
+        match client.pages::<ConsumerGroups>(&format!("{path}/consumers"), "consumers", 0) {
+            // Version 0.4.0 has none.
+            Err(Error::Http { code, .. }) if code == "route_not_found" => {}
+            all => findings.extend(consumers(name, &all?.consumers)),
+        }
         Ok(findings)
     };
     let failed = |error: Error| {
@@ -77,6 +83,41 @@ fn placement(cluster: &str, health: &Report) -> Vec<Finding> {
         }
     }
     findings
+}
+
+fn consumers(cluster: &str, all: &[ConsumerGroupView]) -> Vec<Finding> {
+    const NAMED_MAX: usize = 10;
+    let causes = [
+        (
+            LagWarning::Growing,
+            "growing lag",
+            "`placement-ctl consumer show` has each member's lag and last poll; add members, or evict one that hangs",
+        ),
+        (
+            LagWarning::Abandoned,
+            "lag and no member",
+            "start a consumer, or run `placement-ctl consumer delete`",
+        ),
+    ];
+    let findings = causes.into_iter().filter_map(|(warning, text, remedy)| {
+        let affected = all
+            .iter()
+            .filter(|view| view.warning == Some(warning.into()));
+        let names = Vec::from_iter(
+            affected
+                .clone()
+                .take(NAMED_MAX)
+                .map(|view| format!("{} of {}", view.name, view.group)),
+        );
+        let found = format!(
+            "{cluster}: {} with {text}: {}",
+            scheduler::counted(affected.count(), "consumer group"),
+            names.join(", ")
+        );
+        (!names.is_empty())
+            .then(|| Finding::new("consumers", CheckResult::Warning, found).advise(remedy))
+    });
+    findings.collect()
 }
 
 fn services(cluster: &str, services: &[ServiceView]) -> Vec<Finding> {

@@ -1,11 +1,15 @@
 //! `placement-ctl consumer`
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use clap::{Args, Subcommand};
-use rest::consumers::{ConsumerGroupView, ConsumerGroups, OffsetReset, ResetTarget};
+use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, OffsetReset, ResetTarget};
+use scheduler::ConsumptionChange;
+use scheduler::entity::NodeId;
 
 use super::{ClusterApi, segment};
 use crate::Error;
-use crate::tables::{cell, listed, listed_with};
+use crate::tables::{cell, listed_with};
 
 /// Subcommands of `consumer`.
 #[derive(Debug, Subcommand)]
@@ -24,12 +28,34 @@ pub enum ConsumerCommand {
     Reset {
         #[command(flatten)]
         name: Name,
-        /// `earliest`, `latest` or an offset
-        #[arg(long, value_parser = parse_target)]
+        /// `earliest`, `latest`, an offset, a time such as `2027-01-31T08:00:00Z` or `2027-01-31` (UTC), or `-2h`
+        #[arg(long, value_parser = parse_target, allow_hyphen_values = true)]
         to: ResetTarget,
         /// Only the shard with this number
         #[arg(long)]
         shard: Option<u32>,
+    },
+    /// Give a member's shards to the others; it joins again when it polls
+    #[command(after_help = "Example:\n  placement-ctl consumer evict orders billing 7")]
+    Evict {
+        #[command(flatten)]
+        name: Name,
+        /// Its number in `consumer show`
+        member: u32,
+    },
+    /// Change the poll limit or the expiry of a consumer group
+    #[command(
+        after_help = "Example:\n  placement-ctl consumer update orders billing --poll-limit 30m"
+    )]
+    Update {
+        #[command(flatten)]
+        name: Name,
+        /// Evict a member that does not poll for this long, if another can take over
+        #[arg(long, value_name = "TIME", value_parser = parse_ms, required_unless_present = "expiry")]
+        poll_limit: Option<u64>,
+        /// Delete the consumer group after this long without members, or `never`
+        #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
+        expiry: Option<u64>,
     },
     /// Delete a consumer group that has no members, with its offsets
     #[command(after_help = "Example:\n  placement-ctl consumer delete orders billing")]
@@ -54,15 +80,63 @@ impl Name {
     }
 }
 
-fn parse_target(text: &str) -> Result<ResetTarget, &'static str> {
-    match text {
-        "earliest" => Ok(ResetTarget::Earliest),
-        "latest" => Ok(ResetTarget::Latest),
-        _ => text
-            .parse()
-            .map(ResetTarget::Offset)
-            .map_err(|_| "write earliest, latest or an offset"),
+fn parse_ms(text: &str) -> Result<u64, humantime::DurationError> {
+    Ok(humantime::parse_duration(text)?
+        .as_millis()
+        .try_into()
+        .unwrap_or(u64::MAX))
+}
+
+fn parse_expiry(text: &str) -> Result<u64, humantime::DurationError> {
+    if text == "never" {
+        Ok(0)
+    } else {
+        parse_ms(text)
     }
+}
+
+fn now() -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(placement_center::clock::unix_seconds())
+}
+
+fn parse_time(text: &str) -> Option<SystemTime> {
+    if let Some(ago) = text.strip_prefix('-') {
+        return now().checked_sub(humantime::parse_duration(ago).ok()?);
+    }
+    let parse = |rest| {
+        time::OffsetDateTime::parse(
+            &format!("{text}{rest}"),
+            &time::format_description::well_known::Rfc3339,
+        )
+        .ok()
+    };
+    ["", "Z", ":00Z", "T00:00:00Z"]
+        .into_iter()
+        .find_map(parse)
+        .map(Into::into)
+}
+
+fn parse_target(text: &str) -> Result<ResetTarget, &'static str> {
+    match (text, text.parse(), parse_time(text)) {
+        ("earliest", ..) => Ok(ResetTarget::Earliest),
+        ("latest", ..) => Ok(ResetTarget::Latest),
+        (_, Ok(offset), _) => Ok(ResetTarget::Offset(offset)),
+        (.., Some(time)) if time > now() + Duration::from_secs(1) => {
+            Err("that is in the future; a time without a zone is in UTC")
+        }
+        (.., Some(time)) => Ok(ResetTarget::TimeMs(
+            time.duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_millis() as u64,
+        )),
+        _ => Err(
+            "write earliest, latest, an offset, a time such as 2027-01-31T08:00:00Z, or one such as -2h",
+        ),
+    }
+}
+
+fn seconds(ms: Option<u64>) -> Option<String> {
+    Some(humantime::format_duration(Duration::from_secs(ms? / 1_000)).to_string())
 }
 
 impl ConsumerCommand {
@@ -99,6 +173,32 @@ impl ConsumerCommand {
                 )?;
                 api.done(&response, &format!("consumer group {} reset", name.name))
             }
+            ConsumerCommand::Evict { name, member } => {
+                let response = api.post(
+                    &format!("{}/evict", name.path()),
+                    &Eviction {
+                        member: NodeId(*member),
+                    },
+                )?;
+                api.done(
+                    &response,
+                    &format!("member {member} evicted; its shards move when its lease has expired"),
+                )
+            }
+            ConsumerCommand::Update {
+                name,
+                poll_limit,
+                expiry,
+            } => {
+                let change = ConsumptionChange {
+                    poll_limit_ms: *poll_limit,
+                    expiry_ms: *expiry,
+                };
+                let response = api
+                    .client
+                    .patch(&format!("{}{}", api.path, name.path()), &change)?;
+                api.done(&response, &format!("consumer group {} updated", name.name))
+            }
             ConsumerCommand::Delete(name) => {
                 let response = api.client.delete(&format!("{}{}", api.path, name.path()))?;
                 api.done(&response, &format!("consumer group {} deleted", name.name))
@@ -108,7 +208,7 @@ impl ConsumerCommand {
 }
 
 fn overview(all: &ConsumerGroups) -> String {
-    listed(
+    listed_with(
         &all.consumers,
         &[
             ("GROUP", |view| cell(&view.group)),
@@ -116,6 +216,7 @@ fn overview(all: &ConsumerGroups) -> String {
             ("MEMBERS", |view| cell(&view.members.len())),
             ("LAG", |view| cell(&view.lag)),
         ],
+        &[("WARNING", |view| cell(&view.warning))],
     )
 }
 
@@ -137,16 +238,25 @@ fn details(view: &ConsumerGroupView) -> String {
             ("MOVING TO", |shard| cell(&shard.next_member)),
         ],
     );
+    let expiry = seconds(view.expiry_ms).unwrap_or("never".to_owned());
+    let settings = seconds(view.poll_limit_ms).map_or(String::new(), |limit| {
+        format!("\n\npoll limit: {limit}; expiry: {expiry}")
+    });
     if view.members.is_empty() {
-        return format!("{shards}\n\nit has no members");
+        return format!("{shards}\n\nit has no members{settings}");
     }
-    let members = listed(
+    let members = listed_with(
         &view.members,
         &[
             ("MEMBER", |member| cell(&member.id)),
             ("ALIAS", |member| cell(&member.alias)),
             ("SHARDS", |member| cell(&member.shards)),
+            ("LAG", |member| cell(&member.lag)),
+            ("LAST POLL", |member| {
+                cell(&seconds(member.last_poll_ms).map(|age| age + " ago"))
+            }),
         ],
+        &[("STATE", |member| cell(&member.evicted.then_some("evicted")))],
     );
-    format!("{shards}\n\n{members}")
+    format!("{shards}\n\n{members}{settings}")
 }

@@ -132,6 +132,9 @@ pub enum RoleCommand {
         /// The cluster, which need not exist yet
         #[arg(value_name = "KIND:NAME")]
         name: String,
+        /// Limit `consume` to this consumer group, or to a prefix that ends in `*`; such grants add up
+        #[arg(long, value_name = "NAME")]
+        consumer_group: Option<String>,
     },
     /// Revoke a role's grant on a cluster of brokers
     #[command(after_help = "Example:\n  placement-ctl role revoke-cluster shop redis:shop")]
@@ -141,6 +144,9 @@ pub enum RoleCommand {
         /// The cluster
         #[arg(value_name = "KIND:NAME")]
         name: String,
+        /// Revoke the grant on this consumer group instead
+        #[arg(long, value_name = "NAME")]
+        consumer_group: Option<String>,
     },
     /// Revoke the permission for exactly these keys
     #[command(after_help = "Example:\n  placement-ctl role revoke app --prefix app/")]

@@ -9,10 +9,11 @@ use crate::server::cluster_name::check_full_name;
 use protocol::placement::internal::v1::ClusterGrant;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
 use scheduler::entity::{Liveness, NodeKey};
-use state::auth::{ClusterAccess, Rejection, State, access_name};
+use state::auth::{CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, Rejection, State, access_name};
 
 impl AuthService {
-    /// Replaces a role's grant on a cluster. [`ClusterAccess::None`] revokes it.
+    /// Replaces a role's grant on a cluster, or on what follows [`CONSUMER_SCOPE`].
+    /// [`ClusterAccess::None`] revokes it.
     pub async fn grant_cluster(
         &self,
         role: String,
@@ -25,7 +26,24 @@ impl AuthService {
             access_name(access)
         );
         let granting = async {
-            check_full_name(&cluster)?;
+            let scoped = cluster.split_once(CONSUMER_SCOPE);
+            check_full_name(scoped.map_or(&cluster, |(cluster, _)| cluster))?;
+            if let Some((_, pattern)) = scoped
+                && access != ClusterAccess::None
+            {
+                if access != ClusterAccess::Consume {
+                    return Err(ServiceError::Invalid(
+                        "only consume access can be limited to a consumer group",
+                    ));
+                }
+                if !(1..=NAME_BYTES_MAX).contains(&pattern.len())
+                    || pattern.contains(char::is_control)
+                {
+                    return Err(ServiceError::Invalid(
+                        "write the name of a consumer group, or a prefix and *",
+                    ));
+                }
+            }
             // Checked here because even a rejected change would raise the data format.
             let users = self.read_users(deadline).await?;
             users.permissions(&role).ok_or(Rejection::RoleNotFound)?;
@@ -105,7 +123,7 @@ fn check_closing(state: &scheduler::State, users: &State, name: &str) -> Result<
         let is_granted = users
             .roles()
             .flat_map(|role| users.grants(role))
-            .any(|(granted, _)| granted == name);
+            .any(|(granted, _)| granted.split(CONSUMER_SCOPE).next() == Some(name));
         return is_granted.then_some(()).ok_or_else(|| {
             format!("cluster {name:?} neither exists nor has a grant; check the name")
         });

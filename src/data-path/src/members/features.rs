@@ -26,6 +26,8 @@ pub const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member with a new data directory reports this, followed by its `storage.initial_format`.
 const NEW_PREFIX: &str = "initial-format-";
+/// The default of version 0.5.0, which configurations may spell out.
+const FIRST_DEFAULT_FORMAT: u8 = 4;
 
 type Result<T> = std::result::Result<T, ServiceError>;
 
@@ -33,7 +35,7 @@ type Result<T> = std::result::Result<T, ServiceError>;
 pub fn initial_format(config: &Config) -> u8 {
     let mut switches = Feature::ALL.iter().filter_map(|feature| feature.switch);
     match config.storage.initial_format {
-        storage::FORMAT_MAX if switches.any(|switch| !(switch.is_on)(config)) => FORMAT_MIN,
+        FIRST_DEFAULT_FORMAT.. if switches.any(|switch| !(switch.is_on)(config)) => FORMAT_MIN,
         format => format,
     }
 }

@@ -105,6 +105,23 @@ impl Caller {
         Ok(())
     }
 
+    /// Whether the current request is a consumer's, and its user has a grant on this consumer group.
+    pub fn has_consumer_grant(kind: &str, cluster: &str, name: &str) -> bool {
+        let caller = Caller::current().filter(|caller| {
+            caller.auth.is_enforced() && caller.rule == Rule::Cluster(ClusterAccess::Consume)
+        });
+        let granted = caller.and_then(|caller| {
+            let state = caller.auth.state()?;
+            Some(
+                state
+                    .identify(caller.author.as_ref())
+                    .ok()?
+                    .has_consumer_grant(&format!("{kind}:{cluster}"), name),
+            )
+        });
+        granted == Some(true)
+    }
+
     /// The caller of the running task; `None` outside a request.
     pub fn current() -> Option<Arc<Caller>> {
         CALLER.try_with(Arc::clone).ok()

@@ -25,7 +25,11 @@ impl Controller {
     pub fn handle_forwarded(&self, request: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             let response = match decode_peer_message(&request) {
-                Some(BrokerRequest::Heartbeats(beats)) if beats.len() > HEARTBEATS_MAX => None,
+                Some(BrokerRequest::Heartbeats(beats) | BrokerRequest::Polls(beats, _))
+                    if beats.len() > HEARTBEATS_MAX =>
+                {
+                    None
+                }
                 Some(request) => self.handle_request(&request).await,
                 None => None,
             };
@@ -61,8 +65,18 @@ impl Controller {
                     Response::Reported
                 }
                 Request::ReportOffsets(session, offsets) => {
-                    core.record_extents(*session, offsets.clone())?;
-                    Response::Reported
+                    Response::Lookups(core.record_extents(*session, offsets.clone())?)
+                }
+                Request::Polls(beats, polls) => {
+                    core.record_polls(polls);
+                    Response::Heartbeats(self.renew_leases(beats).await?)
+                }
+                Request::ExtentsOf(shards) => Response::Extents(core.extents_of(shards)?),
+                &Request::OffsetsAt(query, waited) => {
+                    Response::OffsetsAt(core.offsets_at(query, waited)?)
+                }
+                Request::ConsumerActivity(groups) => {
+                    Response::ConsumerActivity(core.consumer_activity(groups)?)
                 }
                 Request::Offsets(id) => Response::Offsets(core.offsets(*id)?),
                 Request::Extents(groups) => Response::Extents(core.extents(groups)?),

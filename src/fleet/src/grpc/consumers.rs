@@ -3,11 +3,17 @@
 use super::translate::{
     cluster_from, incarnation_from, listener_from, session_from, shard_id_from,
 };
-use crate::service::consumers::Progress;
+use crate::service::consumers::{Held, Position, Progress};
 use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
-use scheduler::controller::{Extent, Offsets};
+use data_path::error::ServiceError;
+use futures::future::join_all;
+use scheduler::controller::{Extent, LATEST, Offsets};
+use scheduler::entity;
+use tonic::Code;
 use wire::*;
+
+const PARTS_MAX: usize = 1_000;
 
 fn consumer_from(consumer: Option<Consumer>) -> Result<(ConsumerGroupName, u128)> {
     let Consumer {
@@ -26,27 +32,68 @@ fn consumer_from(consumer: Option<Consumer>) -> Result<(ConsumerGroupName, u128)
     ))
 }
 
-pub(super) async fn consume(
-    services: Services<'_>,
-    request: ConsumeRequest,
-) -> Result<ConsumeResponse> {
+/// Runs the parts of a request together. One that the client would retry or log in for fails the whole call.
+async fn run_parts<T: Default>(
+    parts: Vec<impl Future<Output = Result<T>>>,
+) -> Result<(Vec<T>, Vec<ConsumerFailure>)> {
+    let mut results = Vec::new();
+    let mut failures = Vec::new();
+    for (index, result) in (0..).zip(join_all(parts).await) {
+        if let Err(error) = &result {
+            let status = error.clone().into_native_status();
+            let deposed = matches!(error, ServiceError::Refused(state::kv::Rejection::Deposed));
+            if !(deposed
+                || status.code() == Code::InvalidArgument
+                || matches!(
+                    error,
+                    ServiceError::Placement(_) | ServiceError::NotFound(_)
+                ))
+            {
+                return Err(error.clone());
+            }
+            failures.push(ConsumerFailure {
+                index,
+                code: status.code().into(),
+                message: status.message().to_owned(),
+                deposed,
+            });
+        }
+        results.push(result.unwrap_or_default());
+    }
+    Ok((results, failures))
+}
+
+fn bounded<T>(parts: Vec<T>) -> Result<impl Iterator<Item = T>> {
+    if parts.len() > PARTS_MAX {
+        return Err(ServiceError::Invalid(
+            "a request can name at most 1,000 groups or shards",
+        ));
+    }
+    Ok(parts.into_iter())
+}
+
+/// What a member holds, and the time since its last poll. `None` if the membership has ended.
+type Found = Option<(Held<HeldShard>, Option<u64>)>;
+
+async fn join_or_find(services: Services<'_>, request: ConsumeRequest) -> Result<Found> {
     let (name, incarnation) = consumer_from(request.consumer)?;
     let listener = listener_from(request.listener);
     let consumers = services.consumers();
     let member = match any_broker(request.member) {
         None => {
-            consumers
-                .join(&name, incarnation, request.alias, listener.as_deref())
-                .await?
+            Box::pin(consumers.join(
+                &name,
+                incarnation,
+                request.alias,
+                listener.as_deref(),
+                request.join.unwrap_or_default(),
+            ))
+            .await?
         }
         known => known,
     };
-    let mut response = ConsumeResponse {
-        interval_ms: services.leader().lease_times().heartbeat,
-        ..ConsumeResponse::default()
-    };
     let Some(member) = member else {
-        return Ok(response);
+        return Ok(None);
     };
     let progress = Progress {
         member,
@@ -59,34 +106,173 @@ pub(super) async fn consume(
         leader: Some(super::lookup::leader(leader)),
         epoch,
         offset,
+        kept: None,
     };
-    if let Some(held) = consumers
-        .renew(&name, progress, listener.as_deref(), view)
+    let held = consumers
+        .held(&name, progress, listener.as_deref(), view)
+        .await?;
+    Ok(held.map(|held| (held, request.poll_age_ms)))
+}
+
+async fn renew(services: Services<'_>, members: Vec<Found>) -> Result<Vec<ConsumeResponse>> {
+    let heartbeats = members
+        .iter()
+        .flatten()
+        .map(|(held, _)| held.heartbeat)
+        .collect();
+    let polls = members
+        .iter()
+        .flatten()
+        .filter_map(|(held, age)| Some((held.heartbeat.session.node.node, (*age)?)))
+        .collect();
+    let mut leases = services
+        .consumers()
+        .renew(heartbeats, polls)
         .await?
+        .into_iter();
+    let interval_ms = services.leader().lease_times().heartbeat;
+    let responses = members.into_iter().map(|found| {
+        match found.and_then(|(held, _)| Some((held, leases.next()??))) {
+            Some((held, lease_ms)) => ConsumeResponse {
+                member: held.heartbeat.session.node.node.0,
+                revision: held.revision,
+                lease_ms,
+                interval_ms,
+                shards: held.shards,
+                missed: held.missed,
+            },
+            None => ConsumeResponse {
+                interval_ms,
+                ..ConsumeResponse::default()
+            },
+        }
+    });
+    Ok(responses.collect())
+}
+
+pub(super) async fn consume(
+    services: Services<'_>,
+    request: ConsumeRequest,
+) -> Result<ConsumeResponse> {
+    let found = join_or_find(services, request).await?;
+    Ok(renew(services, vec![found])
+        .await?
+        .pop()
+        .unwrap_or_default())
+}
+
+pub(super) async fn consume_many(
+    services: Services<'_>,
+    request: ConsumeManyRequest,
+) -> Result<ConsumeManyResponse> {
+    // Otherwise the response could be far larger than the state.
+    let mut groups = std::collections::BTreeSet::new();
+    if !request
+        .requests
+        .iter()
+        .flat_map(|part| &part.consumer)
+        .all(|member| groups.insert(&member.group))
     {
-        response.member = member.0;
-        response.revision = held.revision;
-        response.lease_ms = held.lease_ms;
-        response.shards = held.shards;
+        return Err(ServiceError::Invalid(
+            "a request can name each group only once",
+        ));
     }
-    Ok(response)
+    let (mut members, failures) = run_parts(
+        bounded(request.requests)?
+            .map(|part| join_or_find(services, part))
+            .collect(),
+    )
+    .await?;
+    let mut committed = Vec::new();
+    for (held, _) in members.iter_mut().flatten() {
+        let group = held.topic;
+        let shards = held
+            .shards
+            .iter_mut()
+            .filter(|shard| shard.offset.is_some());
+        committed.extend(shards.filter_map(|shard| {
+            Some((
+                entity::ShardId {
+                    group,
+                    number: shard.leader.as_ref()?.number,
+                },
+                shard,
+            ))
+        }));
+    }
+    let extents = services
+        .consumers()
+        .extents(committed.iter().map(|(id, _)| *id).collect())
+        .await?;
+    for (id, shard) in committed {
+        let passed = extents
+            .get(&id)
+            .filter(|extent| shard.offset < Some(extent.start));
+        shard.kept = passed.map(|&Extent { start, end, .. }| KeptOffsets { start, end });
+    }
+    Ok(ConsumeManyResponse {
+        responses: renew(services, members).await?,
+        failures,
+    })
+}
+
+fn position_from(request: CommitOffsetRequest) -> Result<Position> {
+    let (name, incarnation) = consumer_from(request.consumer)?;
+    Ok(Position {
+        name,
+        incarnation,
+        number: request.number,
+        epoch: request.epoch,
+        offset: request.offset,
+    })
 }
 
 pub(super) async fn commit_offset(
     services: Services<'_>,
     request: CommitOffsetRequest,
 ) -> Result<CommitOffsetResponse> {
-    let (name, incarnation) = consumer_from(request.consumer)?;
-    services
+    services.consumers().commit(position_from(request)?).await?;
+    Ok(CommitOffsetResponse {})
+}
+
+pub(super) async fn commit_offsets(
+    services: Services<'_>,
+    request: CommitOffsetsRequest,
+) -> Result<ConsumerFailures> {
+    let (_, failures) = run_parts(
+        bounded(request.commits)?
+            .map(|part| commit_offset(services, part))
+            .collect(),
+    )
+    .await?;
+    Ok(ConsumerFailures { failures })
+}
+
+pub(super) async fn seek_offset(
+    services: Services<'_>,
+    request: SeekOffsetRequest,
+) -> Result<SeekOffsetResponse> {
+    let offset = services
         .consumers()
-        .commit(
-            &name,
-            incarnation,
-            (request.number, request.epoch),
-            request.offset,
+        .seek(
+            position_from(request.to.unwrap_or_default())?,
+            request.time_ms,
         )
         .await?;
-    Ok(CommitOffsetResponse {})
+    Ok(SeekOffsetResponse { offset })
+}
+
+pub(super) async fn leave_consumer_groups(
+    services: Services<'_>,
+    request: LeaveConsumerGroupsRequest,
+) -> Result<ConsumerFailures> {
+    let (_, failures) = run_parts(
+        bounded(request.consumers)?
+            .map(|part| leave_consumer_group(services, part))
+            .collect(),
+    )
+    .await?;
+    Ok(ConsumerFailures { failures })
 }
 
 pub(super) async fn leave_consumer_group(
@@ -117,12 +303,34 @@ pub(super) async fn report_extents(
         let lags = reported
             .follower_lag
             .into_iter()
-            .map(|(node, lag)| (scheduler::entity::NodeId(node), lag));
+            .map(|(node, lag)| (entity::NodeId(node), lag));
         offsets.lags.insert(id, lags.collect());
     }
-    let wanted = services
+    for found in request.found {
+        offsets
+            .found
+            .insert((shard_id_from(found.shard)?, found.time_ms), found.offset);
+    }
+    let (has_consumers, lookups) = services
         .consumer_groups()
         .report_extents(&session_from(request.session)?, offsets)
         .await?;
-    Ok(ReportExtentsResponse { wanted })
+    let wanted = has_consumers || !lookups.is_empty();
+    // Every report has the ends.
+    let lookups = lookups
+        .into_iter()
+        .filter(|(_, time)| *time != LATEST)
+        .take(PARTS_MAX)
+        .map(|(id, time_ms)| TimeLookup {
+            shard: Some(ShardId {
+                group: id.group.0,
+                number: id.number,
+            }),
+            time_ms,
+            offset: 0,
+        });
+    Ok(ReportExtentsResponse {
+        wanted,
+        lookups: lookups.collect(),
+    })
 }

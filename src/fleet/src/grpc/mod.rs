@@ -199,6 +199,10 @@ native_service! {
         Consume: consumers::consume(ConsumeRequest) -> ConsumeResponse;
         CommitOffset: consumers::commit_offset(CommitOffsetRequest) -> CommitOffsetResponse;
         LeaveConsumerGroup: consumers::leave_consumer_group(Consumer) -> LeaveConsumerGroupResponse;
+        ConsumeMany: consumers::consume_many(ConsumeManyRequest) -> ConsumeManyResponse;
+        CommitOffsets: consumers::commit_offsets(CommitOffsetsRequest) -> ConsumerFailures;
+        LeaveConsumerGroups: consumers::leave_consumer_groups(LeaveConsumerGroupsRequest) -> ConsumerFailures;
+        SeekOffset: consumers::seek_offset(SeekOffsetRequest) -> SeekOffsetResponse;
         ReportExtents: consumers::report_extents(ReportExtentsRequest) -> ReportExtentsResponse;
     }
 }

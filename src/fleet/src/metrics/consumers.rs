@@ -27,7 +27,12 @@ pub(super) fn write(
                 .iter()
                 .find(|cluster| cluster.id == group.topic.cluster)
         });
-        Vec::from_iter(homes.zip(views(state, state.consumer_groups(), &extents)))
+        Vec::from_iter(homes.zip(views(
+            state,
+            state.consumer_groups(),
+            &extents,
+            &Default::default(),
+        )))
     });
     let mut gauge = |name, help, value: fn(&ConsumerGroupView) -> Option<u64>| {
         page.family(Kind::Gauge, name, help);

@@ -1,15 +1,22 @@
-//! What the members of consumer groups do: join, renew their lease, commit and leave.
+//! What the members of consumer groups do: join, renew their lease, commit, seek and leave.
 
 use super::Result;
+use super::consumer_groups::offsets_at;
 use super::leader::Leader;
 use super::lookup::check_listener;
 use super::names::ConsumerGroupName;
 use super::store::Store;
+use crate::controller::{BrokerRequest, BrokerResponse};
 use data_path::error::ServiceError;
-use scheduler::controller::Host;
+use data_path::members::features::Feature;
 use scheduler::controller::liveness::Heartbeat;
-use scheduler::entity::{ClusterId, Node, NodeId, NodeKey, ShardId};
-use scheduler::{Command, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State};
+use scheduler::controller::{Extents, Host, LATEST};
+use scheduler::entity::{GroupId, Millis, NodeId, ShardId};
+use scheduler::{
+    Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,
+};
+use wire::JoinOptions;
+use wire::join_options::Start;
 
 #[derive(Clone, Copy)]
 pub struct Consumers<'a> {
@@ -29,18 +36,21 @@ pub struct Progress {
 /// What a member holds.
 pub struct Held<T> {
     pub revision: u64,
-    pub lease_ms: u64,
+    pub topic: GroupId,
+    /// See [`scheduler::entity::Consumption::missed`].
+    pub missed: Option<u32>,
+    /// For [`Consumers::renew`].
+    pub heartbeat: Heartbeat,
     pub shards: Vec<T>,
 }
 
-fn session_of(member: &Node) -> Session {
-    Session {
-        node: NodeKey {
-            cluster: ClusterId::CONSUMERS,
-            node: member.id,
-        },
-        epoch: member.epoch,
-    }
+/// A member's claim on a shard, with an offset.
+pub struct Position {
+    pub name: ConsumerGroupName,
+    pub incarnation: u128,
+    pub number: u32,
+    pub epoch: u64,
+    pub offset: u64,
 }
 
 impl Consumers<'_> {
@@ -51,25 +61,65 @@ impl Consumers<'_> {
         incarnation: u128,
         alias: String,
         listener: Option<&str>,
+        options: JoinOptions,
     ) -> Result<Option<NodeId>> {
+        let change = ConsumptionChange {
+            poll_limit_ms: options.poll_limit_ms,
+            expiry_ms: options.expiry_ms,
+        };
+        change.check()?;
+
         let find = |state: &State| {
             let topic = name.topic(state)?;
             check_listener(state, topic.cluster, listener)?;
-            Ok(topic.id)
+            let is_member = name.find(state).map(|group| {
+                state
+                    .consumers(group.id)
+                    .any(|member| member.incarnation == incarnation)
+            });
+            Ok((topic.id, is_member))
         };
-        let (topic, _) = self.store.read(find).await?;
-        self.store
-            .change(Command::JoinConsumers(NewConsumer {
-                topic,
-                name: name.name.clone(),
-                incarnation,
-                alias,
-            }))
-            .await?;
-        Ok(self
-            .session(name, incarnation)
-            .await?
-            .map(|session| session.node.node))
+        let ((topic, found), _) = self.store.read(find).await?;
+        let is_member = matches!(found, Ok(true));
+        let change = if options.again && found.is_ok() {
+            ConsumptionChange::default()
+        } else {
+            change
+        };
+        let has_settings = change != ConsumptionChange::default();
+        let offsets = match (Start::try_from(options.start), found.err()) {
+            (Err(_), _) => return Err(ServiceError::Invalid("the start position is unknown")),
+            (Ok(Start::Error), Some(error)) => return Err(error),
+            (Ok(Start::Latest), Some(_)) => offsets_at(self.leader, topic, None, LATEST).await?,
+            _ => Default::default(),
+        };
+        if has_settings {
+            self.store.require(Feature::CONSUMER_SETTINGS).await?;
+        }
+        if !is_member {
+            self.store
+                .change(Command::JoinConsumers(NewConsumer {
+                    topic,
+                    name: name.name.clone(),
+                    incarnation,
+                    alias,
+                    offsets,
+                }))
+                .await?;
+        }
+        let session = self.session(name, incarnation).await?;
+        let outdated = self.store.local().read(|state| {
+            let group = state.group(state.consumer_group(topic, &name.name)?.id)?;
+            (has_settings || group.consumption.is_none()).then_some(group.id)
+        });
+        if let Some(group) = outdated
+            && (has_settings || self.store.gate.is_enabled(Feature::CONSUMER_SETTINGS))
+        {
+            self.store
+                .change(Command::SetConsumption(group, change))
+                .await?;
+        }
+        Ok(session.map(|session| session.node.node))
     }
 
     async fn session(self, name: &ConsumerGroupName, incarnation: u128) -> Result<Option<Session>> {
@@ -80,14 +130,14 @@ impl Consumers<'_> {
                 .flat_map(|group| state.consumers(group.id));
             Ok(members
                 .find(|member| member.incarnation == incarnation)
-                .map(session_of))
+                .map(Session::of_consumer))
         };
         Ok(self.store.read(find).await?.0)
     }
 
-    /// Renews a member's lease. `view` gets the leader, the epoch, the offset and the sealed end of each shard that it
-    /// holds. Returns `None` if the membership has ended.
-    pub async fn renew<T>(
+    /// `view` gets the leader, the epoch, the offset and the sealed end of each shard that a member holds. Returns
+    /// `None` if the membership has ended.
+    pub async fn held<T>(
         self,
         name: &ConsumerGroupName,
         progress: Progress,
@@ -103,62 +153,87 @@ impl Consumers<'_> {
                 member.consumes == Some(group.id) && member.incarnation == progress.incarnation
             });
             Ok(found.map(|(group, member)| {
-                let all = state.numbered(group.id).zip(state.shards(topic.id));
-                let withheld = state.withheld_shards(group);
-                let held = all.filter(|((number, own), _)| {
-                    !withheld.contains(number)
-                        && own
-                            .acting_leader()
-                            .is_some_and(|holder| holder.node == member.id)
-                });
-                let shards = held.map(|((number, own), log)| {
-                    let id = |group| ShardId { group, number };
-                    view(
-                        state.leader_of(topic.cluster, id(topic.id), log, listener),
+                let shards = state.held_shards(group, member.id).filter_map(|(id, own)| {
+                    let log_id = ShardId {
+                        group: topic.id,
+                        ..id
+                    };
+                    let log = state.shard(log_id)?;
+                    let end = log
+                        .lineage
+                        .as_ref()
+                        .and_then(|lineage| lineage.sealed_end());
+                    Some(view(
+                        state.leader_of(topic.cluster, log_id, log, listener),
                         own.leader_epoch,
-                        state.offset(id(group.id)),
-                        log.lineage
-                            .as_ref()
-                            .and_then(|lineage| lineage.sealed_end()),
-                    )
+                        state.offset(id),
+                        end,
+                    ))
                 });
-                (
-                    session_of(member),
-                    Held {
-                        revision: state.revision(),
-                        lease_ms: 0,
-                        shards: shards.collect(),
-                    },
-                )
+                let heartbeat = Heartbeat {
+                    session: Session::of_consumer(member),
+                    applied_revision: progress.applied,
+                    config_version: 0,
+                    load: Default::default(),
+                };
+                Held {
+                    revision: state.revision(),
+                    topic: topic.id,
+                    missed: group.consumption.missed,
+                    heartbeat,
+                    shards: shards.collect(),
+                }
             }))
         };
         // An outdated list is safe, because a shard's next holder waits until this one has applied its loss.
         let found = match self.store.local().read(read) {
-            Ok(Some(found)) if found.1.revision >= progress.seen => Some(found),
+            Ok(Some(found)) if found.revision >= progress.seen => Some(found),
             _ => self.store.read(read).await?.0,
         };
-        let Some((session, mut held)) = found else {
+        let Some(mut held) = found else {
             return Ok(None);
         };
         if self.follows_restore(name, progress.seen) {
             held.shards.clear();
             held.revision = progress.seen;
         }
-        let heartbeat = Heartbeat {
-            session,
-            applied_revision: progress.applied,
-            config_version: 0,
-            load: Default::default(),
+        Ok(Some(held))
+    }
+
+    /// Returns the length of each member's lease, or `None` if its membership has ended.
+    pub async fn renew(
+        self,
+        heartbeats: Vec<Heartbeat>,
+        polls: Vec<(NodeId, Millis)>,
+    ) -> Result<Vec<Option<Millis>>> {
+        let acks = match self
+            .leader
+            .ask_once(&BrokerRequest::Polls(heartbeats.clone(), polls))
+            .await?
+        {
+            Some(BrokerResponse::Heartbeats(acks)) => acks,
+            _ => {
+                self.leader
+                    .ask(BrokerRequest::Heartbeats(heartbeats))
+                    .await?
+            }
         };
-        match self.leader.renew_lease(heartbeat).await {
-            Ok(ack) => Ok(Some(Held {
-                lease_ms: ack
-                    .lease_ms
-                    .saturating_sub(self.leader.lease_times().drift.into()),
-                ..held
-            })),
-            Err(ServiceError::NotFound(_) | ServiceError::Placement(_)) => Ok(None),
-            Err(error) => Err(error),
+        let drift = self.leader.lease_times().drift.into();
+        Ok(acks
+            .into_iter()
+            .map(|ack| Some(ack?.lease_ms.saturating_sub(drift)))
+            .collect())
+    }
+
+    /// As far as they are known.
+    pub async fn extents(self, shards: Vec<ShardId>) -> Result<Extents> {
+        match self
+            .leader
+            .ask_once(&BrokerRequest::ExtentsOf(shards))
+            .await?
+        {
+            Some(BrokerResponse::Extents(extents)) => Ok(extents),
+            _ => Ok(Extents::new()),
         }
     }
 
@@ -176,13 +251,47 @@ impl Consumers<'_> {
             && self.store.local().read(restored_at) > Some(seen)
     }
 
-    pub async fn commit(
+    pub async fn commit(self, position: Position) -> Result<()> {
+        self.store_offset(position, Command::CommitOffset).await
+    }
+
+    /// A `time` replaces the offset. Returns the new one.
+    pub async fn seek(self, mut position: Position, time: Option<Millis>) -> Result<u64> {
+        if let Some(time) = time {
+            let (group, _) = self
+                .store
+                .read(|state| Ok(position.name.topic(state)?.id))
+                .await?;
+            let number = position.number;
+            let found = match time {
+                0 => self
+                    .extents(vec![ShardId { group, number }])
+                    .await?
+                    .pop_first()
+                    .map(|(_, extent)| extent.start),
+                _ => offsets_at(self.leader, group, Some(number), time)
+                    .await?
+                    .remove(&number),
+            };
+            position.offset = found.unwrap_or(0);
+        }
+        let offset = position.offset;
+        self.store_offset(position, Command::SeekOffset).await?;
+        Ok(offset)
+    }
+
+    async fn store_offset(
         self,
-        name: &ConsumerGroupName,
-        incarnation: u128,
-        (number, epoch): (u32, u64),
-        offset: u64,
+        position: Position,
+        command: fn(OffsetCommit) -> Command,
     ) -> Result<()> {
+        let Position {
+            name,
+            incarnation,
+            number,
+            epoch,
+            offset,
+        } = position;
         let find = |state: &State| {
             let group = state.consumer_group(name.topic(state)?.id, &name.name);
             // It was deleted, perhaps with an earlier topic of this name.
@@ -200,7 +309,7 @@ impl Consumers<'_> {
             epoch,
             offset,
         };
-        match self.store.change(Command::CommitOffset(commit)).await {
+        match self.store.change(command(commit)).await {
             Err(ServiceError::Placement(
                 Rejection::StaleLeaderEpoch { .. } | Rejection::Unknown(_),
             )) => Err(state::kv::Rejection::Deposed.into()),

@@ -181,7 +181,7 @@ impl Elastic<'_> {
             return Ok(());
         };
         let reason = format!(
-            "{STILL_HELD}: consumer group {name} now skips it, and releases it within three leases"
+            "{STILL_HELD}: consumer group {name} now skips it, and releases it with its next poll or an eviction"
         );
         Err(Rejection::Waiting(reason).into())
     }

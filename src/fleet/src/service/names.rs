@@ -121,7 +121,15 @@ pub struct ConsumerGroupName {
 
 impl ConsumerGroupName {
     pub(super) fn topic<'a>(&self, state: &'a State) -> Result<&'a Group> {
-        find_group(state, self.cluster.find(state)?.id, &self.group)
+        let cluster = match &self.cluster {
+            ClusterName::Full { kind, name }
+                if Caller::has_consumer_grant(kind, name, &self.name) =>
+            {
+                self.cluster.resolve(state)
+            }
+            cluster => cluster.find(state),
+        };
+        find_group(state, cluster?.id, &self.group)
     }
 
     pub(super) fn find<'a>(&self, state: &'a State) -> Result<ConsumerGroup<'a>> {

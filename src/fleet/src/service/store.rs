@@ -115,6 +115,7 @@ impl<'a> Store<'a> {
         self,
         command: Command,
     ) -> Result<Versioned<T>> {
+        self.local().read(|state| state.check_growth(&command))?;
         if let Some(preamble) = self.local().read(|state| state.plan_preamble(&command))
             && self.gate.is_enabled(Feature::LASTING_PLANS)
         {

@@ -8,6 +8,7 @@ import { PROBLEMS } from '../problems.js';
 import * as pulse from '../pulse.js';
 import { to } from '../visit.js';
 import { listed, plain, plural } from '../words.js';
+import { WARNINGS } from './consumer.js';
 
 /**
  * @typedef {{ kind: string, text: string, href?: string, details?: unknown[] }} Finding
@@ -15,7 +16,7 @@ import { listed, plain, plural } from '../words.js';
  * @typedef {Work & { reason: string | null, remedy: string | null }} Intent
  * @typedef {{ code: string, severity: string, message: string, remedy: string }} Problem
  * @typedef {{ problems: Problem[], intents: Intent[], nodes_not_serving: number[] } & Record<string, number>} Health
- * @typedef {{ cluster: string, health: Health }} Fleet
+ * @typedef {{ cluster: string, health: Health, consumers: import('./consumer.js').Consumer[] | null }} Fleet
  * @typedef {{ corruption: string | null, alarms: unknown[] }} Integrity
  * @typedef {{ member: object, error?: string, status?: { integrity?: Integrity } }} Member
  */
@@ -39,6 +40,7 @@ export function attention(own, members, brokers) {
         ...fleets.flatMap(ofBrokers),
         ...PROBLEMS.flatMap((problem) => fleets.flatMap((fleet) => ofShards(problem, fleet))),
         ...fleets.flatMap(ofOthers),
+        ...fleets.flatMap(ofConsumers),
     ];
     const error = brokers?.error ?? /** @type {Error | null} */ (pulse.trouble);
     if (error) found.push({ kind: 'bad', text: `Health is unknown: ${error.message}` });
@@ -143,4 +145,18 @@ function ofOthers({ cluster, health }) {
             };
         }),
     ];
+}
+
+/**
+ * @param {Fleet} fleet
+ * @returns {Finding[]}
+ */
+function ofConsumers({ cluster, consumers }) {
+    const href = to('consumers', { cluster });
+    if (!consumers) return [{ kind: '', text: `${cluster}: the lag of consumer groups is unknown`, href }];
+    return Object.entries(WARNINGS).flatMap(([code, words]) => {
+        const names = consumers.filter(({ warning }) => warning === code).map((one) => `${one.name} of ${one.group}`);
+        const text = `${cluster}: ${plural(names.length, 'consumer group')} with ${words}: ${listed(names)}`;
+        return names.length > 0 ? [{ kind: 'warn', text, href }] : [];
+    });
 }

@@ -14,7 +14,7 @@ const KEPT = 500;
 /** The types of event by color. Routine ones have none. */
 const KINDS = {
     bad: ['fenced', 'unavailable', 'unclean'],
-    warn: ['missed', 'dropped', 'suspect', 'reopened', 'not_split'],
+    warn: ['missed', 'dropped', 'suspect', 'reopened', 'not_split', 'consumer_evicted'],
     good: ['serving', 'trusted'],
 };
 /** Outcomes that share their type with routine ones. */

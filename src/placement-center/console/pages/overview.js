@@ -56,8 +56,8 @@ export default {
                 { class: 'charts', 'data-key': 'charts' },
                 trends(visit.kept, () => visit.draw()),
             ),
-            section('Members', handOver, memberTable(members)),
             section('Brokers', null, brokers?.error && problem(brokers.error), fleetTable(brokers)),
+            section('Members', handOver, memberTable(members)),
             section('Store', [link('Browse keys', to('keys')), backup], store(own)),
         ];
     },
@@ -69,6 +69,9 @@ async function askForBrokers(visit) {
     const asked = clusters.map(async (cluster) => ({
         ...cluster,
         health: await visit.look(path`/v1/clusters/${cluster.cluster}/health`),
+        consumers: await visit
+            .all(path`/v1/clusters/${cluster.cluster}/consumers?limit=1000`, 'consumers')
+            .catch(() => null),
     }));
     const fleets = await Promise.all(asked);
     const troubled = fleets.filter(({ health }) => health.problems?.length || health.intents?.length);

@@ -4,11 +4,11 @@
 use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::entity::*;
+use crate::mutation::mutant;
 use crate::state::NodeEntry;
-use crate::state::Reading;
 use crate::{
-    ConsumerGroup, Key, NewConsumer, NewGroup, NodeLoad, OffsetCommit, Registration, Rejection,
-    Reply,
+    Command, ConsumerGroup, ConsumptionChange, Key, NewConsumer, NewGroup, NodeLoad, OffsetCommit,
+    Registration, Rejection, Reply,
 };
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ impl Edit<'_> {
             name,
             incarnation,
             alias,
+            offsets,
         } = consumer;
         if name.len() > NAME_BYTES_MAX || check_name(&name).is_err() {
             return Err(Rejection::Invalid(format!(
@@ -40,7 +41,14 @@ impl Edit<'_> {
         let key = self.state.next_worker(POOL)?;
         let group = match self.state.consumer_group(topic, &name) {
             Some(known) => known.id,
-            None => self.create_consumer_group(topic, &name)?,
+            None => {
+                let group = self.create_consumer_group(topic, &name)?;
+                for (number, offset) in offsets {
+                    let id = ShardId { group, number };
+                    self.set_offset(id, self.state.shard(id).map(|_| offset));
+                }
+                group
+            }
         };
         if self
             .state
@@ -133,16 +141,55 @@ impl Edit<'_> {
         )
     }
 
-    pub(super) fn readers_of(&self, topic: GroupId) -> Vec<GroupId> {
+    fn consumption(&self, group: GroupId) -> Option<Consumption> {
+        self.state.group(group)?.consumption
+    }
+
+    pub(super) fn set_consumption(
+        &mut self,
+        group: GroupId,
+        change: ConsumptionChange,
+    ) -> ApplyResult {
+        change.check()?;
+        let old = self.group(group)?.consumption.unwrap_or_default();
+        let new = Consumption {
+            poll_limit: change.poll_limit_ms.unwrap_or(old.poll_limit),
+            expiry: change.expiry_ms.or(old.expiry).filter(|expiry| *expiry > 0),
+            used: self.now,
+            ..old
+        };
         self.state
-            .consumer_groups_of(topic)
-            .iter()
-            .map(|group| group.id)
-            .collect()
+            .groups
+            .entry(group)
+            .and_modify(|entry| entry.group.consumption = Some(new));
+        self.touched.push(Key::Group(group));
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn set_missed(&mut self, group: GroupId, missed: Option<u32>) {
+        let entry = self.state.groups.get_mut(&group);
+        if let Some(consumption) = entry.and_then(|entry| entry.group.consumption.as_mut())
+            && std::mem::replace(&mut consumption.missed, missed) != missed
+        {
+            self.touched.push(Key::Group(group));
+        }
+    }
+
+    /// Consumer groups may have been created since the proposer checked.
+    pub(super) fn check_growth(&self, command: &Command) -> Result<(), Rejection> {
+        let mut readers = self
+            .state
+            .growth(command)
+            .into_iter()
+            .flat_map(|(topic, _)| self.state.readers_of(topic));
+        if readers.any(|group| self.consumption(group).is_some()) {
+            self.state.check_growth(command)?;
+        }
+        Ok(())
     }
 
     pub(super) fn update_consumer_groups(&mut self, topic: GroupId) -> ApplyResult {
-        for group in self.readers_of(topic) {
+        for group in self.state.readers_of(topic) {
             self.add_missing_shards(topic, group)?;
             self.reassign(group);
         }
@@ -151,7 +198,7 @@ impl Edit<'_> {
 
     /// Prepares the deletion of a group. A topic takes its consumer groups along, and a consumer group its offsets.
     pub(super) fn delete_consumption(&mut self, id: GroupId) -> ApplyResult {
-        for group in self.readers_of(id) {
+        for group in self.state.readers_of(id) {
             for node in Vec::from_iter(self.state.consumers(group).map(|member| member.id)) {
                 self.drop_node(NodeKey {
                     cluster: POOL,
@@ -177,6 +224,9 @@ impl Edit<'_> {
     pub(super) fn remove_consumer(&mut self, group: GroupId, member: NodeKey) -> ApplyResult {
         self.drop_node(member);
         self.reassign(group);
+        if self.consumption(group).is_some() && self.state.consumers(group).next().is_none() {
+            self.set_consumption(group, ConsumptionChange::default())?;
+        }
         Ok(Reply::Done)
     }
 
@@ -185,23 +235,29 @@ impl Edit<'_> {
             node: member.id,
             epoch: member.epoch,
         }));
-        let shards = Vec::from_iter(self.state.readings(group));
-        let due = shards
+        let due = self.state.due_shards(group);
+        let shards = due
             .iter()
-            .filter(|(.., reading)| *reading == Reading::Due)
-            .map(|(_, shard, _)| *shard);
-        let mut owners = spread(&Vec::from_iter(due), &members).into_iter();
-        let changes = shards.into_iter().filter_map(|(number, shard, reading)| {
-            let owner = if reading == Reading::Due {
-                owners.next()?
-            } else {
-                None
-            };
-            (owner != shard.leader || shard.handover.is_some()).then_some((number, owner))
-        });
-        for (number, owner) in Vec::from_iter(changes) {
+            .filter_map(|&number| self.state.shard(ShardId { group, number }));
+        let owners = spread(&Vec::from_iter(shards), &members);
+        let claims = self
+            .state
+            .groups
+            .get(&group)
+            .into_iter()
+            .flat_map(|entry| &entry.readings.claimed);
+        let ended = claims
+            .map(|(_, number)| (*number, None))
+            .filter(|(number, _)| due.binary_search(number).is_err());
+        let ended = BTreeMap::from_iter(ended);
+        let keeps_epochs = self.consumption(group).is_some() && !mutant!(ReturnedShardGetsEpoch);
+        for (number, owner) in due.into_iter().zip(owners).chain(ended) {
             let id = ShardId { group, number };
-            let Some(mut shard) = self.state.shard(id).cloned() else {
+            let found = self
+                .state
+                .shard(id)
+                .filter(|shard| owner != shard.leader || shard.handover.is_some());
+            let Some(mut shard) = found.cloned() else {
                 continue;
             };
             shard
@@ -216,6 +272,10 @@ impl Edit<'_> {
                     .is_some_and(|handover| Some(handover.from) != owner);
                 let is_new = shard.holder().is_none() && shard.leader_epoch == self.revision;
                 shard.leader_epoch -= u64::from(is_stopping && shard.leader.is_some() || is_new);
+                // Nobody has started a shard that returns to its holder, so the increment of its handover goes too.
+                if keeps_epochs && shard.handover.is_some() && !is_stopping {
+                    shard.leader_epoch -= 2;
+                }
             }
             match owner {
                 Some(owner) => shard.set_owner(owner),
@@ -225,27 +285,28 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn commit_offset(&mut self, commit: &OffsetCommit) -> ApplyResult {
+    /// Returns the end of a sealed shard.
+    fn check_commit(&self, commit: &OffsetCommit) -> Result<Option<u64>, Rejection> {
         let shard = self.shard(commit.shard)?;
-        let holder = shard.holder().and_then(|(holder, epoch)| {
-            Some((self.state.consumer(holder.node)?.incarnation, epoch))
-        });
-        if holder != Some((commit.incarnation, commit.epoch)) {
+        let is_holder = match shard.holder() {
+            Some((holder, epoch)) => {
+                epoch == commit.epoch
+                    && self
+                        .state
+                        .consumer(holder.node)
+                        .is_some_and(|member| member.incarnation == commit.incarnation)
+            }
+            // Its last holder has lost its lease, and nobody has followed.
+            None => {
+                self.consumption(commit.shard.group).is_some()
+                    && shard.leader_epoch.checked_sub(1) == Some(commit.epoch)
+            }
+        };
+        if !is_holder {
             return Err(Rejection::StaleLeaderEpoch {
                 current: shard.leader_epoch,
             });
         }
-        // Or a retry that arrives late would undo later commits.
-        if let Some(current) = self
-            .state
-            .offset(commit.shard)
-            .filter(|current| *current > commit.offset)
-        {
-            return Err(Rejection::Invalid(format!(
-                "the offset is {current} already; only `placement-ctl consumer reset` moves it back"
-            )));
-        }
-
         let topic = self.state.topic_of(commit.shard.group);
         let end = topic.and_then(|group| {
             self.state
@@ -260,6 +321,39 @@ impl Edit<'_> {
                 "the sealed shard ends at offset {end}"
             )));
         }
+        Ok(end)
+    }
+
+    pub(super) fn seek_offset(&mut self, seek: &OffsetCommit) -> ApplyResult {
+        let after = OffsetCommit {
+            epoch: seek.epoch.saturating_add(1),
+            ..*seek
+        };
+        let is_retry =
+            self.check_commit(&after).is_ok() && self.state.offset(seek.shard) == Some(seek.offset);
+        if is_retry {
+            return Ok(Reply::Done);
+        }
+        self.check_commit(seek)?;
+        self.reset_offsets(
+            seek.shard.group,
+            [(seek.shard.number, Some(seek.offset))].into(),
+        )
+    }
+
+    pub(super) fn commit_offset(&mut self, commit: &OffsetCommit) -> ApplyResult {
+        let end = self.check_commit(commit)?;
+        // Or a retry that arrives late would undo later commits.
+        if let Some(current) = self
+            .state
+            .offset(commit.shard)
+            .filter(|current| *current > commit.offset)
+        {
+            return Err(Rejection::Invalid(format!(
+                "the offset is {current} already; only a seek or `placement-ctl consumer reset` moves it back"
+            )));
+        }
+
         self.set_offset(commit.shard, Some(commit.offset));
         if end == Some(commit.offset) {
             self.reassign(commit.shard.group);
@@ -279,6 +373,12 @@ impl Edit<'_> {
             let id = ShardId { group, number };
             self.set_offset(id, offset);
             self.edit_shard(id, |shard| shard.leader_epoch += 1);
+            // See `State::skip_commands`.
+            let end = self
+                .state
+                .topic_of(group)
+                .and_then(|group| self.state.lineage(ShardId { group, number })?.sealed_end());
+            self.set_missed(group, (end.is_some() && offset > end).then_some(number));
         }
         self.reassign(group);
         Ok(Reply::Done)
@@ -287,7 +387,7 @@ impl Edit<'_> {
     /// An unclean election has lost the records from `end` on, and new ones may get their offsets. No consumer may stay
     /// beyond it, not even one that has yet to commit.
     pub(super) fn rewind_consumers(&mut self, log: ShardId, end: u64) {
-        for group in self.readers_of(log.group) {
+        for group in self.state.readers_of(log.group) {
             let id = ShardId { group, ..log };
             self.set_offset(id, self.state.offset(id).map(|offset| offset.min(end)));
             self.edit_shard(id, |shard| shard.leader_epoch += 1);
@@ -295,10 +395,7 @@ impl Edit<'_> {
     }
 
     pub(super) fn set_offset(&mut self, id: ShardId, offset: Option<u64>) {
-        let old = match offset {
-            Some(offset) => self.state.offsets.insert(id, offset),
-            None => self.state.offsets.remove(&id),
-        };
+        let old = self.state.set_offset(id, offset);
         self.touched
             .extend((old != offset).then_some(Key::Offset(id)));
     }

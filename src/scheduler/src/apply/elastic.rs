@@ -143,19 +143,9 @@ impl Edit<'_> {
         self.layout_changed.insert(group.cluster);
         self.removed_replicas
             .extend(shard.slots().iter().map(|slot| (id, slot.node)));
+        let end = lineage.end;
         let grandparents = lineage.parents.clone();
-        let children =
-            self.state
-                .numbered_from(id.group, id.number)
-                .filter_map(|(number, later)| {
-                    later
-                        .lineage
-                        .as_ref()?
-                        .parents
-                        .contains(&id.number)
-                        .then_some(number)
-                });
-        for number in Vec::from_iter(children) {
+        for number in self.state.children(id).to_vec() {
             self.edit_lineage(ShardId { number, ..id }, |child| {
                 child
                     .parents
@@ -167,8 +157,16 @@ impl Edit<'_> {
             operator.progress = Progress::Obsolete("the shard was deleted".to_owned());
             self.store_operator(operator);
         }
-        for group in self.readers_of(id.group).into_iter().chain([id.group]) {
+        for group in self
+            .state
+            .readers_of(id.group)
+            .into_iter()
+            .chain([id.group])
+        {
             let id = ShardId { group, ..id };
+            if self.state.offset(id).or(Some(0)) < end {
+                self.set_missed(group, Some(id.number));
+            }
             self.set_offset(id, None);
             self.state.set_shard(id, None);
             self.touched.push(Key::Shard(id));

@@ -397,6 +397,7 @@ impl NewGroup {
             options: self.options.clone(),
             settings,
             lost_numbers: (0, 0),
+            consumption: None,
         })
     }
 

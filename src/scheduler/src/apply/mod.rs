@@ -71,6 +71,7 @@ struct Edit<'a> {
 
 impl Edit<'_> {
     fn run(&mut self, command: Command) -> ApplyResult {
+        self.check_growth(&command)?;
         match command {
             Command::CreateCluster { name, kind } => self.create_cluster(name, kind),
             Command::SetLimits { cluster, limits } => self.set_limits(cluster, limits),
@@ -147,6 +148,8 @@ impl Edit<'_> {
             Command::EnforceCaps(cluster) => self.enforce_caps(cluster),
             Command::JoinConsumers(consumer) => self.join_consumers(consumer),
             Command::CommitOffset(commit) => self.commit_offset(&commit),
+            Command::SeekOffset(commit) => self.seek_offset(&commit),
+            Command::SetConsumption(group, change) => self.set_consumption(group, change),
             Command::ResetOffsets(group, offsets) => self.reset_offsets(group, offsets),
             Command::Reshard(group, change, broker) => self.reshard(group, change, broker),
             Command::Seal(report) => self.seal(&report),

@@ -257,12 +257,10 @@ fn count_only_class(
     let class = state
         .groups()
         .filter(|group| group.cluster == cluster && group.options == *options);
-    for shard in class.flat_map(|group| state.shards(group.id)) {
-        for slot in shard.slots() {
-            if let Ok(index) = brokers.binary_search_by_key(&slot.node, |broker| broker.id) {
-                counts[index].replicas += 1;
-                counts[index].leaders += u32::from(shard.is_led_by(slot.node));
-            }
+    for (node, load) in class.flat_map(|group| state.elastic_loads(group.id)) {
+        if let Ok(index) = brokers.binary_search_by_key(node, |broker| broker.id) {
+            counts[index].replicas += load.replicas;
+            counts[index].leaders += load.leaders;
         }
     }
     let reduced = |cap: u32, others| {

@@ -2,14 +2,55 @@
 
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
-use crate::{Session, State};
+use crate::{Reading, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An older report is no evidence.
 const STALE_AFTER_MS: Millis = 10_000;
 /// A consumer can be ahead of the last report, but not for this long.
 const OVERRUN_MS: Millis = 4_000;
-const SCAN_INTERVAL_MS: Millis = 1_000;
+/// Nor by more records than this, plus a multiple of those between the last two reports.
+const LEAD_MAX: u64 = 100;
+const LEAD_FACTOR: u64 = 8;
+/// Between two samples of a consumer group's lag.
+pub const LAG_INTERVAL_MS: Millis = 5_000;
+const LAG_SAMPLES: usize = 180;
+const LOOKUPS_MAX: usize = 10_000;
+/// The time whose offset is the end of a shard.
+pub const LATEST: Millis = Millis::MAX;
+
+/// Shards, each with a Unix time whose offset is wanted.
+pub type Lookups = Vec<(ShardId, Millis)>;
+
+/// Asks for the offsets of a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TimeQuery {
+    /// The topic.
+    pub group: GroupId,
+    /// The number of one shard; `None` means all.
+    pub only: Option<u32>,
+    /// A Unix time, or [`LATEST`].
+    pub time: Millis,
+}
+
+impl TimeQuery {
+    /// Its shards, with their numbers.
+    pub fn shards(self, state: &State) -> impl Iterator<Item = (u32, &Shard)> {
+        state
+            .numbered_from(self.group, self.only.unwrap_or(0))
+            .take_while(move |(number, _)| self.only.is_none_or(|only| only == *number))
+    }
+}
+
+/// Whether the lowest lag has risen from each third of the last minute to the next.
+pub fn is_growing(lags: &[Option<u64>]) -> bool {
+    const THIRD: usize = 4;
+    let lows = lags
+        .rchunks_exact(THIRD)
+        .take(3)
+        .filter_map(|third| third.iter().flatten().min());
+    matches!(Vec::from_iter(lows)[..], [newest, middle, oldest] if oldest < middle && middle < newest)
+}
 
 /// The offsets of a shard's committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +59,7 @@ pub struct Extent {
     pub start: u64,
     /// After the last record.
     pub end: u64,
-    /// An offset that a consumer group has committed, although the shard does not have it.
+    /// The lowest offset that the shard is taken not to have, even if it has grown since the report.
     pub overrun: Option<u64>,
 }
 
@@ -35,6 +76,8 @@ pub struct Offsets {
     pub extents: Extents,
     /// As far as it knows them.
     pub lags: FollowerLags,
+    /// The results of [`Lookups`].
+    pub found: BTreeMap<(ShardId, Millis), u64>,
 }
 
 impl Extent {
@@ -51,84 +94,169 @@ impl Extent {
 pub(super) struct ExtentReports {
     /// Each broker's report, and when it has arrived.
     brokers: BTreeMap<NodeKey, (Millis, Offsets)>,
-    /// For each shard, a committed offset that no report has reached, and since when.
-    ahead: BTreeMap<ShardId, (u64, Millis)>,
+    /// The committed offsets that no report of their shard has reached, and since when.
+    ahead: BTreeMap<(ShardId, u64), Millis>,
+    lags: BTreeMap<GroupId, Vec<Option<u64>>>,
+    lookups: BTreeMap<TimeQuery, Lookup>,
     next_scan: Millis,
 }
 
+#[derive(Debug, Default)]
+struct Lookup {
+    asked: Millis,
+    /// By shard number.
+    found: BTreeMap<u32, u64>,
+}
+
 impl ExtentReports {
-    fn of<'a>(
-        &'a self,
-        state: &'a State,
-        group: &'a Group,
-        now: Millis,
-    ) -> impl Iterator<Item = (ShardId, Extent)> {
-        state.numbered(group.id).filter_map(move |(number, shard)| {
-            let id = ShardId {
-                group: group.id,
-                number,
-            };
-            let (received, reported) = self.brokers.get(&NodeKey {
-                cluster: group.cluster,
-                node: shard.leader?.node,
-            })?;
-            let mut extent = *reported
-                .extents
-                .get(&id)
-                .filter(|_| now < received + STALE_AFTER_MS)?;
-            let ahead = self
-                .ahead
-                .get(&id)
-                .filter(|(offset, since)| *offset > extent.end && *received >= since + OVERRUN_MS);
-            extent.overrun = ahead.map(|(offset, _)| *offset);
-            Some((id, extent))
-        })
+    /// From a report of the current leader that is younger than `age`.
+    fn of(&self, state: &State, id: ShardId, now: Millis, age: Millis) -> Option<Extent> {
+        let (received, reported) = self.brokers.get(&NodeKey {
+            cluster: state.group(id.group)?.cluster,
+            node: state.shard(id)?.leader?.node,
+        })?;
+        let mut extent = *reported.extents.get(&id).filter(|_| now < received + age)?;
+        let mut ahead = self
+            .ahead
+            .range((id, extent.end.saturating_add(1))..=(id, u64::MAX));
+        if let Some(((_, offset), _)) = ahead.find(|(_, since)| *received >= *since + OVERRUN_MS) {
+            extent.overrun = extent.overrun.min(Some(*offset));
+        }
+        Some(extent)
     }
 
-    fn scan(&mut self, state: &State, now: Millis) {
-        self.next_scan = now + SCAN_INTERVAL_MS;
+    pub(super) fn recent(&self, state: &State, id: ShardId, now: Millis) -> Option<Extent> {
+        self.of(state, id, now, STALE_AFTER_MS)
+    }
+
+    pub(super) fn lags(&self, group: GroupId) -> Vec<Option<u64>> {
+        self.lags.get(&group).cloned().unwrap_or_default()
+    }
+
+    /// Samples the lag of each consumer group, if that is due.
+    pub(super) fn scan(&mut self, state: &State, now: Millis) {
+        if now < self.next_scan {
+            return;
+        }
+        self.next_scan = now + LAG_INTERVAL_MS;
         self.brokers
             .retain(|_, (received, _)| now < *received + STALE_AFTER_MS);
+        self.lookups
+            .retain(|_, lookup| now < lookup.asked + STALE_AFTER_MS);
+        self.lags.retain(|group, _| state.group(*group).is_some());
         let mut ahead = BTreeMap::new();
         for group in state.consumer_groups() {
-            for (id, extent) in self.of(state, group.topic, now) {
-                if let Some(offset) = state.offset(ShardId {
-                    group: group.id,
-                    ..id
-                }) && offset > extent.end
+            let mut sum = Some(0_u64);
+            for number in state.remaining_shards(group.id) {
+                let [own, log] = [group.id, group.topic.id].map(|group| ShardId { group, number });
+                if state.reading(own, state.lineage(log)) == Reading::Finished {
+                    continue;
+                }
+                let offset = state.offset(own);
+                let extent = self.recent(state, log, now);
+                sum = sum.and_then(|sum| Some(sum.saturating_add(extent?.lag(offset)?)));
+                if let Some((offset, extent)) = offset.zip(extent)
+                    && offset > extent.end
                 {
-                    let known = self
+                    // An offset that goes on rising stays beyond an earlier one.
+                    let earlier = self
                         .ahead
-                        .get(&id)
-                        .copied()
-                        .filter(|(known, _)| *known > extent.end && *known <= offset);
-                    let found = known.unwrap_or((offset, now));
-                    ahead
-                        .entry(id)
-                        .and_modify(|highest| *highest = found.max(*highest))
-                        .or_insert(found);
+                        .range((log, extent.end + 1)..=(log, offset))
+                        .next();
+                    ahead.extend([
+                        earlier.map_or(((log, offset), now), |(key, since)| (*key, *since))
+                    ]);
                 }
             }
+            let lags = self.lags.entry(group.id).or_default();
+            lags.drain(..lags.len().saturating_sub(LAG_SAMPLES - 1));
+            lags.push(sum);
         }
         self.ahead = ahead;
     }
 }
 
 impl<H: Host> Core<H> {
-    /// Replaces a broker's report, unless its registration has ended.
-    pub fn record_extents(&self, session: Session, offsets: Offsets) -> Result<(), NotLeader> {
+    /// Replaces a broker's report, unless its registration has ended. Returns what it is to look up.
+    pub fn record_extents(
+        &self,
+        session: Session,
+        mut offsets: Offsets,
+    ) -> Result<Lookups, NotLeader> {
         self.term().ok_or(NotLeader)?;
-        if self.check_session(session).is_ok() {
-            let now = self.host.now_ms();
-            self.host.read(|state| {
-                let mut reports = self.extents.lock();
-                reports.brokers.insert(session.node, (now, offsets));
-                if now >= reports.next_scan {
-                    reports.scan(state, now);
-                }
-            });
+        let mut wanted = Lookups::new();
+        if self.check_session(session).is_err() {
+            return Ok(wanted);
         }
-        Ok(())
+        self.host.read(|state| {
+            let mut reports = self.extents.lock();
+            let earlier = reports.brokers.remove(&session.node).unwrap_or_default().1;
+            for (id, extent) in &mut offsets.extents {
+                let growth = earlier
+                    .extents
+                    .get(id)
+                    .map_or(0, |old| extent.end.saturating_sub(old.end));
+                extent.overrun = Some(
+                    growth
+                        .saturating_mul(LEAD_FACTOR)
+                        .saturating_add(LEAD_MAX)
+                        .saturating_add(extent.end),
+                );
+            }
+            for (query, lookup) in &mut reports.lookups {
+                let TimeQuery { group, time, .. } = *query;
+                let is_own = state
+                    .group(group)
+                    .is_some_and(|topic| topic.cluster == session.node.cluster);
+                for (number, _) in query
+                    .shards(state)
+                    .filter(|(_, shard)| is_own && shard.is_led_by(session.node.node))
+                {
+                    let key = (ShardId { group, number }, time);
+                    lookup
+                        .found
+                        .extend(Some(number).zip(offsets.found.get(&key).copied()));
+                    wanted.extend((!lookup.found.contains_key(&number)).then_some(key));
+                }
+            }
+            reports
+                .brokers
+                .insert(session.node, (self.host.now_ms(), offsets));
+        });
+        Ok(wanted)
+    }
+
+    /// Has the leaders of a topic look up a time, and returns the offsets that are known so far, by shard number. For
+    /// [`LATEST`], these are the ends that were reported while the caller has `waited`.
+    pub fn offsets_at(
+        &self,
+        query: TimeQuery,
+        waited: Millis,
+    ) -> Result<BTreeMap<u32, u64>, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let now = self.host.now_ms();
+        Ok(self.host.read(|state| {
+            let mut reports = self.extents.lock();
+            let TimeQuery { group, time, .. } = query;
+            if reports.lookups.len() > LOOKUPS_MAX {
+                reports.lookups.pop_first();
+            }
+            let lookup = reports.lookups.entry(query).or_default();
+            lookup.asked = now;
+            if time != LATEST {
+                return lookup.found.clone();
+            }
+            let end = |id| {
+                state
+                    .lineage(id)
+                    .and_then(Lineage::sealed_end)
+                    .or_else(|| Some(reports.of(state, id, now, waited)?.end))
+            };
+            query
+                .shards(state)
+                .filter_map(|(number, _)| Some((number, end(ShardId { group, number })?)))
+                .collect()
+        }))
     }
 
     /// What the current leader has lately reported about a shard.
@@ -144,6 +272,7 @@ impl<H: Host> Core<H> {
             (now < received + STALE_AFTER_MS).then_some(Offsets {
                 extents: [(id, *reported.extents.get(&id)?)].into(),
                 lags: [(id, reported.lags.get(&id).cloned().unwrap_or_default())].into(),
+                ..Offsets::default()
             })
         });
         Ok(found.unwrap_or_default())
@@ -151,13 +280,24 @@ impl<H: Host> Core<H> {
 
     /// What the current leaders have lately reported about the shards of some groups.
     pub fn extents(&self, groups: &BTreeSet<GroupId>) -> Result<Extents, NotLeader> {
+        self.extents_of(&self.host.read(|state| {
+            Vec::from_iter(groups.iter().flat_map(|&group| {
+                state
+                    .numbered(group)
+                    .map(move |(number, _)| ShardId { group, number })
+            }))
+        }))
+    }
+
+    /// Like [`Core::extents`], for some shards.
+    pub fn extents_of(&self, shards: &[ShardId]) -> Result<Extents, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
         Ok(self.host.read(|state| {
             let reports = self.extents.lock();
-            let groups = groups.iter().filter_map(|id| state.group(*id));
-            groups
-                .flat_map(|group| reports.of(state, group, now))
+            shards
+                .iter()
+                .filter_map(|id| Some((*id, reports.recent(state, *id, now)?)))
                 .collect()
         }))
     }

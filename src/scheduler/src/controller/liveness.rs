@@ -256,7 +256,9 @@ impl Sessions {
     pub fn record_heartbeat(&mut self, heartbeat: Heartbeat, now: u64) -> Option<HeartbeatAck> {
         let renews = self.handovers.may_renew(&heartbeat, now, &self.config);
         let broker = self.brokers.get_mut(&heartbeat.session.node)?;
-        if broker.info.epoch != heartbeat.session.epoch || broker.info.liveness == Liveness::Removed
+        if broker.info.epoch != heartbeat.session.epoch
+            || broker.info.liveness == Liveness::Removed
+            || broker.info.is_evicted
         {
             return None;
         }

@@ -5,6 +5,7 @@
 //! separate locks, so that a heartbeat waits neither for a pass nor for a plan.
 
 mod churn;
+mod consumers;
 mod copies;
 mod elastic;
 mod extents;
@@ -21,7 +22,10 @@ mod succession;
 mod surplus;
 mod suspects;
 
-pub use extents::{Extent, Extents, FollowerLags, Offsets};
+pub use consumers::ConsumerActivity;
+pub use extents::{
+    Extent, Extents, FollowerLags, LAG_INTERVAL_MS, LATEST, Lookups, Offsets, TimeQuery, is_growing,
+};
 pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
 pub use load::Sample;
 pub use log_ends::LogEnd;
@@ -123,6 +127,7 @@ pub struct Core<H> {
     failures: Mutex<failures::Failures>,
     soaks: Mutex<soak::Soaks>,
     extents: Mutex<extents::ExtentReports>,
+    consumers: Mutex<consumers::Consumers>,
     copies: Mutex<copies::Copies>,
     scalers: Mutex<BTreeMap<GroupId, crate::scaling::Scaler>>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
@@ -148,6 +153,7 @@ impl<H: Host> Core<H> {
             log_ends: Mutex::default(),
             shard_reports: Mutex::default(),
             failures: Mutex::default(),
+            consumers: Mutex::default(),
             copies: Mutex::default(),
             scalers: Mutex::default(),
             extents: Mutex::default(),
@@ -200,6 +206,7 @@ impl<H: Host> Core<H> {
         self.loads.lock().clear();
         self.scalers.lock().clear();
         *self.extents.lock() = extents::ExtentReports::default();
+        *self.consumers.lock() = consumers::Consumers::default();
         self.fingerprints.lock().clear();
         self.churn.lock().clear();
         self.unstable_since.lock().clear();

@@ -151,6 +151,15 @@ impl<H: Host> Core<H> {
         self.removals
             .lock()
             .restrain(state, &reports, now, &mut commands);
+        let mut extents = self.extents.lock();
+        extents.scan(state, now);
+        commands.extend(self.consumers.lock().decide(
+            state,
+            &extents,
+            self.settings.liveness.lease_ms,
+            now,
+            log_time,
+        ));
         let probes = findings.probes.into_iter().filter_map(|node| {
             let broker = state
                 .node(node)

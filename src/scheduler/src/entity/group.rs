@@ -1,6 +1,6 @@
 //! A group of shards with one policy: a topic, a queue, a namespace.
 
-use super::{ClusterId, GroupId, GroupOptions};
+use super::{ClusterId, GroupId, GroupOptions, Millis};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -22,6 +22,32 @@ pub struct Group {
     /// The first and the end of the shard numbers that an elastic group may have used after a restored backup was
     /// taken.
     pub lost_numbers: (u32, u32),
+    /// Only a consumer group has it, from data format 5 on. Without it, commands apply as in version 0.5.0.
+    pub consumption: Option<Consumption>,
+}
+
+/// The settings of a consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Consumption {
+    /// A member that does not poll for this long is evicted, if another can take over.
+    pub poll_limit: Millis,
+    /// It is deleted after this long without members.
+    pub expiry: Option<Millis>,
+    /// When it last lost all members, or had its settings changed.
+    pub used: Millis,
+    /// A sealed shard that was deleted before it was finished. A reset clears it.
+    pub missed: Option<u32>,
+}
+
+impl Default for Consumption {
+    fn default() -> Consumption {
+        Consumption {
+            poll_limit: 300_000,
+            expiry: None,
+            used: 0,
+            missed: None,
+        }
+    }
 }
 
 /// The replication and placement policy of a group.

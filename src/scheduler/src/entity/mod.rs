@@ -16,7 +16,7 @@ mod shard;
 mod suspicion;
 
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
-pub use group::{Domain, Group, Policy, Strictness, Unclean};
+pub use group::{Consumption, Domain, Group, Policy, Strictness, Unclean};
 pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
 pub use lineage::{KeyRange, Lineage, Phase, Reshard};
 pub use load::{

@@ -138,6 +138,12 @@ impl Labels {
 }
 
 impl Node {
+    /// Whether it is a consumer whose lease is no longer renewed: cordoned by an administrator, or drained for its poll
+    /// limit.
+    pub fn is_evicted(&self) -> bool {
+        self.consumes.is_some() && (self.cordoned || self.draining)
+    }
+
     /// Whether it runs on the broker library, which registers with both of these abilities.
     pub fn uses_library(&self) -> bool {
         self.seals_shards && self.compares_logs

@@ -2,8 +2,9 @@
 //! the name `TOPIC_ID/NAME`. Its members are ephemeral workers there, so they have leases and handovers like any other.
 
 use super::State;
-use crate::Command;
+use crate::apply::consumers::CONSUMED_SHARDS_MAX;
 use crate::entity::*;
+use crate::{Command, GroupChange, NewGroup, Origin, Rejection, Session};
 use std::collections::BTreeSet;
 
 /// A consumer group, while the state is locked.
@@ -15,6 +16,8 @@ pub struct ConsumerGroup<'a> {
     pub topic: &'a Group,
     /// Unique for that topic.
     pub name: &'a str,
+    /// Its settings.
+    pub consumption: Consumption,
 }
 
 /// Whether a consumer group may read a shard.
@@ -34,6 +37,19 @@ pub enum Reading {
 impl ConsumerGroup<'_> {
     pub(crate) fn stored_name(topic: GroupId, name: &str) -> String {
         format!("{}/{name}", topic.0)
+    }
+}
+
+impl Session {
+    /// That of a consumer group's member.
+    pub fn of_consumer(member: &Node) -> Session {
+        Session {
+            node: NodeKey {
+                cluster: ClusterId::CONSUMERS,
+                node: member.id,
+            },
+            epoch: member.epoch,
+        }
     }
 }
 
@@ -61,12 +77,17 @@ impl State {
         )?)
     }
 
-    fn as_consumer_group<'a>(&'a self, group: &'a Group) -> Option<ConsumerGroup<'a>> {
-        let (topic, name) = group.name.split_once('/')?;
+    /// `None` for any other kind of group.
+    pub fn as_consumer_group<'a>(&'a self, group: &'a Group) -> Option<ConsumerGroup<'a>> {
+        let (topic, name) = group
+            .name
+            .split_once('/')
+            .filter(|_| group.cluster == ClusterId::CONSUMERS)?;
         Some(ConsumerGroup {
             id: group.id,
             topic: self.group(GroupId(topic.parse().ok()?))?,
             name,
+            consumption: group.consumption.unwrap_or_default(),
         })
     }
 
@@ -74,32 +95,59 @@ impl State {
         Some(self.as_consumer_group(self.group(group)?)?.topic.id)
     }
 
-    /// The shards of a consumer group, with their numbers.
-    pub fn readings(&self, group: GroupId) -> impl Iterator<Item = (u32, &Shard, Reading)> {
-        let logs = self.shards(self.topic_of(group).unwrap_or_default());
-        // The shards that are unfinished, or have such an ancestor. Parents come before their children.
-        let mut blocking = Vec::new();
-        self.numbered(group)
-            .zip(logs)
-            .map(move |((number, shard), log)| {
-                let Some(lineage) = &log.lineage else {
-                    return (number, shard, Reading::Due);
-                };
-                let waits = lineage
-                    .parents
-                    .iter()
-                    .any(|parent| blocking.binary_search(parent).is_ok());
-                let is_finished = lineage
-                    .sealed_end()
-                    .is_some_and(|end| self.offset(ShardId { group, number }).unwrap_or(0) >= end);
-                blocking.extend((waits || !is_finished).then_some(number));
-                let reading = match (is_finished, waits) {
-                    (true, _) => Reading::Finished,
-                    (false, true) => Reading::Waiting,
-                    (false, false) => Reading::Due,
-                };
-                (number, shard, reading)
-            })
+    pub(crate) fn readers_of(&self, topic: GroupId) -> Vec<GroupId> {
+        self.consumer_groups_of(topic)
+            .iter()
+            .map(|group| group.id)
+            .collect()
+    }
+
+    /// Refuses new shards of a topic if its consumer groups would have too many together.
+    pub(crate) fn check_consumed(&self, topic: GroupId, added: usize) -> Result<(), Rejection> {
+        if added > 0
+            && (self.shards(topic).len() + added) * self.consumer_groups_of(topic).len()
+                > CONSUMED_SHARDS_MAX
+        {
+            return Err(Rejection::Limit(format!(
+                "{CONSUMED_SHARDS_MAX} offsets in the consumer groups of a group; delete consumer groups"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The topic that a command grows, other than by a split, and the number of its new shards.
+    pub(crate) fn growth(&self, command: &Command) -> Option<(GroupId, usize)> {
+        match *command {
+            Command::UpdateGroup(GroupChange { group, shards, .. }) => Some((
+                group,
+                (shards? as usize).checked_sub(self.shards(group).len())?,
+            )),
+            Command::CreateGroup(NewGroup {
+                origin: Origin::Recovered(group),
+                shards,
+                ..
+            }) => {
+                let known = self
+                    .group(group)?
+                    .lost_numbers
+                    .0
+                    .max(self.fixed_shard_count(group));
+                Some((
+                    group,
+                    shards.checked_sub(known)? as usize + self.open_shards(group).count(),
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    /// Checks a command before it is proposed, because version 0.5.0 would apply it anyway.
+    ///
+    /// # Errors
+    /// If it gives the consumer groups of a topic too many shards.
+    pub fn check_growth(&self, command: &Command) -> Result<(), Rejection> {
+        self.growth(command)
+            .map_or(Ok(()), |(topic, added)| self.check_consumed(topic, added))
     }
 
     /// The commands that take a sealed shard from the consumers that have not finished it, before it is deleted. Only a
@@ -110,15 +158,10 @@ impl State {
         let Some(end) = self.lineage(log).and_then(Lineage::sealed_end) else {
             return Vec::new();
         };
-        let active = BTreeSet::from_iter(
-            self.nodes(ClusterId::CONSUMERS)
-                .filter_map(|member| member.consumes),
-        );
         let offsets = [(log.number, Some(end.saturating_add(1)))];
-        self.consumer_groups_of(log.group)
+        self.readers_of(log.group)
             .into_iter()
-            .map(|readers| readers.id)
-            .filter(|group| active.contains(group))
+            .filter(|group| self.consumers(*group).next().is_some())
             .filter(|&group| self.offset(ShardId { group, ..log }).unwrap_or(0) < end)
             .map(|group| Command::ResetOffsets(group, offsets.into()))
             .collect()
@@ -131,31 +174,43 @@ impl State {
         end.is_some() && self.offset(id) > end && self.shard(id).and_then(Shard::holder).is_some()
     }
 
-    /// The shards that are [being released](State::is_releasing), and their descendants. No member may start them.
-    pub fn withheld_shards(&self, group: ConsumerGroup<'_>) -> BTreeSet<u32> {
+    /// The shards that a member may read: not those that are [being released](State::is_releasing), nor their
+    /// descendants.
+    pub fn held_shards(
+        &self,
+        group: ConsumerGroup<'_>,
+        member: NodeId,
+    ) -> impl Iterator<Item = (ShardId, &Shard)> {
+        let log = |number| ShardId {
+            group: group.topic.id,
+            number,
+        };
+        let members = self
+            .consumers(group.id)
+            .take_while(|_| group.topic.options.is_elastic);
+        let stopping =
+            members.flat_map(|other| self.handovers_from(Session::of_consumer(other), u64::MAX));
+        let mut pending = Vec::from_iter(
+            stopping
+                .map(|id| id.number)
+                .filter(|number| self.is_releasing(group.id, log(*number))),
+        );
         let mut withheld = BTreeSet::new();
-        for (number, shard) in self.numbered(group.topic.id) {
-            let Some(lineage) = &shard.lineage else { break };
-            let log = ShardId {
-                group: group.topic.id,
-                number,
-            };
-            if lineage
-                .parents
-                .iter()
-                .any(|parent| withheld.contains(parent))
-                || self.is_releasing(group.id, log)
-            {
-                withheld.insert(number);
+        while let Some(number) = pending.pop() {
+            if withheld.insert(number) {
+                pending.extend(self.children(log(number)));
             }
         }
-        withheld
+        self.claimed_shards(group.id, member)
+            .filter(move |(id, shard)| shard.handover.is_none() && !withheld.contains(&id.number))
     }
 
-    /// The members of a consumer group, oldest first. Scans those of all groups.
+    /// The members of a consumer group, oldest first.
     pub fn consumers(&self, group: GroupId) -> impl Iterator<Item = &Node> {
-        self.nodes(ClusterId::CONSUMERS)
-            .filter(move |member| member.consumes == Some(group))
+        self.nodes
+            .consumers
+            .range((group, NodeId(0))..=(group, NodeId(u32::MAX)))
+            .filter_map(|(_, member)| self.consumer(*member))
     }
 
     /// A member of any consumer group.

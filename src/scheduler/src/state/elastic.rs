@@ -1,7 +1,6 @@
 //! Queries about elastic groups: the shard of a key, and whether shards can be split or merged.
 
 use super::State;
-use crate::apply::consumers::CONSUMED_SHARDS_MAX;
 use crate::command::Command;
 use crate::constraints::Duty;
 use crate::entity::*;
@@ -22,9 +21,25 @@ impl State {
         self.shard(id)?.lineage.as_deref()
     }
 
+    pub(crate) fn children(&self, id: ShardId) -> &[u32] {
+        self.shard_list(id.group)
+            .elastic
+            .children
+            .get(&id.number)
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// The replicas and leaders that each broker has of an elastic group.
+    pub(crate) fn elastic_loads(
+        &self,
+        group: GroupId,
+    ) -> impl Iterator<Item = (&NodeId, &super::NodeLoad)> {
+        self.shard_list(group).elastic.loads.iter()
+    }
+
     /// The open and sealing shards of an elastic group, in the order of their ranges.
     pub fn open_shards(&self, group: GroupId) -> impl Iterator<Item = (u32, &Lineage)> {
-        let numbers = self.shard_list(group).open.values();
+        let numbers = self.shard_list(group).elastic.open.values();
         numbers.filter_map(move |&number| Some((number, self.lineage(ShardId { group, number })?)))
     }
 
@@ -49,6 +64,7 @@ impl State {
             Some(
                 *self
                     .shard_list(group)
+                    .elastic
                     .open
                     .range(..=xxh3_64(key))
                     .next_back()?
@@ -162,16 +178,12 @@ impl State {
             .ok_or(Rejection::Unknown(Missing::Group(id)))?;
         let first = self.next_number(id);
         let added = change.children as usize;
-        let limit = if self.shard_list(id).open.len() + added
+        let limit = if self.shard_list(id).elastic.open.len() + added
             > OPEN_SHARDS_MAX as usize + change.parents.len()
         {
             format!("{OPEN_SHARDS_MAX} open shards in a group")
-        } else if (self.shards(id).len() + added) * self.consumer_groups_of(id).len()
-            > CONSUMED_SHARDS_MAX
-        {
-            format!(
-                "{CONSUMED_SHARDS_MAX} offsets in the consumer groups of a group; delete sealed shards"
-            )
+        } else if let Err(Rejection::Limit(limit)) = self.check_consumed(id, added) {
+            format!("{limit}, or delete sealed shards")
         } else if first.checked_add(change.children + 1).is_none() {
             "no shard numbers are left".to_owned()
         } else {

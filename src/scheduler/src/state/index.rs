@@ -25,8 +25,15 @@ impl State {
             .insert((group.cluster, group.name.clone()), group.id);
         self.order
             .insert((group.cluster, Reverse(group.policy.priority), group.id));
-        let shards = Default::default();
-        self.groups.insert(group.id, GroupEntry { group, shards });
+        let (shards, readings) = Default::default();
+        self.groups.insert(
+            group.id,
+            GroupEntry {
+                group,
+                shards,
+                readings,
+            },
+        );
     }
 
     /// Replaces a group's policy.
@@ -72,7 +79,12 @@ impl State {
 
     /// Stores or removes a shard, and updates the indexes.
     pub(crate) fn set_shard(&mut self, id: ShardId, shard: Option<Shard>) {
-        let Some(GroupEntry { group, shards }) = self.groups.get_mut(&id.group) else {
+        let Some(GroupEntry {
+            group,
+            shards,
+            readings,
+        }) = self.groups.get_mut(&id.group)
+        else {
             return;
         };
         let old = shards
@@ -91,7 +103,19 @@ impl State {
             }
             None => self.unhealthy.remove(id),
         }
+        let is_consumer_group = group.cluster == ClusterId::CONSUMERS;
+        if is_consumer_group {
+            readings.update_claims(id.number, old, shard.as_ref());
+        }
+        let is_reordered = old.and_then(position) != shard.as_ref().and_then(position);
         shards.set(id.number, shard);
+        if is_consumer_group {
+            self.update_readings(id);
+        } else if is_reordered {
+            for group in self.readers_of(id.group) {
+                self.update_readings(ShardId { group, ..id });
+            }
+        }
     }
 
     /// Bumps the shard epoch of each shard of a group that has a leader. Returns their numbers.
@@ -128,6 +152,12 @@ impl State {
         let oldest = self.operators.values().find(ended)?.id;
         self.operators.remove(&oldest).map(|operator| operator.id)
     }
+}
+
+/// What decides when consumers read an elastic shard: its parents and its end.
+fn position(shard: &Shard) -> Option<(&[u32], Option<u64>)> {
+    let lineage = shard.lineage.as_ref()?;
+    Some((&lineage.parents, lineage.sealed_end()))
 }
 
 /// Adds a shard to its brokers' loads, or subtracts it. Skips replicas that count the same in the `other` version.

@@ -11,6 +11,7 @@ mod index;
 mod leader_election;
 mod nodes;
 mod pool;
+mod readings;
 mod restore;
 mod scheduling;
 mod shard_list;
@@ -53,7 +54,7 @@ pub struct State {
     pub(crate) identities: Identities,
     pub(crate) scheduling: Scheduling,
     pub(crate) addresses: BTreeMap<(ShardId, NodeId), ReplicaAddress>,
-    pub(crate) offsets: BTreeMap<ShardId, u64>,
+    offsets: BTreeMap<ShardId, u64>,
     /// Derived: groups by name.
     names: BTreeMap<(ClusterId, String), GroupId>,
     /// Derived: groups by cluster and descending priority.
@@ -78,6 +79,8 @@ pub(crate) struct NodeEntry {
 pub(crate) struct GroupEntry {
     pub(crate) group: Group,
     shards: shard_list::ShardList,
+    /// Derived, for a consumer group.
+    pub(crate) readings: readings::Readings,
 }
 
 impl State {

@@ -115,7 +115,7 @@ impl State {
             }
             Record::Offset(id, offset) => {
                 self.shard(id)?;
-                self.offsets.insert(id, offset);
+                self.set_offset(id, Some(offset));
             }
             Record::Address(shard, node, address) => {
                 self.shard(shard)?.slot(node)?;

@@ -1,6 +1,7 @@
 //! The shards of one group, by number. Only a group with gaps pays for storing the numbers.
 
-use crate::entity::Shard;
+use super::NodeLoad;
+use crate::entity::{NodeId, Shard};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -8,8 +9,62 @@ pub(crate) struct ShardList {
     pub(super) shards: Vec<Shard>,
     /// Empty while each shard's number is its index.
     numbers: Vec<u32>,
-    /// Derived: the elastic shards that are not sealed, by their first hash.
+    pub(super) elastic: ElasticIndex,
+}
+
+/// Derived from the shards that have a lineage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ElasticIndex {
+    /// Those that are not sealed, by their first hash.
     pub(super) open: BTreeMap<u64, u32>,
+    /// Sorted, by parent.
+    pub(super) children: BTreeMap<u32, Vec<u32>>,
+    /// Only replicas and leaders.
+    pub(super) loads: BTreeMap<NodeId, NodeLoad>,
+}
+
+impl ElasticIndex {
+    /// Adds a shard or subtracts it. `other` is its version on the other side of the change.
+    fn adjust(
+        &mut self,
+        number: u32,
+        shard: Option<&Shard>,
+        other: Option<&Shard>,
+        sign: i32,
+    ) -> Option<()> {
+        let shard = shard?;
+        let lineage = shard.lineage.as_ref()?;
+        if !lineage.is_sealed() {
+            self.open.remove(&lineage.range.first);
+            self.open
+                .extend((sign > 0).then_some((lineage.range.first, number)));
+        }
+        for slot in shard.slots() {
+            let load = self.loads.entry(slot.node).or_default();
+            load.replicas = load.replicas.saturating_add_signed(sign);
+            load.leaders = load
+                .leaders
+                .saturating_add_signed(sign * i32::from(shard.is_led_by(slot.node)));
+            if load.replicas == 0 {
+                self.loads.remove(&slot.node);
+            }
+        }
+        if other
+            .and_then(|other| other.lineage.as_ref())
+            .is_none_or(|other| other.parents != lineage.parents)
+        {
+            for parent in &lineage.parents {
+                let children = self.children.entry(*parent).or_default();
+                children.retain(|child| *child != number);
+                children.extend((sign > 0).then_some(number));
+                children.sort_unstable();
+                if children.is_empty() {
+                    self.children.remove(parent);
+                }
+            }
+        }
+        Some(())
+    }
 }
 
 impl ShardList {
@@ -42,21 +97,9 @@ impl ShardList {
     /// Inserts a shard, or removes it with `None`. Returns the one that had the number.
     pub(super) fn set(&mut self, number: u32, shard: Option<Shard>) -> Option<Shard> {
         let found = self.find(number);
-        let open_at = |shard: &Shard| {
-            Some(
-                shard
-                    .lineage
-                    .as_ref()
-                    .filter(|lineage| !lineage.is_sealed())?
-                    .range
-                    .first,
-            )
-        };
-        if let Some(first) = found.ok().and_then(|index| open_at(&self.shards[index])) {
-            self.open.remove(&first);
-        }
-        self.open
-            .extend(shard.as_ref().and_then(open_at).zip(Some(number)));
+        let old = found.ok().map(|index| &self.shards[index]);
+        self.elastic.adjust(number, old, shard.as_ref(), -1);
+        self.elastic.adjust(number, shard.as_ref(), old, 1);
         let old = match (found, shard) {
             (Ok(index), Some(shard)) => {
                 return Some(std::mem::replace(&mut self.shards[index], shard));
@@ -95,7 +138,11 @@ impl ShardList {
         static EMPTY: ShardList = ShardList {
             shards: Vec::new(),
             numbers: Vec::new(),
-            open: BTreeMap::new(),
+            elastic: ElasticIndex {
+                open: BTreeMap::new(),
+                children: BTreeMap::new(),
+                loads: BTreeMap::new(),
+            },
         };
         &EMPTY
     }

@@ -2,7 +2,9 @@
 
 use super::fleet::{CLUSTER, Fleet};
 use crate::entity::*;
-use crate::{Command, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State};
+use crate::{
+    Command, ConsumptionChange, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State,
+};
 use std::collections::BTreeMap;
 
 const STEPS: u64 = 150;
@@ -38,6 +40,7 @@ impl Rig {
             name: "billing".to_owned(),
             incarnation,
             alias: String::new(),
+            offsets: Default::default(),
         };
         assert_eq!(
             self.fleet.apply(Command::JoinConsumers(consumer)),
@@ -223,4 +226,63 @@ fn offsets_outlast_the_members_and_go_with_the_topic() {
         2,
         "the counters and the empty pool"
     );
+}
+
+#[test]
+fn topic_cannot_outgrow_the_limit_of_its_consumer_groups() {
+    let mut rig = Rig::new(0);
+    for name in 1..20 {
+        rig.fleet.apply(Command::JoinConsumers(NewConsumer {
+            topic: rig.topic,
+            name: name.to_string(),
+            incarnation: 1,
+            alias: String::new(),
+            offsets: BTreeMap::new(),
+        }));
+    }
+    let grow = |shards| {
+        Command::UpdateGroup(GroupChange {
+            group: rig.topic,
+            shards: Some(shards),
+            ..GroupChange::default()
+        })
+    };
+    assert_eq!(rig.fleet.state.check_growth(&grow(50_000)), Ok(()));
+    let refusal = rig.fleet.state.check_growth(&grow(50_001)).unwrap_err();
+    rig.fleet.apply(Command::SetConsumption(
+        rig.group,
+        ConsumptionChange::default(),
+    ));
+    assert_eq!(rig.fleet.apply(grow(50_001)), Reply::Refused(refusal));
+}
+
+#[test]
+fn abandoned_group_expires_only_if_asked_and_once_this_leader_has_seen_it_empty() {
+    let mut rig = Rig::new(0);
+    rig.fleet.run(60);
+    let change = ConsumptionChange {
+        expiry_ms: Some(20_000),
+        poll_limit_ms: None,
+    };
+    assert_eq!(
+        rig.fleet.apply(Command::SetConsumption(rig.group, change)),
+        Reply::Done
+    );
+    rig.fleet.run(15);
+    rig.fleet.elect_new_center_leader();
+    rig.fleet.run(15);
+    assert!(rig.fleet.state.group(rig.group).is_some());
+    rig.fleet.run(10);
+    assert!(rig.fleet.state.group(rig.group).is_none());
+}
+
+#[test]
+fn only_a_lag_whose_lows_rise_is_growing() {
+    let grows = |lag: fn(u64) -> Option<u64>| {
+        crate::controller::is_growing(&Vec::from_iter((0..30).map(lag)))
+    };
+    assert!(grows(|sample| Some(sample + sample % 3 * 100)));
+    assert!(!grows(|sample| Some(sample % 6)));
+    assert!(!grows(|sample| Some(99 - sample)));
+    assert!(!grows(|sample| (sample < 25).then_some(sample)));
 }

@@ -5,7 +5,7 @@ use crate::entity::*;
 use crate::*;
 
 pub(super) const TOPIC: GroupId = GroupId(1);
-const READERS: GroupId = GroupId(2);
+pub(super) const READERS: GroupId = GroupId(2);
 
 pub(super) fn id(number: u32) -> ShardId {
     ShardId {
@@ -27,7 +27,7 @@ fn topic(shards: u32) -> NewGroup {
     }
 }
 
-fn reshard(parents: &[u32], children: u32) -> Command {
+pub(super) fn reshard(parents: &[u32], children: u32) -> Command {
     Command::Reshard(
         TOPIC,
         Reshard {
@@ -67,6 +67,7 @@ impl Fixture {
             name: "billing".to_owned(),
             incarnation: 1,
             alias: String::new(),
+            offsets: Default::default(),
         }));
         center
     }
@@ -333,4 +334,28 @@ fn children_need_no_rebalancing_beside_an_uneven_group() {
             None
         );
     }
+}
+
+#[test]
+fn deletion_of_an_unfinished_shard_is_remembered_until_a_reset() {
+    let mut center = Fixture::elastic(2, &[]);
+    center.done(Command::SetConsumption(
+        READERS,
+        ConsumptionChange::default(),
+    ));
+    let missed = |center: &Fixture| {
+        center
+            .state
+            .consumer_group(TOPIC, "billing")
+            .unwrap()
+            .consumption
+            .missed
+    };
+    for (number, end, expected) in [(0, 0, None), (1, 5, Some(1))] {
+        center.roll(number, end);
+        center.done(Command::DeleteShard(id(number), None));
+        assert_eq!(missed(&center), expected);
+    }
+    center.reset(3, 0);
+    assert_eq!(missed(&center), None);
 }

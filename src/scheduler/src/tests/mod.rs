@@ -41,3 +41,4 @@ mod restored;
 mod rules;
 mod scale;
 mod scaling;
+mod slow_consumers;

@@ -21,7 +21,7 @@ pub use needs::{AccessRequest, Need, needs};
 pub use ranges::{Ranges, Span};
 pub use reader::AuthReader;
 pub use rejection::Rejection;
-pub use rule::{ACCESS_NAMES, Rule, access_name};
+pub use rule::{ACCESS_NAMES, CONSUMER_SCOPE, Rule, access_name};
 pub use state::{LeaseKeys, State, User};
 pub use store::Store;
 pub use tokens::{SKEW_SECONDS, TOKEN_TTL_DEFAULT, Token, Tokens};

@@ -8,6 +8,10 @@ const BROKER: &str = "broker";
 /// The role that may create groups wherever its user may run brokers.
 const CREATE_GROUPS: &str = "create-groups";
 
+/// In the name of a grant, this separates the cluster from the consumer groups to which it is limited. No cluster's
+/// name has it, so version 0.5.0 takes such a grant for one on a cluster that does not exist.
+pub const CONSUMER_SCOPE: char = '\n';
+
 /// What a user may do in a cluster of brokers. Each level includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "docs/guides/teams.md describes the levels")]
@@ -96,6 +100,20 @@ impl User {
         self.clusters
             .iter()
             .map(|(cluster, access)| (cluster.as_str(), *access))
+    }
+
+    /// Whether a grant names this consumer group, or a prefix of it with `*`.
+    pub fn has_consumer_grant(&self, cluster: &str, name: &str) -> bool {
+        let grants = self
+            .grants()
+            .filter(|(_, access)| *access == ClusterAccess::Consume);
+        let mut patterns = grants
+            .filter_map(|(scope, _)| scope.strip_prefix(cluster)?.strip_prefix(CONSUMER_SCOPE));
+        patterns.any(|pattern| {
+            pattern
+                .strip_suffix('*')
+                .map_or(pattern == name, |prefix| name.starts_with(prefix))
+        })
     }
 
     /// The user's access to a cluster, given as `kind:name`; with `None`, to one for which it has no grant.

@@ -53,10 +53,7 @@ pub fn encode_peer_message<T: Encodable>(message: &T) -> Bytes {
 
 /// Decodes a message from another member; `None` if the bytes are malformed.
 pub fn decode_peer_message<T: Encodable>(bytes: &[u8]) -> Option<T> {
-    /// Ahead of the data format: these messages are not stored, and their senders do without one that is refused.
-    const FORMAT_MAX: u8 = 5;
-    const { assert!(FORMAT_MAX >= storage::FORMAT_MAX) };
-    super::encoding::decode_up_to(FORMAT_MAX, bytes).ok()
+    decode(bytes).ok()
 }
 
 pub(super) fn encode_record(record: &Record) -> Vec<u8> {

@@ -6,12 +6,12 @@ use scheduler::controller::Core;
 use scheduler::controller::LogEnd;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::readiness::{Readiness, ShardReport};
-use scheduler::controller::{Extents, Offsets};
-use scheduler::entity::GroupId;
+use scheduler::controller::{ConsumerActivity, Extents, Lookups, Offsets, TimeQuery};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
+use scheduler::entity::{GroupId, Millis, NodeId};
 use scheduler::load::{LoadExplanation, Report, Summary};
 use scheduler::{Intent, LogReport, NewPlan, PartialUpdate, Rejection, Session, WhatIf};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A request that only the leader can handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,10 +38,18 @@ pub enum BrokerRequest {
     ReportExtents(Session, Extents),
     /// See [`Core::extents`].
     Extents(BTreeSet<GroupId>),
-    /// Replaces `ReportExtents`. To this and the next request, version 0.5.0 sends an empty response.
+    /// Replaces `ReportExtents`. To this and the next five requests, version 0.5.0 sends an empty response.
     ReportOffsets(Session, Offsets),
     /// See [`Core::offsets`].
     Offsets(ShardId),
+    /// The heartbeats of consumers; see [`Core::record_polls`].
+    Polls(Vec<Heartbeat>, Vec<(NodeId, Millis)>),
+    /// See [`Core::extents_of`].
+    ExtentsOf(Vec<ShardId>),
+    /// See [`Core::offsets_at`].
+    OffsetsAt(TimeQuery, Millis),
+    /// See [`Core::consumer_activity`].
+    ConsumerActivity(Vec<GroupId>),
     /// See [`Core::scaling_verdict`].
     ScalingVerdict(ShardId),
     /// See [`Core::newer_bytes`].
@@ -65,6 +73,9 @@ pub enum BrokerResponse {
     Readiness(Readiness),
     Extents(Extents),
     Offsets(Offsets),
+    Lookups(Lookups),
+    OffsetsAt(BTreeMap<u32, u64>),
+    ConsumerActivity(ConsumerActivity),
     ScalingVerdict(Option<String>),
     NewerBytes(u64),
     TakesUpdates,

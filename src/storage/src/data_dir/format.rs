@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The data format of a new directory, which every release reads.
 pub const FORMAT_MIN: u8 = 1;
 /// The newest data format that this binary reads.
-pub const FORMAT_MAX: u8 = 4;
+pub const FORMAT_MAX: u8 = 5;
 
 const NAME: &str = "FORMAT";
 /// An empty file that exists until a new member has the format of its cluster.

@@ -98,6 +98,7 @@ impl World {
                 name: "billing".to_owned(),
                 incarnation: member.incarnation,
                 alias: String::new(),
+                offsets: Default::default(),
             }));
             return Ok(());
         };

@@ -11,7 +11,7 @@ use data_path::server::http::path::{Names, NoQuery};
 use data_path::server::http::reference::{Api, Parameter, Values, about};
 use http::Uri;
 use rest::auth::ClusterAccessChange;
-use state::auth::{ACCESS_NAMES, ClusterAccess, access_name};
+use state::auth::{ACCESS_NAMES, CONSUMER_SCOPE, ClusterAccess, access_name};
 use std::collections::BTreeMap;
 
 const HINT_CLOSE: &str = "send {\"closed\": true}";
@@ -32,6 +32,11 @@ const CLUSTER: Parameter = Parameter::new(
     Values::Text,
     "The cluster as `kind:name`. It need not exist.",
 );
+const CONSUMER: Parameter = Parameter::new(
+    "consumer",
+    Values::Text,
+    "Limits `consume` to this consumer group, or to a prefix that ends in `*`.",
+);
 const EXAMPLE: &str = "mqtt:main";
 
 pub(super) fn routes() -> Api<Shared> {
@@ -42,12 +47,14 @@ pub(super) fn routes() -> Api<Shared> {
         .put(
             path,
             grant,
-            describe("grant_cluster", "Sets a role's access to a cluster.").needs(&[ACCESS]),
+            describe("grant_cluster", "Sets a role's access to a cluster.")
+                .needs(&[ACCESS])
+                .query(&[CONSUMER]),
         )
         .delete(
             path,
             revoke,
-            describe("revoke_cluster", "Revokes a role's grant on a cluster."),
+            describe("revoke_cluster", "Revokes a role's grant on a cluster.").query(&[CONSUMER]),
         )
         .put(
             "/v1/clusters/{cluster}/access",
@@ -61,8 +68,19 @@ pub(super) fn grants_view<'a>(
     grants: impl Iterator<Item = (&'a str, ClusterAccess)>,
 ) -> BTreeMap<String, String> {
     grants
-        .map(|(cluster, access)| (cluster.to_owned(), access_name(access).to_owned()))
+        .map(|(cluster, access)| {
+            (
+                cluster.replace(CONSUMER_SCOPE, "/consumers/"),
+                access_name(access).to_owned(),
+            )
+        })
         .collect()
+}
+
+fn scope(cluster: String, consumer: Option<String>) -> String {
+    consumer
+        .map(|name| format!("{cluster}{CONSUMER_SCOPE}{name}"))
+        .unwrap_or(cluster)
 }
 
 async fn grant(
@@ -70,9 +88,9 @@ async fn grant(
     Names((role, cluster)): Names<(String, String)>,
     uri: Uri,
 ) -> Result<Json<Named>, ApiError> {
-    let given = Query::parse(&uri, &[ACCESS])?
-        .text(ACCESS)
-        .unwrap_or_default();
+    let query = Query::parse(&uri, &[ACCESS, CONSUMER])?;
+    let cluster = scope(cluster, query.text(CONSUMER));
+    let given = query.text(ACCESS).unwrap_or_default();
     let access = GRANTABLE
         .into_iter()
         .find(|access| access_name(*access) == given);
@@ -91,9 +109,10 @@ async fn grant(
 
 async fn revoke(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names((role, cluster)): Names<(String, String)>,
+    uri: Uri,
 ) -> Result<Json<Named>, ApiError> {
+    let cluster = scope(cluster, Query::parse(&uri, &[CONSUMER])?.text(CONSUMER));
     shared
         .service
         .grant_cluster(

@@ -115,6 +115,9 @@ features! {
     COMPARED_LOGS: Format(4), ALWAYS;
     /// The agent's count of restarts; this never raises the format. Without it: Only crash loops are counted.
     RESTART_COUNTS: Format(4), ALWAYS;
+    /// A consumer group's own poll limit or expiry, a start at the latest record, or a seek. Without it: The request is
+    /// refused. Also, a consumer loses its commit if its lease expires, or if another joins and leaves meanwhile.
+    CONSUMER_SETTINGS: Format(5), ALWAYS;
 }
 
 impl Feature {

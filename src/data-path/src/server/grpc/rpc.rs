@@ -172,6 +172,10 @@ rpcs! {
         Consume: CONSUME, Unary;
         CommitOffset: CONSUME, Unary;
         LeaveConsumerGroup: CONSUME, Unary;
+        ConsumeMany: CONSUME, Unary;
+        CommitOffsets: CONSUME, Unary;
+        LeaveConsumerGroups: CONSUME, Unary;
+        SeekOffset: CONSUME, Unary;
         ReportExtents: BROKER, Unary;
     }
     "placement.v1.CoordinationService" {

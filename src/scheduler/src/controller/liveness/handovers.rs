@@ -3,7 +3,8 @@
 
 use super::{Heartbeat, LivenessConfig, Sessions};
 use crate::Session;
-use crate::entity::{Liveness, NodeEpoch, NodeKey};
+use crate::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
+use crate::mutation::mutant;
 use std::collections::BTreeMap;
 
 /// Leases that a deposed leader gets to apply the change; enough to detect a dead connection and reconnect. After that
@@ -45,6 +46,10 @@ impl PendingHandovers {
         now: u64,
         config: &LivenessConfig,
     ) -> bool {
+        // A consumer has its poll limit instead.
+        if heartbeat.session.node.cluster == ClusterId::CONSUMERS && !mutant!(ConsumersStepDown) {
+            return true;
+        }
         self.pending(heartbeat.session).is_none_or(|pending| {
             let waited = now.saturating_sub(pending.since);
             heartbeat.applied_revision >= pending.revision

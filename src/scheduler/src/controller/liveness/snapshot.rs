@@ -12,6 +12,7 @@ pub(super) struct BrokerInfo {
     pub(super) since: Millis,
     pub(super) leaders: u32,
     pub(super) config_version: u64,
+    pub(super) is_evicted: bool,
 }
 
 /// The [`BrokerInfo`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
@@ -54,6 +55,7 @@ impl BrokerInfo {
             since: node.since,
             leaders: state.node_load(key).leaders,
             config_version: config_version(state, key),
+            is_evicted: node.is_evicted(),
         }
     }
 

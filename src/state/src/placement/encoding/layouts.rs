@@ -9,7 +9,7 @@ use scheduler::CopyStatus;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
 use scheduler::controller::readiness::{CopyProgress, Runs};
 use scheduler::controller::readiness::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
-use scheduler::controller::{Extent, LogEnd, Offsets};
+use scheduler::controller::{ConsumerActivity, Extent, LogEnd, Offsets, TimeQuery};
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
 use scheduler::*;
@@ -34,7 +34,9 @@ structs! {
     ClusterIdentity { uuid, restored_at };
     NodeIdentity { directory, durable, served_epoch, user };
     IdentityClaim { directory, cluster_uuid, last_epoch, has_replicas, durable, adopt, user };
-    Group { id, cluster, name, policy } since 3 { 1: options } since 4 { 2: settings, 3: lost_numbers };
+    Group { id, cluster, name, policy } since 3 { 1: options } since 4 { 2: settings, 3: lost_numbers }
+        since 5 { 4: consumption };
+    Consumption { poll_limit, expiry, used, missed };
     Policy { replicas, min_isr, spread, strictness, unclean, priority };
     GroupOptions { mode, rules } since 4 { 1: is_elastic };
     Rules { require, forbid, leader_zones };
@@ -107,7 +109,8 @@ enums! {
 
 // Commands and their replies.
 structs! {
-    NewConsumer { topic, name, incarnation, alias };
+    NewConsumer { topic, name, incarnation, alias } since 5 { 1: offsets };
+    ConsumptionChange { poll_limit_ms, expiry_ms };
     OffsetCommit { shard, incarnation, epoch, offset };
     SealReport { leader, shard, leader_epoch, shard_epoch, end };
     NewAddress { shard, leader_epoch, address };
@@ -195,6 +198,8 @@ enums! {
         64 @ 4 Reopen(shard, since),
         65 @ 4 DeleteShard(shard, broker),
         66 @ 4 NoteObstacle(shard, obstacle),
+        67 @ 5 SeekOffset(commit),
+        68 @ 5 SetConsumption(group, change),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },
@@ -230,7 +235,9 @@ structs! {
     LastHeartbeat { silent_ms, heartbeat };
     ExpiredLease { session, frozen };
     Extent { start, end, overrun };
-    Offsets { extents, lags };
+    Offsets { extents, lags, found };
+    ConsumerActivity { polls, lags };
+    TimeQuery { group, only, time };
     LogEnd { shard, leader_epoch, last_epoch, end };
     ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms } since 4 { 1: restarts };
     ShardReport { sequence, revision, shards } since 4 { 1: copies };
@@ -264,13 +271,15 @@ enums! {
         8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns { cluster, complete },
         11 @ 4 ReportExtents(session, extents), 12 @ 4 Extents(groups),
         13 @ 4 ScalingVerdict(id), 14 @ 4 NewerBytes(cluster, id),
-        15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id),
+        15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),
+        18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
         5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
         8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
-        11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets),
+        11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets), 14 @ 5 Lookups(lookups),
+        15 @ 5 OffsetsAt(offsets), 16 @ 5 ConsumerActivity(activity),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),

@@ -140,13 +140,9 @@ pub(super) fn encode_reusing<T: Encodable>(value: &T, buffer: Vec<u8>) -> Vec<u8
 }
 
 pub(super) fn decode<T: Encodable>(bytes: &[u8]) -> Decoded<T> {
-    decode_up_to(storage::FORMAT_MAX, bytes)
-}
-
-pub(super) fn decode_up_to<T: Encodable>(format_max: u8, bytes: &[u8]) -> Decoded<T> {
     let is_tagged = match bytes.first().copied() {
         Some(V1) => false,
-        Some(form) if (TAGGED_FORMAT..=format_max).contains(&form) => true,
+        Some(form) if (TAGGED_FORMAT..=storage::FORMAT_MAX).contains(&form) => true,
         other => return Err(DecodeError::Version(other)),
     };
     let mut input = Reader {

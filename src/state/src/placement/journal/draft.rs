@@ -40,6 +40,9 @@ impl Draft {
             let text = format!("broker {} {text}", node.node);
             Some(draft(node.cluster, kind, text))
         };
+        if let Some(draft) = Draft::of_consumers(state, command) {
+            return Some(draft);
+        }
         match command {
             RegisterNode(request) => {
                 broker(&state.key_for(request).ok()?, "registered", "registered")
@@ -277,6 +280,37 @@ impl Draft {
             }
             _ => None,
         }
+    }
+
+    fn of_consumers(state: &State, command: &Command) -> Option<Draft> {
+        let evicted = |key: &NodeKey, cause| {
+            let member = state.node(*key)?;
+            Some((
+                member.consumes?,
+                "consumer_evicted",
+                format!(
+                    ": member {} ({}) was evicted {cause}",
+                    member.id, member.alias
+                ),
+            ))
+        };
+        let (id, kind, text) = match command {
+            Command::Cordon { node, .. } => evicted(node, "by an administrator")?,
+            Command::Drain { node, .. } => evicted(node, "because it exceeded the poll limit")?,
+            Command::DeleteGroup { group } => {
+                (*group, "consumer_deleted", " was deleted".to_owned())
+            }
+            _ => return None,
+        };
+        let group = state.as_consumer_group(state.group(id)?)?;
+        Some(draft(
+            group.topic.cluster,
+            kind,
+            format!(
+                "consumer group {} of {}{text}",
+                group.name, group.topic.name
+            ),
+        ))
     }
 
     fn with_suffix(self, end: Suffix) -> Draft {

@@ -146,6 +146,7 @@ fn deleted_shards_of_an_elastic_group_leave_no_row() {
         name: "billing".to_owned(),
         incarnation: 1,
         alias: String::new(),
+        offsets: Default::default(),
     }));
     let rows = rig.rows();
     for id in (1..80).map(shard) {

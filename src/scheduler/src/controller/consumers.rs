@@ -1,0 +1,296 @@
+//! Evicts consumers that hang, evens out programs that read several topics, and deletes abandoned consumer groups.
+
+use super::extents::ExtentReports;
+use super::{Core, Host, NotLeader};
+use crate::entity::*;
+use crate::mutation::mutant;
+use crate::{Command, ConsumerGroup, Session, State};
+use std::collections::BTreeMap;
+
+const CHECK_INTERVAL_MS: Millis = 1_000;
+/// A program joins the consumer groups of its topics within this time of each other.
+const JOIN_TIME_MS: Millis = 1_000;
+/// Before an expiry, this leader has itself seen no member for so long, in case the time of the log has jumped.
+const WITNESS_MS: Millis = 3_600_000;
+/// An eviction counts for this many of the next holder's poll limits, and as many leases.
+const EVICTION_MEMORY: u64 = 8;
+
+/// What only the leader knows about some consumer groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConsumerActivity {
+    /// The time since each member's last poll, as of its last heartbeat.
+    pub polls: BTreeMap<NodeId, Millis>,
+    /// Oldest first, [`super::LAG_INTERVAL_MS`] apart.
+    pub lags: BTreeMap<GroupId, Vec<Option<u64>>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Consumers {
+    next_check: Millis,
+    polls: BTreeMap<NodeId, Poll>,
+    /// For a member that reports no polls: since when another has waited for its handover of a revision.
+    awaited: BTreeMap<(NodeId, u64), Millis>,
+    evictions: BTreeMap<ShardId, Evictions>,
+    empty_since: BTreeMap<GroupId, Millis>,
+    /// The revision at which nothing was left to balance.
+    balanced: u64,
+}
+
+#[derive(Debug)]
+struct Poll {
+    age: Millis,
+    reported: Millis,
+}
+
+/// Of the holders of one shard, at one offset.
+#[derive(Debug)]
+struct Evictions {
+    offset: Option<u64>,
+    count: u32,
+    forgotten: Millis,
+}
+
+impl Consumers {
+    pub(super) fn decide(
+        &mut self,
+        state: &State,
+        extents: &ExtentReports,
+        lease: Millis,
+        now: Millis,
+        log_time: Millis,
+    ) -> Vec<Command> {
+        let mut commands = Vec::new();
+        if now < self.next_check {
+            return commands;
+        }
+        self.next_check = now + CHECK_INTERVAL_MS;
+        self.polls.retain(|_, poll| now < poll.reported + lease);
+        self.evictions
+            .retain(|id, past| now < past.forgotten && past.offset == state.offset(*id));
+        self.update_awaited(state, now);
+        let empty_since = std::mem::take(&mut self.empty_since);
+        let mut namesakes: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for group in state.consumer_groups() {
+            if state.consumers(group.id).next().is_some() {
+                commands.extend(self.evict(state, extents, group, lease, now));
+                if self.balanced != state.revision() {
+                    namesakes
+                        .entry((group.topic.cluster, group.name))
+                        .or_default()
+                        .push(group.id);
+                }
+            } else if let Some(expiry) = group.consumption.expiry {
+                let since = empty_since.get(&group.id).copied().unwrap_or(now);
+                self.empty_since.insert(group.id, since);
+                if log_time >= group.consumption.used.saturating_add(expiry)
+                    && now >= since + expiry.min(WITNESS_MS)
+                {
+                    commands.push(Command::DeleteGroup { group: group.id });
+                }
+            }
+        }
+        let mut is_balanced = true;
+        for groups in namesakes.values().filter(|groups| groups.len() > 1) {
+            let mut members = groups.iter().flat_map(|group| state.consumers(*group));
+            let is_settled = members.all(|member| {
+                log_time.abs_diff(member.since) >= JOIN_TIME_MS && !member.is_evicted()
+            });
+            let transfers = if is_settled {
+                balance(state, groups)
+            } else {
+                Vec::new()
+            };
+            is_balanced &= is_settled && transfers.is_empty();
+            commands.extend(transfers);
+        }
+        if is_balanced {
+            self.balanced = state.revision();
+        }
+        commands
+    }
+
+    fn update_awaited(&mut self, state: &State, now: Millis) {
+        // The children of a shard that is to be deleted wait too.
+        let is_awaited = |id: ShardId| {
+            state.shard(id).is_some_and(|shard| shard.leader.is_some())
+                || state
+                    .topic_of(id.group)
+                    .is_some_and(|group| state.is_releasing(id.group, ShardId { group, ..id }))
+        };
+        let awaited = state.deposed_leaders().filter(|(member, _)| {
+            member.node.cluster == ClusterId::CONSUMERS
+                && state.handovers_from(*member, u64::MAX).any(is_awaited)
+        });
+        let keys = awaited.map(|(member, revision)| (member.node.node, revision));
+        self.awaited = keys
+            .map(|key| (key, self.awaited.get(&key).copied().unwrap_or(now)))
+            .collect();
+    }
+
+    /// The time for which a member is known not to have polled.
+    fn silence(&self, member: NodeId, now: Millis) -> Millis {
+        let awaited = || {
+            Some(
+                now - self
+                    .awaited
+                    .range((member, 0)..=(member, u64::MAX))
+                    .next()?
+                    .1,
+            )
+        };
+        self.polls
+            .get(&member)
+            .map(|poll| poll.age)
+            .or_else(awaited)
+            .unwrap_or(0)
+    }
+
+    fn evict(
+        &mut self,
+        state: &State,
+        extents: &ExtentReports,
+        group: ConsumerGroup<'_>,
+        lease: Millis,
+        now: Millis,
+    ) -> Vec<Command> {
+        let limit = group.consumption.poll_limit;
+        let members = state
+            .consumers(group.id)
+            .filter(|member| !member.is_evicted());
+        let (overdue, others): (Vec<_>, Vec<_>) =
+            members.partition(|member| self.silence(member.id, now) > limit);
+        let mut commands = Vec::new();
+        for member in overdue.into_iter().filter(|_| !others.is_empty()) {
+            let shards =
+                Vec::from_iter(state.claimed_shards(group.id, member.id).map(|(id, _)| id));
+            let counts = shards
+                .iter()
+                .map(|id| self.evictions.get(id).map_or(0, |past| past.count));
+            let Some(count) = counts.max() else { continue };
+            // Otherwise a record that takes longer than the limit would evict one holder after another for good.
+            let limit = limit.saturating_mul(2_u64.saturating_pow(count.saturating_sub(1)));
+            if self.silence(member.id, now) <= limit && !mutant!(PollLimitStays) {
+                continue;
+            }
+            let forgotten = limit
+                .saturating_add(lease)
+                .saturating_mul(EVICTION_MEMORY)
+                .saturating_add(now);
+            for id in shards {
+                let offset = state.offset(id);
+                let log = ShardId {
+                    group: group.topic.id,
+                    ..id
+                };
+                // An idle shard has no slow record.
+                if extents
+                    .recent(state, log, now)
+                    .and_then(|extent| extent.lag(offset))
+                    != Some(0)
+                {
+                    let count = 1 + self.evictions.get(&id).map_or(0, |past| past.count);
+                    self.evictions.insert(
+                        id,
+                        Evictions {
+                            offset,
+                            count,
+                            forgotten,
+                        },
+                    );
+                }
+            }
+            commands.push(Command::Drain {
+                node: Session::of_consumer(member).node,
+                on: true,
+            });
+        }
+        commands
+    }
+}
+
+/// Moves the odd shards of consumer groups with one name from the busiest programs to the idlest. Members with the same
+/// alias are one program, and the shares within a topic still differ by at most one.
+fn balance(state: &State, groups: &[GroupId]) -> Vec<Command> {
+    struct Share<'a> {
+        member: NodeId,
+        /// The alias, and the rank among the topic's members that have it.
+        program: (&'a str, usize),
+        shards: u32,
+    }
+    let mut totals = BTreeMap::new();
+    let topics = Vec::from_iter(groups.iter().map(|group| {
+        let mut ranks = BTreeMap::new();
+        Vec::from_iter(state.consumers(*group).map(|member| {
+            let rank = ranks
+                .entry(&member.alias)
+                .and_modify(|rank| *rank += 1)
+                .or_insert(0);
+            let program = (member.alias.as_str(), *rank);
+            let shards = state.node_load(Session::of_consumer(member).node).leaders;
+            *totals.entry(program).or_insert(0) += shards;
+            Share {
+                member: member.id,
+                program,
+                shards,
+            }
+        }))
+    }));
+    let mut commands = Vec::new();
+    let average = totals.values().sum::<u32>() / totals.len().max(1) as u32;
+    // A program that has no surplus gives last, because it would need a shard in return.
+    for kept in [average + 1, average, 0] {
+        for (group, shares) in groups.iter().zip(&topics) {
+            let fewest = shares.iter().map(|share| share.shards).min();
+            let mut shares = Vec::from_iter(shares);
+            shares.sort_by_key(|share| totals[&share.program]);
+            let (takers, givers): (Vec<&Share<'_>>, Vec<_>) = shares
+                .into_iter()
+                .partition(|share| Some(share.shards) == fewest);
+            for (giver, taker) in givers.into_iter().rev().zip(takers) {
+                if totals[&giver.program] > kept.max(totals[&taker.program] + 1)
+                    && let Some((id, shard)) = state
+                        .claimed_shards(*group, giver.member)
+                        .find(|(_, shard)| shard.handover.is_none())
+                {
+                    commands.push(Command::transfer(id, shard, taker.member));
+                    totals.entry(giver.program).and_modify(|total| *total -= 1);
+                    totals.entry(taker.program).and_modify(|total| *total += 1);
+                }
+            }
+        }
+        if !commands.is_empty() {
+            break;
+        }
+    }
+    commands
+}
+
+impl<H: Host> Core<H> {
+    /// Takes the time since each member's last poll.
+    pub fn record_polls(&self, polls: &[(NodeId, Millis)]) {
+        let reported = self.host.now_ms();
+        let polls = polls
+            .iter()
+            .map(|&(member, age)| (member, Poll { age, reported }));
+        self.consumers.lock().polls.extend(polls);
+    }
+
+    /// The polls and the recent lag of some consumer groups.
+    pub fn consumer_activity(&self, groups: &[GroupId]) -> Result<ConsumerActivity, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        Ok(self.host.read(|state| {
+            let lags = groups
+                .iter()
+                .map(|group| (*group, self.extents.lock().lags(*group)))
+                .collect();
+            let consumers = self.consumers.lock();
+            let members = groups.iter().flat_map(|group| state.consumers(*group));
+            let polls = members
+                .filter_map(|member| Some((member.id, consumers.polls.get(&member.id)?.age)));
+            ConsumerActivity {
+                polls: polls.collect(),
+                lags,
+            }
+        }))
+    }
+}
