@@ -5,7 +5,7 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
-const PURE: [&str; 8] = [
+const PURE: [&str; 9] = [
     "src/broker/src/core",
     "src/agent/src/core",
     "src/state/src/kv/",
@@ -13,6 +13,7 @@ const PURE: [&str; 8] = [
     "src/consensus/src/core",
     "src/placement-center/src/set/decide.rs",
     "src/registry/src",
+    "src/planner/src",
     "src/scheduler/src",
 ];
 

@@ -9,7 +9,7 @@ use crate::source::is_test_file;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on. One that may use `data-path` may also use what that does.
-const DIRECTION: [(&str, &[&str]); 22] = [
+const DIRECTION: [(&str, &[&str]); 23] = [
     (
         "placement-broker",
         // The scheduler is for its simulation.
@@ -17,7 +17,8 @@ const DIRECTION: [(&str, &[&str]); 22] = [
     ),
     ("storage", &[]),
     ("protocol", &[]),
-    ("scheduler", &[]),
+    ("planner", &[]),
+    ("scheduler", &["planner"]),
     ("network", &[]),
     ("input", &[]),
     ("wire", &["protocol"]),

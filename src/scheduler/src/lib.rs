@@ -10,7 +10,6 @@ extern crate self as scheduler;
 pub mod controller;
 pub mod entity;
 pub mod load;
-pub mod planner;
 pub mod scaling;
 
 mod apply;
@@ -35,7 +34,6 @@ mod stability;
 mod state;
 #[cfg(test)]
 mod tests;
-mod words;
 
 pub use availability::{Availability, DownNodes, ShardCounts};
 pub use checkers::{Observations, checkers};
@@ -48,10 +46,10 @@ pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
 #[cfg(test)]
 pub use mutation::{Mutation, plant};
 pub use own_settings::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED, check_setting};
+pub use planner::{self, counted, counted_as};
 pub use proposal::{PlannerInput, omitted_moves};
 pub use record::{Counters, Key, Record};
 pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use simulate::{Simulator, WhatIf};
 pub use stability::LoadFingerprint;
 pub use state::{ConsumerGroup, NodeLoad, Reading, RestoreError, ShardLeader, State, StrayAction};
-pub use words::{counted, counted_as};

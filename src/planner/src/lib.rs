@@ -39,6 +39,7 @@ mod sweep;
 mod targets;
 #[cfg(test)]
 mod tests;
+mod words;
 
 pub use blocked::{Blocked, Shortage};
 pub use failover_load::{FailoverLoad, FailoverSimulator};
@@ -53,3 +54,4 @@ pub use problem::{
     ShardInput, Shards, Tuning, UNLIMITED, WEIGHT_MAX,
 };
 pub use score::{Evenness, Score};
+pub use words::{counted, counted_as};

@@ -4,12 +4,12 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::fixture::settled;
-use crate::planner::assignment::Assignment;
-use crate::planner::eligibility::TargetQuery;
-use crate::planner::racks::RackLimits;
-use crate::planner::run::Planning;
-use crate::planner::score::score;
-use crate::planner::*;
+use crate::assignment::Assignment;
+use crate::eligibility::TargetQuery;
+use crate::racks::RackLimits;
+use crate::run::Planning;
+use crate::score::score;
+use crate::*;
 
 fn nodes() -> impl Strategy<Value = Vec<NodeInput>> {
     let node = (1_u32..5, 0_u32..5, 0_u32..20, 0_u32..60);
@@ -159,7 +159,7 @@ proptest! {
     fn plan_is_valid_monotonic_and_complete(problem in problem()) {
         let (plan, after) = settled(&problem);
         check_unavoidable(&after);
-        let found = crate::planner::plan(&after).unwrap().before;
+        let found = crate::plan(&after).unwrap().before;
         prop_assert_eq!(repairs(&found), repairs(&plan.after));
         // A cordoned node's share is its current load, so the shares themselves change during the plan.
         let cordoned = problem.nodes.iter().any(|node| !node.accepts);

@@ -1,7 +1,7 @@
 //! Invalid, empty and unsatisfiable input gives a clear result and never panics.
 
 use super::fixture::*;
-use crate::planner::*;
+use crate::*;
 
 #[test]
 fn invalid_problems_are_rejected() {

@@ -1,7 +1,7 @@
 //! Forecasts, the tolerance, and shards that are held.
 
 use super::fixture::*;
-use crate::planner::*;
+use crate::*;
 
 #[test]
 fn forecast_predicts_moves_and_loads() {

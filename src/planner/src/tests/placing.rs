@@ -1,7 +1,7 @@
 //! Placing new groups.
 
 use super::fixture::*;
-use crate::planner::*;
+use crate::*;
 
 fn candidates(nodes: &[NodeInput], replicas: u32) -> Vec<NodeForGroup> {
     let candidate = |node: &NodeInput| NodeForGroup {

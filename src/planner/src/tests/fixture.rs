@@ -1,6 +1,6 @@
 //! Clusters for tests.
 
-use crate::planner::*;
+use crate::*;
 
 /// A healthy cluster with nodes of weight 1, all shards placed by the planner.
 pub fn cluster(racks: u32, per_rack: u32, shards: u32, replicas: u32) -> Problem {
@@ -54,7 +54,7 @@ pub fn push(problem: &mut Problem, nodes: &[u32], leader: Option<u32>) {
 pub fn settled(problem: &Problem) -> (Solution, Problem) {
     let plan = plan(problem).unwrap();
     let after = plan.apply(problem).unwrap();
-    let again = crate::planner::plan(&after).unwrap();
+    let again = crate::plan(&after).unwrap();
     assert_eq!(again.moves, [], "a second plan finds more to do");
     (plan, after)
 }
