@@ -1,14 +1,11 @@
 """Prints the records of a topic of tiny_broker. Start several with the same name, and they share its shards."""
 
 import argparse
-import dataclasses
 import json
 import logging
 import signal
 import sys
 import time
-from http import HTTPStatus
-from urllib.error import HTTPError
 from urllib.parse import quote
 from urllib.request import urlopen
 
@@ -23,14 +20,8 @@ def process(topic: str, shard: ConsumedShard) -> None:
         raise ConnectionError("it has no leader")
     start = "" if shard.offset is None else f"&offset={shard.offset}"
     url = f"http://{shard.address}/{quote(topic, safe='')}/{shard.number}?wait_ms={WAIT_MS}{start}"
-    try:
-        with urlopen(url, timeout=TIMEOUT_S) as response:
-            batch = json.load(response)
-    except HTTPError as error:
-        if error.code != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE or shard.offset is None:
-            raise
-        logging.warning("offset %d of shard %d is gone; going on at its first record", shard.offset, shard.number)
-        return process(topic, dataclasses.replace(shard, offset=None))
+    with urlopen(url, timeout=TIMEOUT_S) as response:
+        batch = json.load(response)
     for record in batch["records"]:
         print(record, flush=True)
     if batch["next"] != (shard.offset or 0):
@@ -44,7 +35,7 @@ def main() -> None:
     parser.add_argument("--center", default="127.0.0.1:8871")
     flags = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    with Client(flags.center, cluster="tiny:main") as client, client.consume(flags.topic, flags.name) as consumer:
+    with Client(flags.center, cluster="tiny:main") as client, client.subscribe([flags.topic], flags.name) as consumer:
         for shard in consumer:
             try:
                 process(flags.topic, shard)

@@ -194,6 +194,25 @@ def bad_requests_close_only_their_connections(directory: Path) -> None:
     assert "panicked" not in (directory / "broker1.out").read_text()
 
 
+def full_disk_and_lost_replicas_fail_writes_early(directory: Path) -> None:
+    (directory / "1").mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", str(directory / "1"))
+    fleet = Fleet(directory)
+    fleet.create(TOPIC, 1)
+    until("the transfer", lambda: fleet.ctl(f"shard transfer {TOPIC}/0 --to 1"))
+    write(TOPIC, {1: b"first"})
+    with contextlib.suppress(OSError):
+        (directory / "1/filler").write_bytes(bytes(40 << 20))
+    write(TOPIC, dict.fromkeys(range(1, 600), bytes(10_000)), {"delivery.timeout.ms": 12_000})
+    fleet.kill(2)
+    until("one replica", lambda: fleet.show(f"shard show {TOPIC}/0")["isr"] == [3])
+    errors = []
+    producer = Producer(CONFIG | {"retries": 0})
+    producer.produce(TOPIC, b"refused", on_delivery=lambda error, _: errors.append(error.name()))
+    producer.flush(DEADLINE_S)
+    assert errors == ["NOT_ENOUGH_REPLICAS"], errors
+
+
 def demo_works_as_printed(_directory: Path) -> None:
     enter_namespace()
     os.chdir(ROOT)
@@ -218,6 +237,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
             members_share_the_partitions,
             old_versions_of_the_protocol_work,
             bad_requests_close_only_their_connections,
+            full_disk_and_lost_replicas_fail_writes_early,
             demo_works_as_printed,
         )
     },

@@ -123,6 +123,13 @@ impl<'a> Facts<'a> {
         ] {
             for inner in items(&schema[keyword]).iter().filter(|it| it.is_object()) {
                 self.schema(&format!("{at}{step}"), inner, is_input);
+                // An alternative with a single field is a variant, which no client has to choose.
+                if keyword == "oneOf"
+                    && let [(name, _)] = Vec::from_iter(entries(&inner["properties"]))[..]
+                {
+                    self.required
+                        .remove(&(format!("{at}.{name}"), at.to_owned()));
+                }
             }
         }
     }

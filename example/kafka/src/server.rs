@@ -57,6 +57,7 @@ impl Server {
 pub fn partition_error(error: Error) -> ResponseError {
     log::debug!("{error}");
     match error {
+        _ if error.is_below_min_isr() => ResponseError::NotEnoughReplicas,
         // This one makes a client look up the leader before it retries.
         Error::NotLeader(_) | Error::Unavailable(_) => ResponseError::NotLeaderOrFollower,
         Error::NotFound(_) => ResponseError::UnknownTopicOrPartition,

@@ -58,6 +58,15 @@ impl Error {
         )
     }
 
+    /// Whether it is [`Error::Unavailable`] because the shard has fewer in-sync replicas than its minimum.
+    pub fn is_below_min_isr(&self) -> bool {
+        *self == Error::below_min_isr()
+    }
+
+    pub(crate) fn below_min_isr() -> Error {
+        Error::unavailable("too few in-sync replicas")
+    }
+
     pub(crate) fn unavailable(reason: &str) -> Error {
         Error::Unavailable(reason.to_owned())
     }

@@ -280,7 +280,7 @@ fn read_text(response: &mut Response<Body>) -> Result<String, ureq::Error> {
 /// Whether an older member would respond so to a request that it does not know.
 fn is_too_new(failure: &ErrorBody) -> bool {
     failure.code == "route_not_found"
-        || ["unknown field", "unknown parameter"]
+        || ["unknown field", "unknown variant", "unknown parameter"]
             .iter()
             .any(|text| failure.message.contains(text))
 }

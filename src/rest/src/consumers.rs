@@ -52,6 +52,10 @@ pub enum LagWarning {
     Growing,
     /// It has lag and no members.
     Abandoned,
+    /// A member with lag has exceeded the poll limit, and is not evicted.
+    Stalled,
+    /// An offset is beyond the end of its shard, so the next records will be skipped.
+    BeyondEnd,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

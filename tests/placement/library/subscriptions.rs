@@ -9,7 +9,7 @@ use placement_client::{Client, Code, Consumer, Seek, StartAt, Subscription};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use tokio::time::{Duration, sleep, timeout};
+use tokio::time::{Duration, timeout};
 use wire::consumer_service_client::ConsumerServiceClient;
 
 use super::DEADLINE;
@@ -78,7 +78,7 @@ fn slow_consumer_commits_although_another_has_joined() -> Result<()> {
         let mut first = rig.join().await?;
         let shards = first.poll_changes().await?.gained;
         let mut second = rig.join().await?;
-        sleep(Duration::from_secs(16)).await;
+        wait::rest(Duration::from_secs(16)).await;
         shards[0].commit(1).await?;
         let changes = first.poll_changes().await?;
         ensure!(
@@ -104,7 +104,7 @@ fn slow_consumer_keeps_its_shards_through_a_roll_and_a_visit() -> Result<()> {
             .center
             .ctl()
             .retry("shard roll orders/0", DEADLINE)?;
-        sleep(Duration::from_secs(18)).await;
+        wait::rest(Duration::from_secs(18)).await;
         shards[1].commit(1).await?;
         for visitor in [rig.join().await?, rig.join().await?] {
             visitor.leave().await?;
@@ -125,6 +125,8 @@ fn hung_consumer_is_evicted_by_command_or_after_the_poll_limit() -> Result<()> {
         ))?;
         second.poll().await?;
         rig.ctl("consumer update orders billing --poll-limit 2s")?;
+        rig.write(1)?;
+        rig.fleet.shows("consumer list", "stalled")?;
         first.poll().await?;
         rig.fleet.shows("events", "by an administrator")?;
         rig.fleet.shows("events", "exceeded the poll limit")
@@ -165,7 +167,7 @@ fn three_programs_share_six_topics() -> Result<()> {
             if shares == [2; 3] {
                 break;
             }
-            sleep(Duration::from_millis(200)).await;
+            wait::rest(Duration::from_millis(200)).await;
         }
         assert_eq!(shares, [2; 3]);
         Ok(())
@@ -181,8 +183,7 @@ fn offset_far_beyond_the_end_has_no_lag() -> Result<()> {
         consumer.poll().await?[0].commit(500).await?;
         assert_eq!(rig.show("orders")?["lag"], Value::Null);
         consumer.poll().await?[0].seek(Seek::Offset(11)).await?;
-        rig.fleet
-            .shows("consumer show orders billing", "beyond the end")
+        rig.fleet.shows("consumer list", "beyond_end")
     })
 }
 
@@ -212,6 +213,26 @@ fn consumers_start_seek_and_reset_by_time() -> Result<()> {
         assert_eq!(rig.show("orders")?["lag"], 5);
         let findings = format!("{:?}", rig.ctl("doctor"));
         ensure!(findings.contains("lag and no member"), "{findings}");
+
+        // A member that has to join again skips nothing.
+        let mut consumer = rig
+            .client
+            .subscribe(subscription("billing").start(StartAt::Latest))
+            .await?;
+        let epoch = consumer.poll().await?[0].epoch();
+        rig.ctl("group delete orders")?;
+        rig.ctl("group create orders --shards 1")?;
+        wait::until("a write", DEADLINE, || {
+            rig.producer.request("?key=1", Some("new")).ok()
+        })?;
+        while !consumer
+            .poll()
+            .await
+            .is_ok_and(|shards| shards[0].epoch() != epoch)
+        {
+            wait::back_off().await;
+        }
+        assert_eq!(consumer.poll().await?[0].offset(), None);
         Ok(())
     })
 }
@@ -225,7 +246,7 @@ fn offset_that_retention_has_passed_moves_as_the_subscription_says() -> Result<(
                 .is_null()
                 .then_some(())
         })?;
-        rig.ctl("group update orders --setting retention=1h")?;
+        rig.ctl("group settings orders retention=1h")?;
         rig.write(2)?;
         rig.client
             .subscribe(subscription("fresh").start(StartAt::Latest))

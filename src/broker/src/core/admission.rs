@@ -225,7 +225,7 @@ impl Replica {
             return self.check_machine();
         }
         if self.shard.isr.len() < self.min_isr {
-            return Err(Error::unavailable("too few in-sync replicas"));
+            return Err(Error::below_min_isr());
         }
         Ok(())
     }
@@ -311,6 +311,14 @@ impl Replica {
 
     /// Gives up the appends that have waited too long for their commit.
     pub(super) fn tick_appends(&mut self, shared: &mut Shared) {
+        // A deposed leader learns their outcome only by following the next one.
+        if self.leader.is_none() && self.failure.is_some() {
+            self.abandon_appends(
+                0,
+                "the leader has changed, and this replica is failing",
+                shared,
+            );
+        }
         let backlogs = self
             .charges
             .iter()

@@ -363,7 +363,7 @@ impl Replica {
         Ok(())
     }
 
-    fn abandon_appends(&mut self, from: u64, reason: &str, shared: &mut Shared) {
+    pub(super) fn abandon_appends(&mut self, from: u64, reason: &str, shared: &mut Shared) {
         while let Some(append) = self.appends.pop_back_if(|append| append.offsets.end > from) {
             shared
                 .events

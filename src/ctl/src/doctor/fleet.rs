@@ -89,9 +89,19 @@ fn consumers(cluster: &str, all: &[ConsumerGroupView]) -> Vec<Finding> {
     const NAMED_MAX: usize = 10;
     let causes = [
         (
+            LagWarning::BeyondEnd,
+            "an offset beyond the end",
+            "run `placement-ctl consumer reset` on that shard, or its next records are skipped",
+        ),
+        (
+            LagWarning::Stalled,
+            "a member that does not poll",
+            "restart that member, or start another one",
+        ),
+        (
             LagWarning::Growing,
             "growing lag",
-            "`placement-ctl consumer show` has each member's lag and last poll; add members, or evict one that hangs",
+            "`placement-ctl consumer show` tells whether its members are slow, or one shard is stuck",
         ),
         (
             LagWarning::Abandoned,

@@ -46,31 +46,42 @@ pub fn views<'a>(
         }));
         let mut lag = Some(0);
         let mut is_behind = false;
+        let mut is_ahead = false;
         for shard in shards(state, group, extents) {
             let add = |sum: Option<u64>| Some(sum?.saturating_add(shard.lag?));
             lag = add(lag);
             is_behind |= shard.lag > Some(0);
+            is_ahead |= shard.end.is_some() && shard.lag.is_none();
             if let Ok(index) = members.binary_search_by_key(&shard.member, |member| Some(member.id))
             {
                 members[index].lag = add(members[index].lag);
             }
         }
-        let warning = if members.is_empty() {
-            Some(LagWarning::Abandoned)
-        } else {
-            activity
-                .lags
-                .get(&group.id)
-                .filter(|lags| is_growing(lags))
-                .map(|_| LagWarning::Growing)
+        let history = activity.lags.get(&group.id).map_or(&[][..], Vec::as_slice);
+        let is_stalled = |member: &ConsumerView| {
+            member.last_poll_ms > Some(group.consumption.poll_limit)
+                && member.lag != Some(0)
+                && !member.evicted
         };
+        let warnings = [
+            // After a burst, a consumer is ahead of the reports for a moment.
+            (
+                LagWarning::BeyondEnd,
+                is_ahead && history.ends_with(&[None, None]),
+            ),
+            (LagWarning::Abandoned, is_behind && members.is_empty()),
+            (LagWarning::Stalled, members.iter().any(is_stalled)),
+            (LagWarning::Growing, is_behind && is_growing(history)),
+        ];
         ConsumerGroupView {
             id: group.id,
             group: group.topic.name.clone(),
             name: group.name.to_owned(),
             members,
             lag,
-            warning: warning.filter(|_| is_behind).map(Into::into),
+            warning: warnings
+                .into_iter()
+                .find_map(|(warning, applies)| applies.then(|| warning.into())),
             poll_limit_ms: Some(group.consumption.poll_limit),
             expiry_ms: group.consumption.expiry,
             lag_history: Vec::new(),
@@ -99,21 +110,21 @@ pub(super) async fn offsets_at(
             _ => BTreeMap::new(),
         };
         let lacking = leader.raft.published.placement.read(|state| {
-            let (number, _) = query
+            let (number, shard) = query
                 .shards(state)
                 .find(|(number, _)| !found.contains_key(number))?;
-            Some(format!("{}/{number}", state.group(group)?.name))
+            let cause = match shard.leader {
+None => "it has no leader",
+Some(_) if time == LATEST => "its leader has not reported its end",
+Some(_) => "its leader has not looked up the time, which brokers and centers before 0.6.0 cannot",
+};
+Some(format!("the offset in shard {}/{number} is unknown: {cause}", state.group(group)?.name))
         });
-        let Some(shard) = lacking else {
+        let Some(reason) = lacking else {
             return Ok(found);
         };
         if began.elapsed() > LOOKUP_TIME {
-            let what = if time == LATEST {
-                "reported the end of"
-            } else {
-                "looked up the time in"
-            };
-            return Err(Rejection::Waiting(format!("no leader has {what} shard {shard}; it needs a running broker that can, and a center of version 0.6.0")).into());
+            return Err(Rejection::Waiting(reason).into());
         }
         sleep(LOOKUP_PAUSE).await;
     }

@@ -87,7 +87,10 @@ impl Consumers<'_> {
             change
         };
         let has_settings = change != ConsumptionChange::default();
-        let offsets = match (Start::try_from(options.start), found.err()) {
+        let offsets = match (
+            Start::try_from(options.start),
+            found.err().filter(|_| !options.again),
+        ) {
             (Err(_), _) => return Err(ServiceError::Invalid("the start position is unknown")),
             (Ok(Start::Error), Some(error)) => return Err(error),
             (Ok(Start::Latest), Some(_)) => offsets_at(self.leader, topic, None, LATEST).await?,

@@ -21,7 +21,12 @@ import { count, span } from '../words.js';
  */
 
 /** @type {Record<string, string>} */
-export const WARNINGS = { growing: 'growing lag', abandoned: 'lag and no member' };
+export const WARNINGS = {
+    beyond_end: 'an offset beyond the end',
+    abandoned: 'lag and no member',
+    stalled: 'a member that does not poll',
+    growing: 'growing lag',
+};
 export const UNKNOWN_LAG = 'A leader has not reported where its shard ends, or an offset is beyond that';
 const SAMPLE_MS = 5_000;
 const SHARDS_SHOWN = 20;

@@ -224,11 +224,11 @@ fn filled(
     descriptor: &MessageDescriptor,
     case @ (number, user, cluster): (u32, &str, &str),
 ) -> DynamicMessage {
+    const FILLED_LISTS: [&str; 4] = ["keys", "requests", "commits", "consumers"];
     let mut message = DynamicMessage::new(descriptor.clone());
-    for field in descriptor
-        .fields()
-        .filter(|field| !field.is_map() && (!field.is_list() || field.name() == "keys"))
-    {
+    for field in descriptor.fields().filter(|field| {
+        !field.is_map() && (!field.is_list() || FILLED_LISTS.contains(&field.name()))
+    }) {
         let value = match (descriptor.name(), field.name(), field.kind()) {
             ("ClusterName", "kind", _) => Value::String("log".to_owned()),
             ("ClusterName", "name", _) => Value::String(cluster.to_owned()),
@@ -236,7 +236,7 @@ fn filled(
             (
                 _,
                 "after" | "page_token" | "directory" | "owners" | "maintenance_ms" | "adopt_from"
-                | "recover_id",
+                | "recover_id" | "join",
                 _,
             ) => continue,
             (.., Kind::Message(inner)) => Value::Message(filled(&inner, case)),
