@@ -71,7 +71,7 @@ def write(topic: str, records: dict[int, bytes], config: dict[str, Any] | None =
             topic, value, partition=0, timestamp=timestamp, on_delivery=lambda error, _: errors.append(error)
         )
     producer.flush(DEADLINE_S)
-    assert errors == [None] * len(records), set(errors)
+    assert errors == [None] * len(records), set(map(str, errors))
 
 
 def read(topic: str, partitions: int = 1) -> Iterator[Any]:

@@ -159,6 +159,9 @@ fn check_children_wait_for_the_holder(deletion: &str, holder: Holder) -> Result<
     let [mut slow, mut other] = [join()?, join()?];
     let parent = wait::until("the parent", DEADLINE, || poll(&mut slow))?;
     assert_eq!(parent.number(), 0);
+    rig.ctl().run(&format!(
+        "consumer update {TOPIC} {READERS} --poll-limit 8s"
+    ))?;
     let mut deleting = rig.center.ctl(&[1])?.command(deletion)?.spawn()?;
     wait::until("a child", DEADLINE, || {
         if matches!(holder, Holder::PollsAgain) {
