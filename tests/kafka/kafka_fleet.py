@@ -68,10 +68,10 @@ def write(topic: str, records: dict[int, bytes], config: dict[str, Any] | None =
     producer.list_topics(topic, DEADLINE_S)
     for timestamp, value in records.items():
         producer.produce(
-            topic, value, partition=0, timestamp=timestamp, on_delivery=lambda error, _: errors.append(error)
+            topic, value, partition=0, timestamp=timestamp, on_delivery=lambda error, _: errors.append(str(error))
         )
     producer.flush(DEADLINE_S)
-    assert errors == [None] * len(records), set(map(str, errors))
+    assert errors == ["None"] * len(records), set(errors)
 
 
 def read(topic: str, partitions: int = 1) -> Iterator[Any]:
