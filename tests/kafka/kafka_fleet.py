@@ -33,6 +33,8 @@ class Fleet:
         for node in (1, 2, 3):
             self.start(node)
         until("the internal topic", lambda: self.ctl("group show __consumer_offsets"))
+        # A broker closes connections until it has its lease.
+        until("the leases", lambda: [run("kcat", "-L", "-b", address) for address in BROKERS.split(",")])
         self.admin = AdminClient(CONFIG)
 
     def ctl(self, line: str) -> str:
