@@ -272,7 +272,7 @@ impl Edit<'_> {
                     .is_some_and(|handover| Some(handover.from) != owner);
                 let is_new = shard.holder().is_none() && shard.leader_epoch == self.revision;
                 shard.leader_epoch -= u64::from(is_stopping && shard.leader.is_some() || is_new);
-                // Nobody has started a shard that returns to its holder, so the increment of its handover goes too.
+                // No other member has started a shard that returns to its holder, so it gets its old epoch back.
                 if keeps_epochs && shard.handover.is_some() && !is_stopping {
                     shard.leader_epoch -= 2;
                 }
@@ -296,7 +296,7 @@ impl Edit<'_> {
                         .consumer(holder.node)
                         .is_some_and(|member| member.incarnation == commit.incarnation)
             }
-            // Its last holder has lost its lease, and nobody has followed.
+            // Its last holder has lost its lease, and no other member has followed.
             None => {
                 self.consumption(commit.shard.group).is_some()
                     && shard.leader_epoch.checked_sub(1) == Some(commit.epoch)

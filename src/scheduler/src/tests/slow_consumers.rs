@@ -96,7 +96,7 @@ impl World {
         reply
     }
 
-    /// Splits or rolls a shard. One that nobody works on may have no record left.
+    /// Splits or rolls a shard. One that no consumer works on may have no record left.
     fn reshard(&mut self, consumers: &[Consumer]) {
         let open = Vec::from_iter(self.core.host.state.ranges(TOPIC));
         let number = self.random.pick(&open).0;
