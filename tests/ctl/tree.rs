@@ -145,6 +145,45 @@ async fn verbs_are_the_same_under_every_noun_and_a_missing_object_exits_with_3()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn topic_and_partition_are_aliases_also_in_completions() -> Result<()> {
+    let (ctl, _fleet) = Ctl::with_brokers().await?;
+    ctl.ok("topic create payments --shards 2");
+    assert!(ctl.ok("group list").contains("payments"));
+    assert!(ctl.ok("partition list").contains("payments/1"));
+
+    // Bash passes the program, the word at the cursor, and the word before it.
+    let script = ctl.ok("completion bash");
+    for (words, expected) in [
+        ("top", "topic"),
+        ("part", "partition"),
+        ("group cre", "create"),
+        ("topic cre", "create"),
+        ("partition expl", "explain"),
+    ] {
+        let input = format!(
+            r#"{script}
+            COMP_WORDS=(placement-ctl {words})
+            COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
+            _placement__ctl placement-ctl "${{COMP_WORDS[-1]}}" "${{COMP_WORDS[-2]}}"
+            echo "${{COMPREPLY[@]}}"
+            "#
+        );
+        let file = ctl.0.dir().join("complete.bash");
+        std::fs::write(&file, input)?;
+        let output = run(Command::new("bash").arg(&file));
+        assert_eq!(text(&output.stdout).trim(), expected, "{output:?}");
+    }
+    for shell in ["zsh", "fish"] {
+        let script = ctl.ok(&format!("completion {shell}"));
+        for alias in ["topic", "partition"] {
+            let (zsh, fish) = (format!("({alias})"), format!("-a \"{alias}\""));
+            assert!(script.contains(&zsh) || script.contains(&fish), "{shell}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_command_that_destroys_data_asks_on_a_terminal() -> Result<()> {
     let (ctl, _fleet) = Ctl::with_brokers().await?;
     let [lease, cluster] = [

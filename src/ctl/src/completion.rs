@@ -36,7 +36,13 @@ pub fn run(output: &Output, completion: &Completion) -> Result<(), Error> {
     let mut command = crate::tree::command();
     let (name, mut script) = (command.get_name().to_owned(), Vec::new());
     match completion.shell {
-        Shell::Bash => generate(shells::Bash, &mut command, name, &mut script),
+        Shell::Bash => {
+            generate(shells::Bash, &mut command, name, &mut script);
+            // clap_complete spells the hyphen in our name in two ways, so that no subcommand would find its words.
+            script = String::from_utf8_lossy(&script)
+                .replace("placement__subcmd__ctl", "placement__ctl")
+                .into_bytes();
+        }
         Shell::Zsh => generate(shells::Zsh, &mut command, name, &mut script),
         Shell::Fish => generate(shells::Fish, &mut command, name, &mut script),
     }

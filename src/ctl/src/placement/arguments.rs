@@ -37,10 +37,16 @@ pub enum PlacementCommand {
     )]
     Node(Node),
     /// List, create, update and delete shard groups
-    #[command(after_help = "Example:\n  placement-ctl group create orders --shards 12")]
+    #[command(
+        visible_alias = "topic",
+        after_help = "Example:\n  placement-ctl group create orders --shards 12"
+    )]
     Group(Group),
     /// Inspect, move and recover shards
-    #[command(after_help = "Example:\n  placement-ctl shard explain orders/17")]
+    #[command(
+        visible_alias = "partition",
+        after_help = "Example:\n  placement-ctl shard explain orders/17"
+    )]
     Shard(Shard),
     /// Inspect, reset and delete consumer groups
     #[command(after_help = "Example:\n  placement-ctl consumer show orders billing")]

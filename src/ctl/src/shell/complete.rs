@@ -109,6 +109,12 @@ impl Completions {
                     .filter(|it| !it.is_hide_set())
                     .map(|subcommand| subcommand.get_name().to_owned()),
             );
+            // The aliases of verbs are left out, because they would make `del` and the like ambiguous.
+            if std::ptr::eq(command, &self.root) {
+                let nouns = command.get_subcommands();
+                let aliases = nouns.flat_map(|noun| noun.get_visible_aliases());
+                words.extend(aliases.map(str::to_owned));
+            }
             if before.is_empty() {
                 words.extend(["use", "exit"].map(str::to_owned));
             }
@@ -203,6 +209,8 @@ mod tests {
         for (before, prefix, expected) in [
             (&[][..], "memb", &["member"][..]),
             (&["member"], "pro", &["promote"]),
+            (&[], "top", &["topic"]),
+            (&["partition"], "expl", &["explain"]),
             (&["kv", "list"], "--key", &["--key", "--keys-only"]),
             (&["role", "grant", "app"], "read", &["read", "readwrite"]),
             (&["--output"], "j", &["json"]),
